@@ -83,6 +83,7 @@ extension GossipMachine {
                 doubt(claim, entry.hash, by: peer)
             }
         case .suspect:
+            hasNewEvidence = true
             if !claim.isHearsay { nodes.touch(entry.hash) { _ = $0.suspicion?.confirm(by: peer) } }
             if claim.state == .unreachable, entry.suspicion?.isDecided == false {
                 nodes.touch(entry.hash) { $0.suspicion?.isDecided = true }

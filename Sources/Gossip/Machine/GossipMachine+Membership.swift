@@ -28,11 +28,14 @@ extension GossipMachine {
 
     mutating func setState(_ hash: UInt64, _ state: NodeState) {
         guard let entry = nodes[hash], entry.state != state else { return }
+        // A node that was unreachable for long was probably gone.
+        let wasOnlySlow =
+            entry.state == .suspect
+            || entry.state == .unreachable && now.seconds(since: entry.stateSince) < settings.troubleSeconds / 3
         nodes.update(hash) {
             $0.state = state
             $0.stateSince = now
-            // One that was held for unreachable may well have been.
-            if state == .alive, entry.state == .suspect { $0.wasWronged(settings, now: now) }
+            if state == .alive, wasOnlySlow { $0.wasWronged(settings, now: now) }
             if state != .suspect { $0.suspicion = nil }
             if state == .suspect { $0.accused = max($0.accused, $0.identityVersion) }
             if state == .unreachable { $0.unexplained = 0 }
@@ -108,7 +111,11 @@ extension GossipMachine {
             let bits = losses.bits(against: hash)
             if suspicion.isDecided { return Double(suspicion.failures) * bits >= settings.ownEvidenceBits }
             guard suspicion.deadline <= now else { return false }
-            if bits >= 2 { return Double(suspicion.findings) * bits >= settings.evidenceBits }
+            if bits >= 2 {
+                // A first verdict makes every node probe the suspect, which would bury a slow one. One short look is too little for that.
+                return (suspicion.isOwn || suspicion.failures > 1)
+                    && Double(suspicion.findings) * bits >= settings.evidenceBits
+            }
             let evidence = isSilent(since: suspicion.startedAt) ? silence : Double(suspicion.failures) * bits
             return evidence >= settings.lossyEvidenceBits
         }

@@ -76,7 +76,8 @@ extension GossipMachine {
         let isWide = nodes.live.count > settings.widerAbove
         // In a large mesh both ways round, so that those whom chance left out are reached from two sides.
         let sure = isWide && near.count > 1 ? [near[0], near[near.count - 1]] : Array(near.prefix(1))
-        let others = partners().filter { $0 != teller && !sure.contains($0) }
+        let accused = claimsToTell.map(\.node.digestHash)
+        let others = partners().filter { $0 != teller && !sure.contains($0) && !accused.contains($0) }
         return sure + random.pick(settings.announceFanout + (isWide ? 1 : 0) - sure.count, of: others)
     }
 

@@ -74,11 +74,12 @@ extension GossipMachine {
         }
     }
 
-    /// Tries of one suspected node at a time. Those who found it themselves look the closest; on a network that loses much, many tries
-    /// are needed in little time.
+    /// Tries of one suspected node at a time. One, because more would fill a slow node's queue until all time out. In a small mesh
+    /// own tries must replace others' confirmations, and on a network that loses much, many are needed in little time.
     private func triesUnderWay(of entry: NodeEntry) -> Int {
         guard !isLossy else { return 10 }
-        return entry.suspicion?.isOwn ?? true ? 3 : 1
+        let hasWitnesses = nodes.live.count > 2 * settings.suspicionConfirmations
+        return !hasWitnesses && entry.suspicion?.isOwn ?? true ? 3 : 1
     }
 
     /// Seconds between two tries of a suspect. Closer together where many are needed: whoever lives ends them with its second or third.
@@ -161,6 +162,7 @@ extension GossipMachine {
             if isSample { $0.unexplained += 1 }
         }
         if isSample { losses.note(hash, failed: true) }
+        hasNewEvidence = true
         if entry.state == .suspect {
             nodes.touch(hash) { $0.suspicion?.failures += 1 }
             return
@@ -240,6 +242,10 @@ extension GossipMachine {
         guard !hasLeft, !isQuarantined(asker), nodes[target]?.identityRecord != nil,
             relays < settings.maximumPendingExchanges / 4
         else { return .ack }
+        // It has answered us since the asker's try began. One more ping would only lengthen its queue.
+        if nodes[target]?.answered(within: settings.probeTimeoutSeconds * settings.hasteShare, of: now) == true {
+            return .probeResult(target, reachable: true)
+        }
         // Where we have no room to try, the asker hears nothing more of it: that says nothing of the target.
         exchange(with: target.digestHash, .ping, .relay(target: target, asker: asker))
         return .ack

@@ -52,6 +52,8 @@ public struct GossipMachine: Sendable {
     var indirect: [UInt64: IndirectProbe] = [:]
     /// When suspected nodes are judged and tried next.
     var verifyAt: Instant
+    /// Whether the present event added to a suspicion, so that a verdict may be due before `verifyAt`.
+    var hasNewEvidence = false
     /// When those that others doubt are looked at next.
     var doubtedAt: Instant
     private static let doubtedSpacing = 0.1
@@ -225,6 +227,8 @@ public struct GossipMachine: Sendable {
 
     /// Hands out what is to be done.
     mutating func finish() -> [Directive] {
+        if hasNewEvidence, !hasLeft { advanceSuspicions() }
+        hasNewEvidence = false
         announceWhatIsDue()
         defer { directives = [] }
         return directives
