@@ -57,7 +57,8 @@ let package = Package(
             "Globus", ["Base", "Transport", "Trust", "CLinux"],
             resources: [
                 .embedInCode("Functions/inference.py"), .embedInCode("Functions/status.py"),
-                .embedInCode("Functions/batch.py"),
+                .embedInCode("Functions/batch.py"), .embedInCode("Templates/slurm.yaml"), .embedInCode("Templates/pbs.yaml"),
+                .embedInCode("Templates/login.yaml"),
             ], optimizedInReleases),
         module("Routing", ["Base", "Gossip", "Globus", "Transport", "Trust", "CLinux"]),
         // Apart, since a compiler takes its time over a list of bytes.

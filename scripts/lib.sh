@@ -54,7 +54,7 @@ have_need() {
     openssl-command) have openssl ;;
     chromium) have chromium || have chromium-browser ;;
     nginx) have nginx || [ -x /usr/sbin/nginx ] ;;
-    ip | nft) have "$1" || [ -x "/usr/sbin/$1" ] ;;
+    ip | nft | rabbitmq-server) have "$1" || [ -x "/usr/sbin/$1" ] ;;
     *) have "$1" ;;
     esac
 }
@@ -149,8 +149,10 @@ try_install() {
             return 1
         fi
     fi
-    # Its package starts a server whatever RUNLEVEL says; the tests start their own.
-    case " $* " in *" prometheus "*) $as_root systemctl disable --now prometheus >>"$log" 2>&1 || : ;; esac
+    # These packages start a server whatever RUNLEVEL says; the tests start their own.
+    for service in prometheus rabbitmq-server; do
+        case " $* " in *" $service "*) $as_root systemctl disable --now "$service" >>"$log" 2>&1 || : ;; esac
+    done
     [ -z "$(missing_needs "$@")" ]
 }
 
@@ -179,4 +181,24 @@ prepare_python() {
 # Builds a product in .build/release as packages have it: with Swift's runtime linked in.
 build_release() { # product [argument...]
     swift build -c release --static-swift-stdlib --product "$@" >&2
+}
+
+# Exports MESHNODE: the program that it names already, or a release build.
+require_program() {
+    if [ -z "${MESHNODE:-}" ]; then
+        require_swift
+        # shellcheck disable=SC2086
+        require $build_needs
+        build_release meshnode
+        MESHNODE=$root/.build/release/meshnode
+    fi
+    export MESHNODE
+}
+
+# Replaces this shell by a command in a network that has only loopback. Every process that it starts ends with it.
+isolated() { # command...
+    as_root=
+    [ "$(id -u)" -eq 0 ] || as_root=--map-root-user
+    PATH=$PATH:/usr/sbin:/sbin exec unshare --net --pid --kill-child --mount-proc ${as_root:+"$as_root"} \
+        sh -c 'ip link set lo up && "$@"; exit $?' sh "$@"
 }

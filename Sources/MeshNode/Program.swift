@@ -98,6 +98,7 @@ struct Program {
             case .federationRevoke: try RevokeCommand.run(invocation)
             case .federationRollover: try RolloverCommand.run(invocation)
             case .federationSiteRoot: try SiteRootCommand.run(invocation)
+            case .globusSetup: try GlobusSetupCommand.run(invocation)
             case .globusRegister: try GlobusRegisterCommand.run(invocation)
             case .globusCheck: try GlobusCheckCommand.run(invocation)
             case .completions: try CompletionsCommand.run(invocation)

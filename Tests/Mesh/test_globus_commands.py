@@ -2,13 +2,17 @@
 
 import json
 import pathlib
+import re
+from collections.abc import Callable
 
+import globus_sdk.gare
+import httpx
 import pytest
 
 from certificates import Authority
 from globus_emulation import CLIENT, ENDPOINT, SECRET, Emulation, emulation
-from harness import run
-from nodes import serving, write_configuration
+from harness import ROOT, run
+from nodes import TOKENS, serving, write_configuration
 from processes import free_port, wait_for
 from stub import CHAT_MODEL, Stub
 
@@ -16,6 +20,8 @@ OTHER = "33333333-3333-4333-8333-333333333333"
 NAMES = ["meshnode_inference", "meshnode_status"]
 CHECK_SECONDS = 90
 START_SECONDS = 20
+COMPUTE = "https://auth.globus.org/scopes/facd7ccc-c5f4-42aa-916b-a0e270e2c2a9/all"
+CHAT = {"model": CHAT_MODEL, "messages": [{"role": "user", "content": "Hello."}]}
 
 
 def configure(folder: pathlib.Path, globus: Emulation, server: int, endpoint: str = ENDPOINT, secret: str = SECRET,
@@ -30,6 +36,28 @@ def configure(folder: pathlib.Path, globus: Emulation, server: int, endpoint: st
     return write_configuration(
         folder, identity, "tests", models=[model],
         globusCompute={"clientId": CLIENT, "secretFile": str(secret_file), "services": services})
+
+
+def change(path: pathlib.Path, edit: Callable[[dict], None]) -> None:
+    fields = json.loads(path.read_text())
+    edit(fields)
+    path.write_text(json.dumps(fields))
+
+
+def with_login(path: pathlib.Path, globus: Emulation, **more: object) -> pathlib.Path:
+    login = {"clientId": CLIENT, "secretFile": str(path.with_name("secret")), "services": {"auth": globus.url, "groups": globus.url}}
+    change(path, lambda fields: fields.update(models=[], authentication={"globus": {**login, **more}}))
+    return path
+
+
+def client_token(globus: Emulation, scope: str, client: str = CLIENT) -> dict[str, str]:
+    answer = httpx.post(f"{globus.url}/v2/oauth2/token", auth=(client, SECRET), data={"grant_type": "client_credentials", "scope": scope})
+    return {"Authorization": f"Bearer {answer.json()['access_token']}"}
+
+
+def ask(path: pathlib.Path, route: str, body: dict | None = None, headers: dict | None = None) -> httpx.Response:
+    return httpx.request("POST" if body else "GET", f"http://{json.loads(path.read_text())['listen']['api']}{route}", json=body,
+                         headers=headers or {"Authorization": f"Bearer {TOKENS['user']}"}, timeout=CHECK_SECONDS)
 
 
 @pytest.fixture
@@ -96,8 +124,85 @@ def test_check_beside_the_node(tmp_path: pathlib.Path, globus: Emulation, stub: 
     kept = tmp_path / "other-o1-state/globus-functions.json"
     with serving(path):
         wait_for("the node has registered its functions", kept.exists, START_SECONDS)
-        assert "the node is reached from there" in check(path)[3]["says"]
-    assert not register(path)["meshnode_inference"]["new"]
+        assert "streamed to this node" in check(path)[4]["says"]
+        assert not register(path)["meshnode_inference"]["new"]
+
+        old = register(path)["meshnode_inference"]["id"]
+        register(path, "--force")
+        httpx.delete(f"{globus.url}/v2/functions/{old}", headers=client_token(globus, COMPUTE)).raise_for_status()
+        wait_for("the node uses the new id", lambda: ask(path, "/v1/chat/completions", CHAT).is_success, START_SECONDS)
+
+
+def test_check_finds_a_callback_that_leads_elsewhere(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
+    path = configure(tmp_path, globus, stub.port)
+    change(path, lambda fields: fields["globusCompute"].update(callbackURL=globus.url))
+    register(path)
+    with serving(path):
+        step = failed_step(path)
+    assert "did not reach this node" in step["says"] and "callbackURL" in step["advice"]
+
+
+def test_check_runs_every_function(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
+    path = configure(tmp_path, globus, stub.port, status={}, batch={"directories": [str(tmp_path)]})
+    register(path)
+    steps = {step["step"]: step["says"] for step in check(path)}
+    assert steps["status"] == "running" and "the batch function runs" in steps["batches"]
+    assert f"{CLIENT}@clients.auth.globus.org" in steps["token"]
+    assert failed_step(configure(tmp_path, globus, stub.port, status={"function": OTHER}))["step"] == "status"
+
+
+@pytest.mark.parametrize("status, body, shown", [
+    (422, {"reason": "Ignoring start request for untrusted identity."}, "untrusted identity"),
+    (403, {"code": "AuthPolicyFailed", "authorization_parameters": {"session_required_policies": [OTHER]}}, OTHER)])
+def test_check_shows_why_globus_refuses(tmp_path: pathlib.Path, globus: Emulation, status: int, body: dict, shown: str):
+    path = configure(tmp_path, globus, 9)
+    register(path)
+    globus.fault(match={"route": "submit"}, status=status, body=body, times=1)
+    assert shown in failed_step(path)["says"]
+
+
+def test_setup_adds_what_is_missing(tmp_path: pathlib.Path, globus: Emulation):
+    path = with_login(configure(tmp_path, globus, 9), globus)
+    assert "does not exist" in failed_step(path)["says"]
+    scope = {"name": "n", "description": "d", "scope_suffix": "action_all", "dependent_scopes": [{"scope": OTHER}]}
+    httpx.post(f"{globus.url}/v2/api/clients/{CLIENT}/scopes", json={"scope": scope}, auth=(CLIENT, SECRET)).raise_for_status()
+    assert "groups cannot be read" in failed_step(path)["says"]
+    setup = ["globus", "setup", "--client-id", CLIENT, "--secret-file", tmp_path / "secret", "--auth-url", globus.url,
+             "--directory", tmp_path / "made"]
+    for _ in range(2):
+        result = run(*setup)
+        assert result.returncode == 0 and SECRET not in result.stdout, result
+    assert [entry["route"] for entry in globus.requests()].count("create_client") == 1
+    assert f"depends on {OTHER}, Globus Groups" in check(path)[1]["says"]
+    for more, said in [(["--model", "m"], "--scheduler"), (["--scheduler", "pbs", "--model", "m"], "--account is missing"),
+                       (["--scheduler", "pbs", "--model", "m; id"], "invalid --model")]:
+        result = run(*setup, *more)
+        assert result.returncode == 2 and said in result.stderr, result
+
+
+def test_policies_at_login_and_for_service_accounts(tmp_path: pathlib.Path):
+    scope = f"https://auth.globus.org/scopes/{CLIENT}/action_all"
+    users = [{"username": "ann@anl.gov", "sub": ENDPOINT, "tokens": [{"token": "token-of-ann", "client": CLIENT}]}]
+    with emulation(tmp_path, users=users, clients=[{"id": name, "secret": SECRET} for name in (CLIENT, OTHER)]) as globus:
+        path = with_login(configure(tmp_path, globus, 9), globus, policies=[OTHER], nativeClientId=OTHER)
+        change(path, lambda fields: fields.update(access={"site": {"users": [f"{CLIENT}@clients.auth.globus.org"]}}))
+        with serving(path):
+            known = wait_for("the node", lambda: ask(path, "/.well-known/meshnode"), START_SECONDS)
+            assert known.json()["authentication"]["session_required_policies"] == [OTHER]
+            login = run("login", "--no-browser", "--node", known.url.copy_with(path=""), environment={"XDG_CONFIG_HOME": str(tmp_path)})
+            assert f"session_required_policies={OTHER}" in login.stdout
+            refused = ask(path, "/v1/models", headers={"Authorization": "Bearer token-of-ann"})
+            wanted = globus_sdk.gare.to_gare(refused.json()).authorization_parameters
+            assert (refused.status_code, wanted.session_required_policies, wanted.required_scopes) == (403, [OTHER], [scope])
+            assert ask(path, "/v1/models", headers=client_token(globus, scope)).status_code == 200
+            assert ask(path, "/v1/models", headers=client_token(globus, scope, OTHER)).status_code == 403
+
+
+def test_a_topology_has_no_real_endpoint(tmp_path: pathlib.Path):
+    real = f'endpoint: "{ENDPOINT}", server: {{ url: "http://127.0.0.1:8000" }},'
+    (tmp_path / "real.json5").write_text(re.sub(r"emulated: .*", real, (ROOT / "topology/globus.json5").read_text(), count=1))
+    result = run("check", tmp_path / "real.json5")
+    assert result.returncode == 2 and "meshnode serve" in result.stderr, result
 
 
 def test_check_of_functions_for_old_workers(tmp_path: pathlib.Path, stub: Stub):

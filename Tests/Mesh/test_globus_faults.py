@@ -1,5 +1,6 @@
 """What goes wrong between a node and Globus, and that nothing of it stays: no task, no callback, no connection."""
 
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -75,10 +76,11 @@ def site(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
         services = {"auth": globus.url, "groups": globus.url, "compute": globus.url}
         models = [{"id": name, "backend": {
             "kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": f"http://127.0.0.1:{stub.port}"},
-            "upstreamModel": CHAT_MODEL, "slots": 64}} for name in ("stubbed", "refused", "counted")]
+            "upstreamModel": CHAT_MODEL, "slots": 64}} for name in ("stubbed", "refused", "counted", "locked", "keyless")]
+        models[-1]["backend"]["server"]["keyEnvironment"] = "NO_SUCH_KEY"
         models += [{"id": name, "backend": {
             "kind": "globusCompute", "endpoint": ENDPOINT, "style": "first", "function": ids[name], "apiPort": stub.port,
-            "deadlineSeconds": 6 if name == "endless" else 8, "slots": 4}} for name in sources]
+            "deadlineSeconds": 6 if name == "endless" else 60, "slots": 4}} for name in sources]
         configuration = write_configuration(
             folder, identity, "tests", models=models,
             health={"intervalSeconds": 0.5},
@@ -131,6 +133,8 @@ def leaves_nothing(site: Site):
     {"match": {"route": "submit"}, "closeBefore": True, "times": 1},
     {"match": {"route": "submit"}, "closeAfter": True, "times": 1},
     {"match": {"route": "submit"}, "status": 401, "times": 1},
+    {"match": {"route": "submit"}, "status": 422, "times": 1, "body": {
+        "reason": "(MessageSystemExit) Another instance of this endpoint is running. Refusing to start."}},
     {"match": {"route": "batch_status"}, "status": 500, "times": 2},
     {"match": {"route": "batch_status"}, "closeBefore": True, "times": 2},
     {"match": {"route": "submit"}, "delaySeconds": 1.5, "times": 1},
@@ -176,6 +180,27 @@ def test_failures_in_a_row_are_a_state_and_a_users_own_deadline_is_none(site: Si
     wait_for("the catalog says failed", lambda: site.state("counted") == "failed", START_SECONDS)
     assert site.chat("counted").status_code == 503
     assert site.chat().status_code == 200, "another model at the same endpoint goes on"
+
+
+@pytest.mark.parametrize("model, reason", [("locked", "refuses the site's own key"), ("keyless", "NO_SUCH_KEY holds no key")])
+def test_a_bad_key_is_the_sites_failure(site: Site, model: str, reason: str):
+    answer = site.chat(model, stub_status=401)
+    assert answer.status_code == 502 and reason in answer.text
+    assert f"model={model} endpoint={ENDPOINT} request={answer.headers['X-Request-Id']}" in answer.text
+    wait_for("the catalog says failed", lambda: site.state(model) == "failed", START_SECONDS)
+    again = site.chat(model)
+    assert again.status_code == 503 and reason in again.text
+
+
+def test_a_function_without_a_start_frame_is_judged_by_its_endpoint(site: Site):
+    site.globus.fault(match={"route": "submit"}, lostTask=True, times=1)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(site.chat, "raising")
+        wait_for("the task", lambda: site.gauge("meshnode_globus_callbacks") == 1, START_SECONDS)
+        site.globus.fault(endpoint=ENDPOINT, state="offline")
+    assert waiting.result().status_code == 503 and "Retry-After" in waiting.result().headers
+    site.globus.heal()
+    wait_for("the model is back", lambda: site.state("raising") == "running", QUIET_SECONDS)
 
 
 def test_a_function_that_raises(site: Site):

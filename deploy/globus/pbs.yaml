@@ -1,24 +1,29 @@
 # An endpoint of Globus Compute for one model on PBS Professional or OpenPBS: a job with vLLM on one node, and workers beside it that pass requests to
 # it.
-# It goes to ~/.globus_compute/NAME/user_config_template.yaml.j2. Yours to change: what is in CAPITALS, `select_options` and `walltime`.
+# `meshnode globus setup` fills it in. By hand, change what is in CAPITALS, the number of GPUs, and `walltime` with `drain_period`.
+# Needs globus-compute-endpoint 4.8.0 and Python 3.10, or newer.
 
 # The endpoint itself stays; jobs end by max_idletime.
 idle_heartbeats_soft: 0
 
 engine:
   type: GlobusComputeEngine
-  # Requests at once: `slots` of the backend in node.json5, and one for its status. They wait more than they work.
+  # The model's id in node.json5, with "-" for all but letters, digits, "." and "_". The node finds the job by it.
+  label: "LABEL"
+  # Seconds after which the workers take no new task: the walltime, less 30 minutes to load the model and 30 for the last answers.
+  drain_period: 39600
+  # Requests at once: `slots` of the backend in node.json5, and one spare. They wait more than they work.
   max_workers_per_node: 33
   cores_per_worker: 0.1
   encrypted: true
   job_status_kwargs:
-    # Seconds without a request after which a job is given back.
+    # Seconds without a request after which a job is given back: `jobIdleSeconds` of the backend in node.json5.
     max_idletime: 7200
 
   provider:
     type: PBSProProvider
-    account: ACCOUNT
-    queue: QUEUE
+    account: "ACCOUNT"
+    queue: "QUEUE"
     cpus_per_node: 32
     select_options: ngpus=4
     # Such as: "#PBS -l filesystems=home:scratch"
@@ -30,15 +35,21 @@ engine:
     min_blocks: 0
     max_blocks: 1
 
-    # The environment needs globus-compute-endpoint and vllm, and Python 3.9 or newer. Servers that MESHNODE_SERVERS does not name
-    # are not asked, whatever a task says. The workers begin when vLLM answers; where it ends, the job does.
+    # The environment needs globus-compute-endpoint and vllm. Each job makes its own key, which keeps other users of the node out.
+    # Servers that MESHNODE_SERVERS does not name are not asked, whatever a task says. The workers begin when vLLM answers. When it
+    # ends, the job does, and its last words become the model's reason.
     worker_init: |
-      source ENVIRONMENT/bin/activate
-      export VLLM_API_KEY=$(cat "$HOME/vllm.key")
+      source ENVIRONMENT/bin/activate || exit 1
+      export VLLM_API_KEY=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')
       export MESHNODE_SERVERS="http://127.0.0.1:8000 VLLM_API_KEY"
-      vllm serve MODEL --host 127.0.0.1 --port 8000 --tensor-parallel-size 4 > "$HOME/vllm-$PBS_JOBID.log" 2>&1 &
-      server=$!
-      until curl -fs http://127.0.0.1:8000/health; do
-        kill -0 $server || exit 1
+      job=$BASHPID
+      log="$HOME/vllm-$PBS_JOBID.log"
+      (
+        vllm serve MODEL --host 127.0.0.1 --port 8000 --tensor-parallel-size 4 > "$log" 2>&1
+        echo "vLLM ended with status $?: $(tail -n 1 "$log")" >&2
+        kill $job
+      ) &
+      until curl -fs --noproxy '*' --max-time 5 -o /dev/null http://127.0.0.1:8000/health; do
+        [ $SECONDS -lt 1800 ] || { echo "vLLM did not answer within 30 minutes" >&2; exit 1; }
         sleep 2
       done

@@ -31,13 +31,33 @@ extension NodeAPI {
                 APIError(401, type: "authentication_error", code: "invalid_token", "this token is not known here"),
                 error: "invalid_token")
         case .refused(let refusal):
-            let error = APIError(
+            var error = APIError(
                 refusal.status, type: refusal.status == 401 ? "authentication_error" : "permission_error",
                 code: refusal.code, refusal.message)
+            if ["policy_not_met", "insufficient_scope", "consent_required"].contains(refusal.code) {
+                error.loginRequirements = loginRequirements(refusal.message, needsLogin: refusal.code == "policy_not_met")
+            }
             throw refusal.status == 401 ? challenged(error, error: "invalid_token", scope: refusal.scope) : error
         case .unavailable(let seconds, let message):
             throw APIError(
                 503, type: "server_error", code: "authentication_unavailable", message, retryAfterSeconds: seconds)
+        }
+    }
+
+    /// A Globus Auth Requirements Error, by which Globus's SDKs log their user in again.
+    ///
+    /// - Parameter needsLogin: consent alone does not help.
+    private func loginRequirements(_ message: String, needsLogin: Bool) -> String? {
+        guard let login = facts.login, let scope = login.scope else { return nil }
+        return JSONWriter.object {
+            $0.field("code", needsLogin ? "AuthorizationRequired" : "ConsentRequired")
+            $0.key("authorization_parameters")
+            $0.object {
+                $0.field("session_message", message)
+                $0.field("required_scopes", [scope])
+                if !login.policies.isEmpty { $0.field("session_required_policies", login.policies) }
+                if needsLogin { $0.field("prompt", "login") }
+            }
         }
     }
 
@@ -92,7 +112,11 @@ extension NodeAPI {
             let refusal = facts.rules.refusal(of: caller?.user.identity, nowSeconds: needs.nowSeconds)
         else { return }
         router.counters.forbidden.add(1, ordering: .relaxed)
-        throw APIError(403, type: "permission_error", code: "access_denied", "\(refusal)")
+        var error = APIError(403, type: "permission_error", code: "access_denied", "\(refusal)")
+        if refusal.part == .authenticationAge, caller?.user.identity.isProgram == false {
+            error.loginRequirements = loginRequirements(error.message, needsLogin: true)
+        }
+        throw error
     }
 
     /// Whether the caller may use a model anywhere, with the key that was brought.

@@ -11,10 +11,14 @@ public struct LoginFacts: Sendable, Equatable {
     public var isShared: Bool
     /// The public client that `meshnode login` uses.
     public var nativeClientID: String?
+    /// Globus authentication policies that a login must meet.
+    public var policies: [String]
 
     public init(
-        authorizationServer: String, scope: String? = nil, isShared: Bool = false, nativeClientID: String? = nil
+        authorizationServer: String, scope: String? = nil, isShared: Bool = false, nativeClientID: String? = nil,
+        policies: [String] = []
     ) {
+        self.policies = policies
         self.authorizationServer = authorizationServer
         self.scope = scope
         self.isShared = isShared
@@ -37,6 +41,7 @@ extension NodeAPI {
                 $0.field("methods", facts.login == nil ? ["bearer"] : ["bearer", "globus"])
                 $0.field("authorizationServer", facts.login?.authorizationServer)
                 $0.field("nativeClientId", facts.login?.nativeClientID)
+                $0.field("session_required_policies", facts.login?.policies ?? [])
                 $0.key("scopes")
                 $0.array { list in
                     for entry in scopes {

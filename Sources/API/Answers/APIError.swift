@@ -23,6 +23,8 @@ public struct APIError: Error, Sendable {
     public var allow: String?
     /// What `WWW-Authenticate` says (RFC 6750 §3, RFC 9728 §5.1); nil: `Bearer` for a 401, nothing for others.
     public var challenge: String?
+    /// A JSON object whose members stand beside `error`: Globus's form of what a new login must bring.
+    var loginRequirements: String?
 
     public init(
         _ status: Int, type: String = "invalid_request_error", code: String?, parameter: String? = nil, _ message: String,
@@ -79,6 +81,11 @@ public struct APIError: Error, Sendable {
     var body: String { body(.openAI) }
 
     func body(_ dialect: Dialect) -> String {
+        guard let loginRequirements else { return plainBody(dialect) }
+        return "\(plainBody(dialect).dropLast()),\(loginRequirements.dropFirst())"
+    }
+
+    private func plainBody(_ dialect: Dialect) -> String {
         if dialect == .first { return firstBody }
         let eta = tellsEta ? #","eta_seconds":\#(etaSeconds.map(JSONWriter.number) ?? "null")"# : ""
         return dialect.error(

@@ -12,13 +12,17 @@ extension NodeAPI {
         guard callback.take() else {
             return await refuse(exchange, 409, "callback_taken", "this task's answer was brought already")
         }
+        // Before its first frame is read: a task whose client has gone is cut at once, and still shows that there is a worker.
+        callback.started()
         let cutter = StreamCutter(exchange.stream)
         callback.answer.onAbandoned { cutter.cut() }
         do throws(HTTPSyntaxError) {
             try await read(exchange, into: callback)
         } catch {
             callback.answer.end(
-                TransportError(.protocolViolation, "what the function sent is not an answer: \(error.reason)"))
+                error.status == 499
+                    ? TransportError(.connectionLost, "the worker at the endpoint ended before its answer did")
+                    : TransportError(.protocolViolation, "the function sent an invalid answer: \(error.reason)"))
             // Told before its connection closes: it then stops its own request at once.
             return await refuse(exchange, error.status == 499 ? 400 : error.status, "bad_answer", error.reason)
         }
@@ -82,13 +86,12 @@ extension NodeAPI {
             value = try WireJSON.parse(payload)
         } catch { throw HTTPSyntaxError(status: 400, reason: "a frame is no JSON") }
         switch kind {
-        case .started: callback.started()
         case .head:
             let head = AnswerFields.head(
                 status: value["status"]?.integer, contentType: value["contentType"]?.text,
                 retryAfter: value["retryAfter"]?.integer)
             guard let head else { throw HTTPSyntaxError(status: 400, reason: "the head has no status") }
-            guard callback.answer.begin(head) else {
+            guard callback.begin(head) else {
                 throw HTTPSyntaxError(status: 409, reason: "nobody waits for this answer any more")
             }
         case .end:
@@ -98,18 +101,9 @@ extension NodeAPI {
             callback.answer.end()
         case .error:
             let message = value["message"]?.text ?? "the function could not go on"
-            failAnswer(callback, code: value["code"]?.text ?? "upstream_broken", message)
-        case .data: break
+            callback.fail(TaskFailure(functionCode: value["code"]?.text ?? "upstream_broken", message: message))
+        case .started, .data: break
         }
-    }
-
-    /// What the function reports as broken: a status where nothing was sent yet, else the stream's end.
-    private func failAnswer(_ callback: Callback, code: String, _ message: String) {
-        let status = code == "upstream_timeout" ? 504 : 502
-        let error = APIError(status, type: "server_error", code: String(code.prefix(64)), String(message.prefix(1024)))
-        let head = AnswerChannel.Head(
-            status: status, contentType: "application/json", isPlaceFault: code == "upstream_unreachable")
-        callback.answer.fail(head, body: error.body, else: error.message)
     }
 
     func refuse(_ exchange: HTTPExchange, _ status: Int, _ code: String, _ message: String) async {

@@ -1,6 +1,10 @@
 /// A route of the emulated services; the raw value is its name in faults and in the log.
 enum GlobusRoute: String, CaseIterable {
     case introspect, token, revoke, authorize, userinfo
+    case scopes
+    case createScope = "create_scope"
+    case updateScope = "update_scope"
+    case createClient = "create_client"
     case groups
     case version, endpoint, status
     case allowedFunctions = "allowed_functions"
@@ -13,7 +17,7 @@ enum GlobusRoute: String, CaseIterable {
     /// `auth`, `groups` or `compute`.
     var service: String {
         switch self {
-        case .introspect, .token, .revoke, .authorize, .userinfo: "auth"
+        case .introspect, .token, .revoke, .authorize, .userinfo, .scopes, .createScope, .updateScope, .createClient: "auth"
         case .groups: "groups"
         default: "compute"
         }
@@ -40,6 +44,10 @@ enum GlobusRoute: String, CaseIterable {
         ("GET", ["v2", "oauth2", "authorize"], .authorize),
         ("GET", ["v2", "oauth2", "userinfo"], .userinfo),
         ("POST", ["v2", "oauth2", "userinfo"], .userinfo),
+        ("GET", ["v2", "api", "scopes"], .scopes),
+        ("POST", ["v2", "api", "clients", "*", "scopes"], .createScope),
+        ("PUT", ["v2", "api", "scopes", "*"], .updateScope),
+        ("POST", ["v2", "api", "clients"], .createClient),
         ("GET", ["v2", "groups", "my_groups"], .groups),
         ("GET", ["v2", "version"], .version),
         ("GET", ["v2", "endpoints", "*"], .endpoint),

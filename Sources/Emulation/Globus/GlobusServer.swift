@@ -57,6 +57,7 @@ final class GlobusServer {
         case .revoke: return auth.revoke(request)
         case .authorize: return auth.authorize(request)
         case .userinfo: return auth.userInfo(request)
+        case .scopes, .createScope, .updateScope, .createClient: return auth.manage(route, request)
         case .groups: return auth.myGroups(request)
         default: break
         }

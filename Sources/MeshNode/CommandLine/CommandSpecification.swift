@@ -32,6 +32,7 @@ enum CommandName: String, CaseIterable, Sendable {
     case federationRevoke = "federation revoke"
     case federationRollover = "federation rollover"
     case federationSiteRoot = "federation site-root"
+    case globusSetup = "globus setup"
     case globusRegister = "globus register"
     case globusCheck = "globus check"
     case completions, manual
@@ -369,13 +370,16 @@ extension CommandSpecification {
                 + "Needs the role operator.",
             positionals: [ownedSite],
             options: [.siteRoot, .removed, .directory, .passphraseFile, .keyURI] + asking),
+        GlobusSetupCommand.specification,
         CommandSpecification(
             name: .globusRegister, summary: "register our functions with Globus Compute, once",
             discussion: "Their ids are kept in the node's state directory; a second run registers nothing new.",
             options: [.config, .isPublic, .group, .oldWorkers, .force, .json]),
         CommandSpecification(
             name: .globusCheck, summary: "try what requests through Globus Compute need, step by step",
-            discussion: "Token, endpoints, functions, a task, one token of each model; exit 1 if a step fails.",
+            discussion:
+                "Token, scope, endpoints, every function, and one answer of each model through the running node's callback. "
+                + "It starts a job where none runs. Exit 1 if a step fails.",
             options: [.config, .taskTimeout, .json]),
         CommandSpecification(
             name: .completions, summary: "print a shell's completions: bash, zsh or fish",

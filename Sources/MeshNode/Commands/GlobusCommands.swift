@@ -49,7 +49,9 @@ enum GlobusRegisterCommand {
         for row in rows {
             table.add([row.name, row.id, row.new ? "registered" : "registered before; --force does it anew"])
         }
-        Output.write(table.text + "An endpoint with a list of allowed_functions needs these ids in it.\n")
+        Output.write(
+            table.text
+                + "An endpoint with a list of allowed_functions needs these ids in it. A running node uses them at once.\n")
     }
 }
 

@@ -86,10 +86,20 @@ final class GlobusSite: Sendable {
         settings.resourceSpecification = globus.resourceSpecification
         settings.userRuntime = globus.userRuntime
         settings.deadlineSeconds = globus.deadlineSeconds
+        settings.startSeconds = globus.startSeconds
+        settings.jobIdleSeconds = globus.jobIdleSeconds
+        settings.model = model.id
+        settings.upstreamModel = globus.upstreamModel ?? model.id
+        settings.embedsOnly = model.description.capabilities.map { $0.contains(.embeddings) && !$0.contains(.chat) } ?? false
         let log = log
         return GlobusBackend(
             settings: settings, function: globus.function ?? store.identifier(of: inference), service: service,
-            callbacks: callbacks, log: { log.warnSeldom("task \($0.prefix(40))", $0) })
+            callbacks: callbacks,
+            log: {
+                log.warnSeldom(
+                    "task \(model.id) \($0.prefix(14)) \($0.split(separator: " reason=").dropFirst().joined().prefix(60))",
+                    $0)
+            })
     }
 
     /// What this site lets others do while its nodes are away.
@@ -118,6 +128,8 @@ final class GlobusSite: Sendable {
         else { return nil }
         var settings = settings(endpoint: offer.endpoint, style: .meshnode)
         settings.serverJSON = WireJSON.write(server, style: .compact)
+        settings.model = variant.id
+        settings.upstreamModel = offer.upstreamModel
         settings.endpointConfig = offer.endpointConfig
         settings.resourceSpecification = offer.resourceSpecification
         settings.userRuntime = offer.userRuntime
@@ -174,6 +186,26 @@ final class GlobusSite: Sendable {
         }
     }
 
+    /// Follows what `meshnode globus register` and `meshnode globus check` write into the state directory.
+    func followCommands(for backends: [GlobusBackend]) {
+        let ours = backends.filter { backend in
+            let model = configuration.models.first { $0.id == backend.settings.model }
+            return if case .globusCompute(let globus) = model?.backend { globus.function == nil } else { false }
+        }
+        Task.detached { [self] in
+            var stamp: FileStamp?
+            var check = CallbackCheck.Receiver(directory: configuration.stateDirectory, callbacks: callbacks)
+            while (try? await Task.sleep(for: .seconds(1))) != nil {
+                check.poll()
+                let current = FileStamp(store.path)
+                guard current != stamp else { continue }
+                stamp = current
+                guard let identifier = store.identifier(of: inference) else { continue }
+                for backend in ours { backend.useFunction(identifier) }
+            }
+        }
+    }
+
     private func register(_ backends: [GlobusBackend], _ others: [FunctionStore.Function]) async -> Bool {
         do {
             if !backends.isEmpty {
@@ -199,19 +231,26 @@ final class GlobusSite: Sendable {
     /// What the status function of one endpoint is asked, and when; nil where none is wanted.
     ///
     /// - Parameter models: those with the same `status` at the same endpoint: one task tells of them all.
-    func status(_ models: [(name: String, globus: GlobusComputeBackend)]) -> StatusOrder? {
+    func status(_ models: [(id: String, name: String, globus: GlobusComputeBackend)]) -> StatusOrder? {
         guard let globus = models.first?.globus, globus.status.isOn else { return nil }
         let store = store
         let given = globus.status.function
-        let servers = models.map { model in
+        let endpoint = globus.status.endpoint ?? globus.endpoint
+        // A login node does not reach a server on a compute node's loopback.
+        let reachable = models.filter {
+            endpoint == globus.endpoint || $0.globus.serverURL.flatMap { WebAddress($0) }?.isLoopback == false
+        }
+        let servers = reachable.map { model in
             #"\#(Self.serverJSON(model.globus).dropLast()),"models":[\#(Quoting.json(model.name))]}"#
         }
-        let endpoint = globus.status.endpoint ?? globus.endpoint
+        let labels = models.map { EndpointFiles.label(of: $0.id).replacing(".", with: "[.]") }.joined(separator: "|")
+        let names = models.map { Quoting.json($0.name) }.joined(separator: ",")
+        let jobs = #"{"match":"^parsl[.](\#(labels))-HighThroughputExecutor[.]","models":[\#(names)]}"#
         return StatusOrder(
             endpoint: endpoint,
             function: { given ?? store.identifier(of: .status) },
             orderJSON: globus.status.order
-                ?? #"{"version":1,"scheduler":"auto","servers":[\#(servers.joined(separator: ","))]}"#,
+                ?? #"{"version":1,"scheduler":"auto","jobs":[\#(jobs)],"servers":[\#(servers.joined(separator: ","))]}"#,
             intervalSeconds: globus.status.intervalSeconds,
             isEndpointOfModels: configuration.models.contains { $0.runs(at: endpoint) })
     }

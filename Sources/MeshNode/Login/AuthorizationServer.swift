@@ -30,10 +30,11 @@ struct AuthorizationServer: Sendable {
 
     /// What the user opens.
     func authorizationURL(
-        scopes: [String], redirect: String, state: String, verifier: String, signInAnew: Bool
+        scopes: [String], redirect: String, state: String, verifier: String, signInAnew: Bool, policies: [String] = []
     ) -> String {
         var options = LoginOptions()
         options.offline = true
+        options.requiredPolicies = policies
         if signInAnew { options.prompt = "login" }
         return login(scopes, redirect).authorizationURL(
             state: state, challenge: LoginChallenge.challenge(verifier), options: options)

@@ -6,6 +6,12 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
         var authorizationServer: String?
         var nativeClientId: String?
         var scopes: [SiteScope]?
+        var policies: [String]?
+
+        private enum CodingKeys: String, CodingKey {
+            case authorizationServer, nativeClientId, scopes
+            case policies = "session_required_policies"
+        }
     }
 
     var federation: String

@@ -84,7 +84,7 @@ struct Backends: Sendable {
             guard let group = groups[key], let first = group.first else { return nil }
             return WatchedEndpoint(
                 backend: first.backend, models: group.map(\.model), backends: group.map(\.backend),
-                status: site.status(group.map { ($0.model.upstreamModel, $0.configured) }))
+                status: site.status(group.map { ($0.model.id, $0.model.upstreamModel, $0.configured) }))
         }
     }
 

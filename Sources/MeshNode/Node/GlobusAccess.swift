@@ -1,13 +1,17 @@
 import API
 import Globus
 import Gossip
+import Routing
 import Transport
 
 /// What a node asks of Globus Auth: whose token it is, and logins at its own page.
 struct GlobusAccess: Sendable {
     let introspector: TokenIntrospector
     let webLogin: (any WebLoginFlow)?
+    /// Users that access rules name one by one. Service accounts among them need not meet the policies, which only a login can.
+    let namedUsers = Snapshot(Set<String>())
     private let scope: String
+    private let policies: [String]
 
     /// - Throws: exit 1 and one line when the client's secret cannot be read.
     init(_ globus: GlobusConfiguration, proxy: HTTPProxy?) throws(CommandFailure) {
@@ -20,6 +24,8 @@ struct GlobusAccess: Sendable {
         let client = GlobusClient(clientID: globus.clientID, secret: secret.read)
         var introspection = IntrospectionSettings(client: client, scope: globus.scope)
         introspection.policies = globus.policies
+        introspection.policiesForServiceAccounts = false
+        policies = globus.policies
         introspection.preferredDomains = globus.preferredDomains
         introspection.groups = globus.groups
         introspection.cacheSeconds = UInt64(globus.cacheSeconds)
@@ -37,7 +43,15 @@ struct GlobusAccess: Sendable {
     }
 
     func introspect(_ token: [UInt8], from client: String?) async -> UserIntrospection {
-        await Self.introspect(token, from: client, introspector, scope: scope)
+        let found = await Self.introspect(token, from: client, introspector, scope: scope)
+        guard case .active(let user) = found, user.isServiceAccount, !policies.allSatisfy(user.policies.contains),
+            namedUsers.current.isDisjoint(with: [user.subject, user.username])
+        else { return found }
+        return .refused(
+            AuthenticationRefusal(
+                status: 403, code: "policy_not_met",
+                "a service account cannot meet this node's authentication policies: ask its operator to name \(user.username) in `access`"
+            ))
     }
 
     private static func introspect(

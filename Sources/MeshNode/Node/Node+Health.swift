@@ -31,7 +31,9 @@ extension Node {
         globus?.registerFunctions(
             for: backends.endpoints.flatMap(\.backends), needsStatus: backends.endpoints.contains { $0.status != nil },
             on: workers[0])
+        globus?.followCommands(for: backends.endpoints.flatMap(\.backends))
     }
+
     /// Says what this node does for its models.
     func attend(to models: [LocalModel]) {
         let (mesh, worker, starts, startsForOthers) = (mesh, workers[0], starts, startsForOthers)

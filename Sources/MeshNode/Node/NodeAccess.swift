@@ -40,8 +40,9 @@ struct NodeAccess: Sendable {
         login = configuration.authentication.globus.map {
             LoginFacts(
                 authorizationServer: $0.services.auth, scope: $0.wantedScope, isShared: $0.isShared,
-                nativeClientID: $0.nativeClientID)
+                nativeClientID: $0.nativeClientID, policies: $0.policies)
         }
+        adopt(configuration)
     }
 
     private static func globus(_ configuration: NodeConfiguration) throws(CommandFailure) -> GlobusAccess? {
@@ -49,10 +50,13 @@ struct NodeAccess: Sendable {
         return try GlobusAccess(globus, proxy: try configuration.proxy?.httpProxy())
     }
 
-    /// Knows the tokens of another configuration from now on.
-    func replaceTokens(with tokens: [TokenConfiguration]) {
-        self.tokens.replace(with: Self.digests(of: tokens))
-        authenticator.replaceTokens(with: StaticTokens(configured: tokens))
+    /// Knows the tokens and named users of another configuration from now on.
+    func adopt(_ configuration: NodeConfiguration) {
+        tokens.replace(with: Self.digests(of: configuration.tokens))
+        authenticator.replaceTokens(with: StaticTokens(configured: configuration.tokens))
+        let access = configuration.access
+        let rules = [access.federation, access.site, access.roles.operator, access.roles.viewer, access.roles.user]
+        globus?.namedUsers.replace(with: Set((rules + configuration.models.map(\.access)).flatMap { $0?.users ?? [] }))
     }
 
     private static func digests(of tokens: [TokenConfiguration]) -> [String: SHA256Digest] {

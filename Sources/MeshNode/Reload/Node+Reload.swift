@@ -48,7 +48,7 @@ extension Node {
         requestLog.adopt(next.log)
         connectionLimit.value = next.limits.connections
         bodyBudget.limit.value = next.limits.heldBodiesBytes
-        access.replaceTokens(with: next.tokens)
+        access.adopt(next)
         api.policy.replace(with: EntryPolicy(next))
         router.quotas?.replace(with: next.quotas)
         PolicyMarks.note(next, audit, log)

@@ -292,6 +292,10 @@ struct Observation: Equatable {
     var abilities = Abilities()
     /// It does not run, or may stop, and its server loads it for a request.
     var loadsOnRequest = false
+    /// Any admitted user's request may start it, unless the site has configured `start`.
+    var startsForAnyone = false
+    /// A start in progress cannot succeed any more.
+    var endsStart = false
     var engine: String?
     var engineVersion: String?
     var repository: String?

@@ -38,9 +38,8 @@ extension Router {
     func ended(_ error: TransportError?, _ inFlight: InFlightRequest, site: String) -> RoutingFailure? {
         if let block = inFlight.block { return RoutingFailure(block, at: me) }
         guard error?.code == .revoked else { return nil }
-        var failure = RoutingFailure(
+        let failure = RoutingFailure(
             .peerRevoked, status: 503, "the federation trusts the node at site \(site) no longer", retryAfterSeconds: 5)
-        failure.isPlaceFault = true
         return failure
     }
 

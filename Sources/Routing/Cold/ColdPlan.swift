@@ -32,7 +32,7 @@ enum ColdPlan: Equatable {
             let variant = candidate.variant
             switch variant.state {
             case .starting, .queued:
-                let seconds = (variant.etaSeconds ?? variant.start?.toldSeconds).map(believable)
+                let seconds = variant.awaitsWorker ? nil : (variant.etaSeconds ?? variant.start?.toldSeconds).map(believable)
                 if awaited.map({ seconds ?? usualSeconds < $0.seconds ?? usualSeconds }) ?? true {
                     awaited = (index, seconds)
                 }
@@ -64,4 +64,9 @@ enum ColdPlan: Equatable {
     }
 
     private static func key(_ model: String) -> UInt64 { UInt64(AffinityKey.tag(model)) &* 0xff51_afd7_ed55_8ccd }
+}
+
+extension Variant {
+    /// Whether its tasks wait at a Globus Compute endpoint, and nobody knows for how long.
+    var awaitsWorker: Bool { backend == "globusCompute" && state.isOnItsWay && stateReason != nil && (etaSeconds ?? 0) == 0 }
 }

@@ -112,29 +112,27 @@ extension LocalModel {
 
     /// A request of one token: behind Globus Compute or a FIRST gateway it is what makes the scheduler give a node.
     private func warmUp(_ failed: @escaping @Sendable (String) -> Void) {
-        let isEmbedding = variant.capabilities.value.map { $0.contains("embeddings") && !$0.contains("chat") } ?? false
-        let path: StaticString = isEmbedding ? "/v1/embeddings" : "/v1/chat/completions"
-        let body =
-            isEmbedding
-            ? #"{"model":"\#(jsonEscaped(upstreamModel))","input":"."}"#
-            : #"{"model":"\#(jsonEscaped(upstreamModel))","max_tokens":1,"messages":[{"role":"user","content":"."}]}"#
         switch backend {
         case .globus(let globus):
             do throws(RoutingFailure) {
-                let run = try globus.begin(
-                    path: path, body: body, isStream: false, requestID: "start-\(mesh_realtime_ns())", trace: nil,
-                    deadlineSeconds: globus.settings.deadlineSeconds)
-                Task { await globus.follow(run, isStream: false) }
+                let run = try globus.submitWarmUp()
+                Task.detached {
+                    _ = await globus.watchStart(of: run)
+                    await run.settled.value
+                    if let failure = run.callback.failure { failed(failure.message) }
+                }
             } catch { failed(error.message) }
         case .server(let server):
-            let target = server.basePath + path.description
+            let embedsOnly = variant.capabilities.value.map { $0.contains("embeddings") && !$0.contains("chat") } ?? false
+            let request = WarmUpRequest(model: upstreamModel, embedsOnly: embedsOnly)
+            let target = server.basePath + request.path.description
             spawn { context in
                 await server.credential?.prepare()
                 var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
                 if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
                 do throws(TransportError) {
                     let answer = try await context.pool.request(
-                        server.upstream, method: "POST", target: target, fields: fields, body: Array(body.utf8),
+                        server.upstream, method: "POST", target: target, fields: fields, body: Array(request.body.utf8),
                         limit: 1 << 20, deadline: context.loop.now &+ 3_600_000_000_000)
                     if answer.status == 401 || answer.status == 403 { failed("its server answered \(answer.status)") }
                 } catch {
@@ -143,5 +141,17 @@ extension LocalModel {
                 }
             }
         }
+    }
+}
+
+/// The cheapest request that a model answers.
+struct WarmUpRequest: Sendable {
+    let path: StaticString
+    let body: String
+
+    init(model: String, embedsOnly: Bool) {
+        path = embedsOnly ? "/v1/embeddings" : "/v1/chat/completions"
+        let input = embedsOnly ? #""input":".""# : #""max_tokens":1,"messages":[{"role":"user","content":"."}]"#
+        body = #"{"model":"\#(jsonEscaped(model))",\#(input)}"#
     }
 }

@@ -7,6 +7,8 @@ extension Router {
     private static let look: UInt64 = 200_000_000
     /// Times that a model which was believed to run, and did not, is waited for.
     private static let rounds = 4
+    /// The longest wait for what a site's warm-up task finds.
+    private static let warmUpSeconds = 15.0
 
     /// Goes on with a request for a model that runs nowhere, once it runs somewhere.
     ///
@@ -80,7 +82,7 @@ extension Router {
             let plan = wait.plan(candidates, for: request.needs, choice, site: me.site)
             let (index, seconds): (Int, Double?)
             switch plan {
-            case .none: return wait.told(failure)
+            case .none: return wait.told(explainNone(routes, request.needs, or: failure))
             case .wait(let found, let left): (index, seconds) = (found, left)
             case .start(let found, let left):
                 (index, seconds) = (found, left)
@@ -90,7 +92,18 @@ extension Router {
                 }
             }
             let site = candidates[index].node.siteName
-            let left = wait.waits(for: candidates[index].node, seconds: seconds, now: loop.now)
+            var left = wait.waits(for: candidates[index].node, seconds: seconds, now: loop.now)
+            let variant = candidates[index].variant
+            let waited = Double(loop.now &- min(request.startedAt, loop.now)) * 1e-9
+            if variant.awaitsWorker {
+                left = max(ColdPlan.usualSeconds - waited, 0)
+            } else if variant.backend == "globusCompute",
+                variant.state == .stopped || variant.state == .starting && variant.stateReason == nil,
+                waited < Self.warmUpSeconds
+            {
+                // The job may be there after all: the site's first task shows that within seconds.
+                left = 0
+            }
             if left * 1e9 >= Double(request.patience - min(loop.now, request.patience)) {
                 return .notYet(model, at: site, seconds)
             }
@@ -100,6 +113,17 @@ extension Router {
             }
             if let end = await rest(Self.look, request.inFlight) { return end }
         }
+    }
+
+    /// A model that failed while it was awaited is reported with its reason.
+    private func explainNone(_ routes: ModelRoutes, _ needs: RequestNeeds, or failure: RoutingFailure) -> RoutingFailure {
+        let failed = routes.candidates.first {
+            $0.variant.state == .failed && choice.exclusion(of: $0, for: needs, asIfRunning: true) == nil
+        }
+        guard let failed, let reason = failed.variant.stateReason else { return failure }
+        return RoutingFailure(
+            .noneRunning, status: 503, "no site runs \(routes.id) just now: it failed at \(failed.node.siteName): \(reason)",
+            retryAfterSeconds: Int(TaskHistory.retrySeconds))
     }
 
     /// Tells a client that waits for a stream what it waits for.

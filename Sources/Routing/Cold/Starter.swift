@@ -53,6 +53,8 @@ public final class Starter: Sendable {
         var isReleased = false
         /// What an operator said of keeping it running; nil: as its configuration has it.
         var pinned: Bool?
+        /// The latest look found that any user's request may start it.
+        var startsForAnyone = false
         var starts = 0
         var releases = 0
     }
@@ -65,16 +67,21 @@ public final class Starter: Sendable {
     /// Nanoseconds after a failed start in which there is no other.
     static let rest: UInt64 = 60_000_000_000
 
-    public init(_ settings: Settings) {
+    /// Whether the site has said for whom the model is started.
+    private let isConfigured: Bool
+
+    public init(_ settings: Settings, isConfigured: Bool = true) {
+        self.isConfigured = isConfigured
         self.settings = settings
         state = Locked(State(expectedSeconds: settings.expectedSeconds))
     }
 
     /// What the catalog says of it.
     public var offer: StartOffer {
-        let seconds = state.withLock { $0.expectedSeconds }
+        let (seconds, startsForAnyone) = state.withLock { ($0.expectedSeconds, $0.startsForAnyone) }
         return StartOffer(
-            sites: settings.sites, seconds: (seconds ?? StartOffer.usualSeconds).rounded(), isGuess: seconds == nil,
+            sites: startsForAnyone ? [StartOffer.any] : settings.sites,
+            seconds: (seconds ?? StartOffer.usualSeconds).rounded(), isGuess: seconds == nil,
             isKept: isKept)
     }
 
@@ -158,6 +165,7 @@ public final class Starter: Sendable {
     func seen(_ observation: Observation, now: UInt64) -> Observation {
         state.withLock { state in
             var seen = observation
+            state.startsForAnyone = observation.startsForAnyone && !isConfigured
             switch state.phase {
             case .none:
                 if observation.state == .running { seen.walltimeRemainingSeconds = left(state, seen, now) }
@@ -174,6 +182,10 @@ public final class Starter: Sendable {
                 return seen
             case .starting(let since):
                 let took = Double(now &- min(since, now)) * 1e-9
+                if observation.endsStart {
+                    state.phase = .none
+                    return seen
+                }
                 if observation.state == .running {
                     state.phase = .none
                     state.failuresInARow = 0
@@ -193,7 +205,7 @@ public final class Starter: Sendable {
                     return observation
                 }
                 // Until its server or scheduler has a word of its own.
-                if [.stopped, .offline, .unknown].contains(seen.state) { seen.state = .starting }
+                if [.stopped, .offline, .unknown].contains(seen.state) { (seen.state, seen.reason) = (.starting, nil) }
                 if seen.etaSeconds == nil { seen.etaSeconds = Self.left(state, since, now)?.rounded() }
                 return seen
             }

@@ -18,6 +18,12 @@ extension Router {
                     "site \(me.site) runs \(model.id) behind Globus Compute, which takes JSON only"))
         }
         let loop = request.loop
+        // It may have been queued for its slot since before the endpoint failed.
+        let history = backend.history
+        if let reason = history.failure(now: loop.now) {
+            return .failed(.stale("\(model.id) failed at site \(me.site): \(reason)"))
+        }
+        if history.isStalled { return .failed(noWorker(request, backend)) }
         let left = request.deadline == .max ? .infinity : Double(request.deadline &- min(loop.now, request.deadline)) / 1e9
         let run: GlobusBackend.Run
         do throws(RoutingFailure) {
@@ -29,49 +35,95 @@ extension Router {
             return .failed(error)
         }
         let held = HeldSlot(slot)
-        let isStream = request.isStream
         let outlives = model.outlivesClients
-        // Off the loops: reading a hostile result of many megabytes takes its time.
-        Task.detached {
-            await backend.follow(run, isStream: isStream)
+        Task.detached { [held = outlives ? held : nil] in
+            // A function that nobody can stop keeps its slot to its end.
+            if await !backend.watchStart(of: run), held != nil { await run.settled.value }
             withExtendedLifetime(held) {}
         }
-        let attempt = await relay(run, request, fields: fields)
+        let attempt = await relay(run, request, model, backend, fields: fields)
         switch attempt {
-        case .answered: run.task.settled()
+        case .answered:
+            backend.changeHistory { $0.onWorkerSeen(now: mesh_monotonic_ns()) }
+            run.task.settled()
         default:
             run.callback.answer.abandon()
-            // A function that nobody can stop is followed to its end, and keeps its slot so long; one that was not submitted is not.
-            if !outlives || run.task.taskID == nil { run.task.giveUp() }
+            // `watchStart` decides about a submitted task that has not started.
+            if run.task.taskID == nil || !outlives && run.callback.hasStarted { run.task.giveUp() }
         }
-        backend.note(attempt)
         withExtendedLifetime(held) {}
         return attempt
     }
 
+    private func noWorker(_ request: InferenceRequest, _ backend: GlobusBackend) -> RoutingFailure {
+        .stale("no worker at site \(me.site) takes tasks (\(backend.fields(request: request.requestID)))")
+    }
+
+    /// Waits for the head of a task's answer. The first-byte rule counts from the task's start.
+    ///
+    /// - Parameter wait: set once the task is known to have started.
+    private func head(
+        of run: GlobusBackend.Run, _ request: InferenceRequest, _ model: LocalModel, _ backend: GlobusBackend,
+        wait: inout FirstByteWait?
+    ) async throws(TransportError) -> AnswerChannel.Head {
+        let loop = request.loop
+        let began = loop.now
+        while true {
+            let before = loop.now
+            let deadline = wait?.deadline ?? min(before &+ 250_000_000, request.deadline)
+            let result: Result<AnswerChannel.Head, TransportError>
+            do throws(TransportError) {
+                result = .success(try await run.callback.answer.head(for: request.cancellation, deadline: deadline))
+            } catch { result = .failure(error) }
+            let expired = wait
+            if wait == nil, backend.expectsCallback, run.callback.hasStarted {
+                wait = firstByteWait(request, model.gate.load.firstByte, queues: false, now: before)
+            }
+            guard case .failure(let error) = result, error.code == .timedOut, loop.now < request.deadline else {
+                return try result.get()
+            }
+            if let expired {
+                if givesUp(error, expired, now: loop.now) { throw error }
+                wait?.waitsToTheLast()
+            } else if wait == nil, request.hasElsewhere || backend.expectsCallback {
+                // Globus Compute is down, or the user endpoint restarts.
+                let isUnsent = request.hasElsewhere && run.task.taskID == nil
+                if loop.now &- began >= (isUnsent ? UInt64(backend.settings.startSeconds * 1e9) : timeouts.firstByte) {
+                    throw error
+                }
+            }
+        }
+    }
+
     private func relay(
-        _ run: GlobusBackend.Run, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+        _ run: GlobusBackend.Run, _ request: InferenceRequest, _ model: LocalModel, _ backend: GlobusBackend,
+        fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         let channel = run.callback.answer
         let head: AnswerChannel.Head
+        var wait: FirstByteWait?
         do throws(TransportError) {
-            head = try await channel.head(for: request.cancellation, deadline: request.deadline)
+            head = try await self.head(of: run, request, model, backend, wait: &wait)
         } catch {
             if request.isAbandoned { return .clientGone }
             if let failure = ended(error, request.inFlight, site: me.site) { return .failed(failure) }
+            if run.callback.isStalled { return .failed(noWorker(request, backend)) }
+            if request.loop.now >= request.deadline { return .failed(.deadline) }
             let isLate = error.code == .timedOut
+            if isLate, let wait { return .failed(givenUp(wait, site: me.site, now: request.loop.now)) }
+            let reason = isLate ? "the task did not answer in time" : error.message
             return .failed(
                 RoutingFailure(
-                    isLate ? .deadline : .unreachable, status: isLate ? 504 : 502,
-                    isLate ? "the deadline passed before the task answered" : "site \(me.site): \(error.message)"))
+                    .unreachable, status: isLate ? 504 : 502, "site \(me.site): \(reason) (\(run.callback.fields))"))
         }
+        if head.status == 200 { wait?.wholeCame(now: request.loop.now) }
         let source = TaskAnswer(channel, head, client: request.cancellation)
         if head.status >= 500 || head.status == 429 {
             return .failed(await failure(head, source, now: request.loop.now))
         }
         return await self.relay(
             TimedAnswer(source: source, loop: request.loop, clock: nil, inFlight: request.inFlight), request,
-            site: me.site, own: nil, wait: nil, fields: fields)
+            site: me.site, own: nil, wait: wait, fields: fields)
     }
 
     /// What a task answered that another site may make good.
@@ -82,11 +134,9 @@ extension Router {
                 body.append(contentsOf: part)
             }
         } catch {}
-        var failure = RoutingFailure(
+        return RoutingFailure(
             status: head.status, contentType: head.contentType, body: body, retryAfterSeconds: head.retryAfterSeconds,
             site: me.site, isPlaceFault: head.isPlaceFault)
-        failure.isPlaceFault = head.isPlaceFault
-        return failure
     }
 
     /// The client's body with the model's name as its server knows it.

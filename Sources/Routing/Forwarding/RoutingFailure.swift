@@ -47,8 +47,6 @@ public struct RoutingFailure: Error, Sendable {
         var isStale = false
         /// Where a model is being started that it is about; nil otherwise.
         var site: String?
-        /// The place is at fault, not the request: it counts against the place.
-        var isPlaceFault = false
         public var status: Int
         public var message: String
         public var retryAfterSeconds: Int?

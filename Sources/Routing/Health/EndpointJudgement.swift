@@ -2,7 +2,7 @@ import Gossip
 
 /// What is known of a model behind a Globus Compute endpoint, and what follows: a pure function.
 ///
-/// Three sources, none complete: the service's heartbeat is a minute or two late; the status function knows the scheduler but costs a
+/// Three sources, none complete: the endpoint's heartbeat is a minute or two late; the status function knows the scheduler but costs a
 /// task; our own requests know the truth, when there are any.
 struct EndpointJudgement: Sendable {
     /// The service's word on the endpoint.
@@ -20,24 +20,24 @@ struct EndpointJudgement: Sendable {
         var etaSeconds: Double?
         var walltimeRemainingSeconds: Double?
         var reason: String?
+
+        /// The scheduler lists no job of the model.
+        static let noJob = Report(state: .stopped)
     }
 
-    /// What our own requests showed; nanoseconds.
-    struct Own: Sendable, Equatable {
-        var failuresInARow = 0
-        var sinceSuccess: UInt64?
-        var sinceFailure: UInt64?
-    }
-
-    /// A success younger than this outweighs what others say.
-    static let freshSuccess: UInt64 = 60_000_000_000
-    /// Failures in a row after which a model counts as failed, and for how long until one request may try again.
-    static let failures = 3
-    static let failureRest: UInt64 = 30_000_000_000
+    /// A worker seen within so many seconds outweighs what others say.
+    static let freshSeconds = 60.0
 
     var endpoint: Endpoint
     var report: Report?
-    var own: Own
+    /// Nodes of a templated endpoint, by its console; nil: not known.
+    var consoleNodes: Int?
+    var history = TaskHistory()
+    /// Whether a task of this node runs there.
+    var isBusy = false
+    var jobIdleSeconds = 120.0
+    /// Monotonic nanoseconds.
+    var now: UInt64
 
     var observation: Observation {
         var seen = Observation(state: state)
@@ -45,25 +45,43 @@ struct EndpointJudgement: Sendable {
             seen.etaSeconds = report.etaSeconds
             seen.reason = report.reason
         }
+        if let failure = history.failure(now: now) {
+            seen.reason = Self.cut(failure)
+            seen.endsStart = true
+        } else if history.isStalled, seen.reason == nil {
+            seen.reason = "no worker at the endpoint has taken a task"
+            seen.endsStart = endpoint == .offline
+        }
+        if case .online(managers: nil, _) = endpoint { seen.startsForAnyone = report == nil || report == .noJob }
         // In whole minutes: the catalog is news to the whole federation.
         seen.walltimeRemainingSeconds = report?.walltimeRemainingSeconds.map { ($0 / 60).rounded(.down) * 60 }
         return seen
     }
 
+    /// Whether the scheduler or the console says that no job runs.
+    var lacksJob: Bool { report.map { $0.state != .running && $0.state != .unknown } ?? (consoleNodes == 0) }
+
     private var state: ModelState {
-        let hasJustServed = own.failuresInARow == 0 && own.sinceSuccess.map { $0 < Self.freshSuccess } ?? false
-        if hasJustServed { return .running }
-        if own.failuresInARow >= Self.failures, own.sinceFailure.map({ $0 < Self.failureRest }) ?? false { return .failed }
+        if history.failure(now: now) != nil { return .failed }
+        if history.sawWorker(withinSeconds: min(Self.freshSeconds, jobIdleSeconds), now: now) { return .running }
         switch endpoint {
         case .unknown: return .disconnected
         case .offline: return .offline
         case .online(let managers, let waiting):
+            if history.isStalled { return report?.state == .running || report?.state == .starting ? .starting : .queued }
             if let report {
                 // FIRST's word for a job that runs while its endpoint shows no node.
                 return report.state == .running && managers == 0 ? .disconnected : report.state
             }
-            if managers == 0 { return waiting > 0 ? .queued : .stopped }
-            return .running
+            if let nodes = managers ?? consoleNodes { return nodes > 0 ? .running : waiting > 0 ? .queued : .stopped }
+            return isBusy || history.sawWorker(withinSeconds: jobIdleSeconds, now: now) ? .running : .stopped
         }
+    }
+
+    /// A reason as long as a catalog takes it: 200 bytes.
+    static func cut(_ reason: String) -> String {
+        var reason = String(reason.prefix(200))
+        while reason.utf8.count > 200 { reason.removeLast() }
+        return reason
     }
 }

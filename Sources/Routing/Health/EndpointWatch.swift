@@ -1,4 +1,5 @@
 import Base
+import CLinux
 import Globus
 import Gossip
 public import Transport
@@ -42,6 +43,8 @@ public final class EndpointWatch: Sendable {
         var reportedAt: UInt64 = 0
         var endpoint = EndpointJudgement.Endpoint.unknown
         var endpointAt: UInt64 = 0
+        var consoleNodes: Int?
+        var consoleDueAt: UInt64 = 0
     }
     private let known = Locked(Known())
 
@@ -75,6 +78,9 @@ public final class EndpointWatch: Sendable {
 
     /// Watches until the program ends.
     public func start(on worker: Worker) {
+        for (_, backend) in models {
+            backend.onChange { worker.spawn { _ in if self.judge() { self.changed() } } }
+        }
         worker.spawn { context in await self.watch(context.loop) }
         guard let status else { return }
         worker.spawn { context in await self.ask(status, context.loop) }
@@ -84,37 +90,63 @@ public final class EndpointWatch: Sendable {
         let alarm = Alarm(loop: loop)
         var isFirst = true
         while true {
-            let endpoint = await look(now: loop.now)
-            var isNew = isFirst
+            await look(now: loop.now)
+            if judge() || isFirst { changed() }
             isFirst = false
-            for (model, backend) in models {
-                let judgement = EndpointJudgement(
-                    endpoint: endpoint, report: report(of: model, now: loop.now), own: backend.observed.summary)
-                if model.observe(judgement.observation) { isNew = true }
-                model.attendTo()
-            }
-            if isNew { changed() }
+            for (model, _) in models { model.attendTo() }
             await alarm.sleep(nanoseconds: interval)
         }
     }
 
-    /// The service's word; while it cannot be asked its last one, for a while: one failed question takes no model out of service.
-    private func look(now: UInt64) async -> EndpointJudgement.Endpoint {
+    /// Sets each model's state from what is known; true if any has changed.
+    private func judge() -> Bool {
+        let now = mesh_monotonic_ns()
+        let (endpoint, consoleNodes) = known.withLock { ($0.endpoint, $0.consoleNodes) }
+        let isBusy = backend.callbacks.hasWorked(at: backend.userEndpoint, withinSeconds: 0)
+        var hasChanged = false
+        for (model, backend) in models {
+            let judgement = EndpointJudgement(
+                endpoint: endpoint, report: report(of: model, now: now), consoleNodes: consoleNodes,
+                history: backend.history,
+                isBusy: isBusy, jobIdleSeconds: backend.settings.jobIdleSeconds, now: now)
+            backend.lacksJob = judgement.lacksJob
+            if model.observe(judgement.observation) { hasChanged = true }
+        }
+        return hasChanged
+    }
+
+    /// Asks the service. While that fails its last answer holds for a while: one failed question takes no model out of service.
+    private func look(now: UInt64) async {
         do throws(ComputeFailure) {
             let status = try await backend.service.status(of: backend.settings.endpoint)
-            let found: EndpointJudgement.Endpoint =
-                status.isOnline
-                ? .online(managers: status.managers, waiting: (status.pendingTasks ?? 0) + (status.outstandingTasks ?? 0))
-                : .offline
+            let waiting = (status.pendingTasks ?? 0) + (status.outstandingTasks ?? 0)
+            // An engine of threads or processes has workers and no managers.
+            let managers = status.managers ?? status.totalWorkers.map { min($0, 1) }
             known.withLock {
-                $0.endpoint = found
+                $0.endpoint = status.isOnline ? .online(managers: managers, waiting: waiting) : .offline
                 $0.endpointAt = now
             }
-            return found
+            if status.isOnline, managers == nil { await readConsole(now: now) }
         } catch {
             log("the status of endpoint \(backend.settings.endpoint) cannot be had: \(error.message)")
-            return known.withLock { now &- $0.endpointAt < Self.endpointKept ? $0.endpoint : .unknown }
+            known.withLock { if now &- $0.endpointAt >= Self.endpointKept { $0.endpoint = .unknown } }
         }
+    }
+
+    /// Only an owner with a subscription may read the console: after a refusal it is asked once an hour.
+    private func readConsole(now: UInt64) async {
+        guard known.withLock({ now >= $0.consoleDueAt }) else { return }
+        var nodes: Int?
+        var seconds = backend.service.statusSeconds
+        do throws(ComputeFailure) {
+            let all = try await backend.service.nodesOfUserEndpoints(of: backend.settings.endpoint)
+            // The console does not say whose each user endpoint is.
+            if all.allSatisfy({ $0 == 0 }) { nodes = 0 }
+            if all.count == 1, backend.settings.endpointConfig == nil { nodes = all[0] }
+        } catch {
+            if error.status != 503 { seconds = 3600 }
+        }
+        known.withLock { ($0.consoleNodes, $0.consoleDueAt) = (nodes, now + UInt64(seconds * 1e9)) }
     }
 
     /// What the status function last said of a model, as long as that is not too old; its times count on.
@@ -176,7 +208,13 @@ public final class EndpointWatch: Sendable {
                     models.first { $0.model.upstreamModel == name || $0.model.id == name }?.model.id
                 }
                 if !jobs.isEmpty { took(jobs) }
-                return Self.read(value)
+                var reports = Self.read(value)
+                if Self.listsAllJobs(value) {
+                    for (model, _) in models where reports[model.upstreamModel] == nil && reports[model.id] == nil {
+                        reports[model.id] = .noJob
+                    }
+                }
+                return reports
             }
             var why = "its result is none that it returns"
             if case .failed(let text, _) = outcome { why = RemoteFailure(exceptionText: text).summary }
@@ -190,6 +228,13 @@ public final class EndpointWatch: Sendable {
         }
     }
 
+    /// Whether `status.py` could read the scheduler's jobs. It has a second way where the JSON form fails, and free nodes do not matter.
+    static func listsAllJobs(_ value: WireValue) -> Bool {
+        guard ["slurm", "pbs"].contains(value["scheduler"]?.text) else { return false }
+        let harmless = ["squeue --json", "qstat -f -F json", "sinfo", "pbsnodes"]
+        return (value["errors"]?.items ?? []).allSatisfy { error in harmless.contains { error.text?.hasPrefix($0) == true } }
+    }
+
     /// What `status.py` returns, by model; at most 256.
     static func read(_ value: WireValue) -> [String: EndpointJudgement.Report] {
         var found: [String: EndpointJudgement.Report] = [:]
@@ -200,7 +245,7 @@ public final class EndpointWatch: Sendable {
             found[id] = EndpointJudgement.Report(
                 state: state, etaSeconds: item["etaSeconds"]?.number.map { max(0, $0) },
                 walltimeRemainingSeconds: item["walltimeRemainingSeconds"]?.number.map { max(0, $0) },
-                reason: item["reason"]?.text.map { String($0.prefix(200)) })
+                reason: item["reason"]?.text.map { EndpointJudgement.cut($0) })
         }
         return found
     }

@@ -260,6 +260,10 @@ public final class MeshPort: HTTPHandler {
             ran = false
             return await refuse(exchange, model, "full", retryAfterSeconds: seconds)
         }
+        if case .failed(let failure) = attempt, failure.isStale {
+            ran = false
+            return await refuse(exchange, model, "not_running")
+        }
         router.counters.ranForOthers.increment()
         router.account(for: request, by: model, attempt)
         guard case .failed(let failure) = attempt else { return }

@@ -48,8 +48,9 @@ extension Router {
     ) -> Bool {
         let variant = candidates[index].variant
         guard variant.state == .running,
-            // The first task may have to wait for a node of the cluster.
-            variant.backend != "globusCompute" || candidates[index].load.firstByte.measured.count > 0,
+            // A peer's first task may have to wait for a node of the cluster.
+            variant.backend != "globusCompute" || candidates[index].isLocal
+                || candidates[index].load.firstByte.measured.count > 0,
             journey.failures < journey.limits.failovers
         else { return false }
         return candidates.indices.contains { other in

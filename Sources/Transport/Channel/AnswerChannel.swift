@@ -134,6 +134,9 @@ public final class AnswerChannel: Sendable {
         state.withLock { if case .abandoned = $0.phase { true } else { false } }
     }
 
+    /// Whether more of the answer may come.
+    public var isOpen: Bool { state.withLock { if case .open = $0.phase { true } else { false } } }
+
     public var hasBegun: Bool { state.withLock { $0.head != nil } }
 
     // MARK: Consumer

@@ -125,3 +125,7 @@ struct CallbackNode {
         }
     }
 }
+
+extension CallbackTable {
+    func make() -> Callback { make(at: "endpoint", fields: "model=m") { _ in } }
+}

@@ -88,9 +88,9 @@ struct PollTests {
     }
 
     /// A service that answers 404 to the whole poll because of one id.
-    @Test func anUnknownIDDoesNotHideTheOthers() {
+    @Test(arguments: [400, 403, 404]) func anUnknownIDDoesNotHideTheOthers(_ status: Int) {
         var service = VirtualService()
-        service.onPoll = { _, ids in ids.contains("t7") ? CallFailure(kind: .status(404), code: "TASK_NOT_FOUND") : nil }
+        service.onPoll = { _, ids in ids.contains("t7") ? CallFailure(kind: .status(status), code: "TASK_NOT_FOUND") : nil }
         for _ in 0..<20 { service.at(0, .order(.test(deadlineSeconds: 400))) }
         service.run(seconds: 60)
         #expect(service.outcomes.count == 19)

@@ -113,7 +113,7 @@ struct VirtualService {
                 if let failure = onSubmit(index, batch) {
                     at(submitSeconds, .submitted(request, .failure(failure)))
                 } else {
-                    var reply = SubmitReply(endpoint: batch.queue.endpoint, taskGroup: "group", tasks: [:])
+                    var reply = SubmitReply(taskGroup: "group", tasks: [:])
                     for function in batch.functions {
                         reply.tasks[function.function] = function.arguments.map { _ in
                             lastID += 1

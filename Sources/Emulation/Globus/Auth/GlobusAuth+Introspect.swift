@@ -46,6 +46,7 @@ extension GlobusAuth {
             "email": .optional(person.email), "identity_provider": .string(person.identityProvider),
             "identity_provider_display_name": .string(person.identityProviderName),
             "last_authentication": person.authenticatedAt.map { JSONValue($0) } ?? .null,
+            "identity_set": [["sub": .string(person.sub), "username": .string(person.username)]],
         ])
     }
 }

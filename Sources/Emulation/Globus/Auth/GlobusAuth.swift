@@ -6,9 +6,11 @@ final class GlobusAuth {
     private(set) var tokens: [String: IssuedToken] = [:]
     var refreshTokens: [String: IssuedRefreshToken] = [:]
     var codes: [String: AuthorizationCode] = [:]
+    /// Scopes that clients have created. Tokens are issued for a client's other scopes too.
+    var createdScopes: [CreatedScope] = []
     /// Tokens kept at most; the oldest that ended go first.
     static let tokensKept = 100_000
-    private let names: MadeUpNames
+    let names: MadeUpNames
     private let startedAt: Double
 
     init(settings: GlobusEmulationSettings, names: MadeUpNames, now: Double) {

@@ -130,6 +130,15 @@ struct IntrospectionMachine: Sendable {
         }
     }
 
+    /// Globus Auth is slow to answer: a known user goes on as in an outage.
+    mutating func onSlowAnswer(_ digest: SHA256Digest, now: UInt64, wall: UInt64) -> GlobusIdentity? {
+        guard asking.contains(digest), let entry = known.find(digest), entry.identity.expiresAt > wall,
+            entry.staleUntil > now
+        else { return nil }
+        known.update(digest) { $0.failures = max($0.failures, 1) }
+        return entry.identity
+    }
+
     /// A question that brought nothing: known users go on, others are told to come back.
     mutating func failed(_ digest: SHA256Digest, _ error: GlobusError, now: UInt64, wall: UInt64) -> Introspection {
         ended(digest)

@@ -124,8 +124,26 @@ public final class TokenIntrospector: Sendable {
         }
     }
 
+    /// How long a known user waits for a Globus Auth that hangs.
+    private static let knownUserPatience = Duration.seconds(2)
+
+    private func releaseKnownUser(_ digest: SHA256Digest) {
+        let (now, wall) = (clock.monotonic(), clock.wallSeconds())
+        let released = state.withLock { state -> (GlobusIdentity, [Waiter])? in
+            guard let identity = state.machine.onSlowAnswer(digest, now: now, wall: wall) else { return nil }
+            return (identity, state.waiting.removeValue(forKey: digest) ?? [])
+        }
+        guard let (identity, waiters) = released else { return }
+        for waiter in waiters { waiter.resume(returning: .active(identity)) }
+    }
+
     private func ask(_ asked: Question) async {
         let question = question
+        let impatience = Task {
+            try await Task.sleep(for: Self.knownUserPatience)
+            self.releaseKnownUser(asked.digest)
+        }
+        defer { impatience.cancel() }
         let outcome: Result<Result<GlobusIdentity, GlobusRefusal>, GlobusError>
         do throws(GlobusError) {
             outcome = .success(

@@ -33,9 +33,25 @@ struct AuthService: Sendable {
             guard error.name == "invalid_client" || (error.code == .unauthorized && error.name == nil) else { throw error }
             throw GlobusError(
                 .unauthorized,
-                "Globus Auth does not know this node's client id and secret (globus.clientID, globus.secretFile)",
+                "Globus Auth does not know this node's client id and secret (clientId and secretFile in globusCompute or authentication.globus)",
                 status: error.status, name: "invalid_client")
         }
+    }
+
+    /// A call of Auth's management API, as the client itself.
+    func manage(_ method: String, _ path: String, body: String? = nil, as client: GlobusClient) async throws(GlobusError)
+        -> LooseJSON
+    {
+        let basic = Base64.encode(Array("\(client.clientID):\(try client.secret())".utf8))
+        return try await answer(
+            WebRequest(
+                method: method, url: services.auth + path,
+                fields: [
+                    ("Accept", "application/json"), ("Content-Type", "application/json"),
+                    ("Authorization", "Basic \(basic)"),
+                ],
+                body: body.map { Array($0.utf8) }, timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.answerBytes),
+            "Globus Auth")
     }
 
     func get(_ url: String, token: String, _ service: String) async throws(GlobusError) -> LooseJSON {

@@ -38,7 +38,6 @@ struct QueueKey: Sendable, Hashable {
 
 /// The service's answer to a submit.
 struct SubmitReply: Sendable, Equatable {
-    var endpoint: String?
     var taskGroup: String?
     /// Task ids by function, in the order of the arguments.
     var tasks: [String: [String]]

@@ -135,7 +135,7 @@ extension ComputeMachine {
                     .failed("MaxResultSizeExceeded(\(settings.pollAnswerBytes), \(settings.resultCharacters))", .init()))
                 pollFailures = 0
             }
-        case .status(404), .status(400):
+        case .status(400), .status(403), .status(404):
             pollFailures = 0
             if asked.count > 1 {
                 pollLimit = max(1, asked.count / 2)

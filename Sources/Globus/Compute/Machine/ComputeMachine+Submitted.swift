@@ -19,11 +19,10 @@ extension ComputeMachine {
             if members[function] == nil { functions.append(function) }
             members[function, default: []].append(number)
         }
-        let isOurs = reply.endpoint.map { $0.lowercased() == key.endpoint.lowercased() } ?? true
         for function in functions {
             let asked = members[function] ?? []
             let ids = reply.tasks[function] ?? reply.tasks[function.lowercased()] ?? []
-            if isOurs, ids.count == asked.count, areNew(ids) {
+            if ids.count == asked.count, areNew(ids) {
                 for (number, id) in zip(asked, ids) { accept(number, id, sentAt: sentAt) }
             } else {
                 let failure = ComputeFailure(

@@ -46,7 +46,7 @@ enum SubmitVerdict: Sendable, Equatable {
             case (_, _) where (400..<500).contains(status) && words.contains("quota"):
                 self = .refusedAll(
                     refusal(.quotaExceeded, "A quota of the site or of Globus Compute is used up.", retryAfter: 60))
-            case (422, _) where words.contains("(systemexit) 73"):
+            case (422, _) where RemoteFailure.isRestart(words):
                 self = .startRefused(refusal(.endpointStartFailed, Self.startFailed, retryAfter: 30))
             case (422, _): self = .refusedAll(refusal(.endpointStartFailed, Self.startFailed))
             case (_, "ENDPOINT_NOT_FOUND"):

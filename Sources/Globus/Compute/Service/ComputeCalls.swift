@@ -55,7 +55,10 @@ extension CallFailure {
             body["message"], body["reason"], body["detail"], body["error_description"], first?["detail"], first?["message"],
             first?["title"],
         ]
-        message = shortened(messages.lazy.compactMap { $0?.text }.first ?? "")
+        message = shortened(messages.lazy.compactMap { $0?.text }.first ?? "", to: 1000)
+        if let wanted = body["authorization_parameters"], wanted.pairs != nil {
+            message += "; authorization_parameters: " + shortened(WireJSON.write(wanted, style: .compact))
+        }
     }
 }
 

@@ -2,7 +2,7 @@ extension SubmitReply {
     /// The answer to a submit; nil if it is none.
     init?(_ body: [UInt8]) {
         guard let answer = try? WireJSON.parse(body), let functions = answer["tasks"]?.pairs else { return nil }
-        endpoint = answer["endpoint_id"]?.text
+        // Its `endpoint_id` may be the user endpoint's, so it says nothing.
         taskGroup = answer["task_group_id"]?.text
         tasks = [:]
         for pair in functions {

@@ -2,10 +2,16 @@ import Base
 
 extension ComputeService {
     /// An endpoint's status; up to a minute old, and one question at a time for an endpoint.
-    public func status(of endpoint: String) async throws(ComputeFailure) -> EndpointStatus {
+    public func status(of endpoint: String, maximumAgeSeconds: Double = .infinity) async throws(ComputeFailure)
+        -> EndpointStatus
+    {
         let flight: Task<Result<EndpointStatus, ComputeFailure>, Never> = answers.withLock { answers in
             let time = now
-            if let known = answers[endpoint], known.isUnderWay || time < known.until { return known.flight }
+            if let known = answers[endpoint],
+                known.isUnderWay || time < known.until && time.seconds(since: known.answeredAt) < maximumAgeSeconds
+            {
+                return known.flight
+            }
             // Bounded: whoever names endpoints without end gets no memory for it.
             if answers.count >= settings.questionsAllowed { answers = answers.filter { $0.value.isUnderWay } }
             let flight = Task { await self.askStatus(of: endpoint) }
@@ -19,6 +25,7 @@ extension ComputeService {
     struct StatusAnswer: Sendable {
         let flight: Task<Result<EndpointStatus, ComputeFailure>, Never>
         var isUnderWay = true
+        var answeredAt: UInt64 = 0
         var until: UInt64 = 0
     }
 
@@ -32,9 +39,22 @@ extension ComputeService {
         let good = if case .success = result { true } else { false }
         answers.withLock { answers in
             answers[endpoint]?.isUnderWay = false
+            answers[endpoint]?.answeredAt = now
             answers[endpoint]?.until = now.adding(seconds: good ? settings.statusSeconds : settings.statusFailureSeconds)
         }
         return result
+    }
+
+    /// How long an endpoint's status is cached.
+    public var statusSeconds: Double { settings.statusSeconds }
+
+    /// How many nodes each active user endpoint of a templated endpoint has, by its console.
+    public func nodesOfUserEndpoints(of endpoint: String) async throws(ComputeFailure) -> [Int] {
+        let body = try await question("GET", "/v3/endpoints/", endpoint, "/console")
+        guard let items = (try? WireJSON.parse(body))?["user_endpoints"]?.items else { throw .meaningless }
+        return items.filter { $0["active"]?.truth != false }.map {
+            max($0["total_node_count"]?.integer ?? 0, min($0["total_worker_count"]?.integer ?? 0, 1), 0)
+        }
     }
 
     /// What an endpoint is.

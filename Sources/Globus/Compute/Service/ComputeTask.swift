@@ -109,6 +109,7 @@ public final class ComputeTask: Sendable {
     public var waitedForSubmission: Duration? { state.withLock { $0.waited } }
     /// The service's id; nil before it has taken the task.
     public var taskID: String? { state.withLock { $0.id } }
+    public var hasEnded: Bool { state.withLock { $0.outcome != nil } }
     public var resubmissions: Int { state.withLock { $0.resubmissions } }
 
     func accepted(id: String, waitedSeconds: Double, resubmissions: Int) {

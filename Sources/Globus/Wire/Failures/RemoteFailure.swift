@@ -8,6 +8,8 @@ public struct RemoteFailure: Error, Sendable, Equatable, CustomStringConvertible
         case resultTooLarge
         /// The worker process, or all workers of a block, went away. The task may have run in part; trying again is sensible.
         case workerLost, managerLost
+        /// The scheduler refused the engine's job, or the job ended before a worker came up.
+        case jobFailed
         /// The site does not allow the function on this endpoint.
         case notPermitted
         /// The agent could not start the task.
@@ -36,16 +38,19 @@ public struct RemoteFailure: Error, Sendable, Equatable, CustomStringConvertible
     public var description: String { summary }
 
     /// Whether the same task may well succeed when it is sent again.
-    public var isTransient: Bool { kind == .workerLost || kind == .managerLost }
+    public var isTransient: Bool { kind == .workerLost || kind == .managerLost || isRestart }
+    private var isRestart = false
 
     /// - Parameter exceptionText: `exception` of a task, or the error text that a function of FIRST returned.
     public init(exceptionText: String) {
         let exception = PythonException(text: exceptionText.utf8.prefix(Self.readBytes).map { $0 })
         kind = Self.kind(of: exception)
         summary = SafeSummary.of(exception)
+        isRestart = kind == .startFailed && Self.isRestart(String(decoding: exception.message.prefix(4096), as: UTF8.self))
         switch kind {
         case .workerLost: summary = "WorkerLost: the site lost the worker that ran the task"
         case .managerLost: summary = "ManagerLost: the site lost the node that ran the task"
+        case .jobFailed: summary = "the site's job failed: " + Self.schedulerWords(exception)
         case .resultTooLarge: readSizes(exception)
         default:
             guard let answer = UpstreamAnswer(message: exception.message) else { return }
@@ -59,6 +64,7 @@ public struct RemoteFailure: Error, Sendable, Equatable, CustomStringConvertible
         switch exception.name {
         case "WorkerLost": return .workerLost
         case "ManagerLost": return .managerLost
+        case "BadStateException", "TooManyJobFailuresError", "ScalingFailed", "SubmitException": return .jobFailed
         case "MaxResultSizeExceeded": return .resultTooLarge
         case "SerializationError", "DeserializationError", "SerdeError": return .serializerRefused
         default: break
@@ -66,9 +72,34 @@ public struct RemoteFailure: Error, Sendable, Equatable, CustomStringConvertible
         if message.starts(with: "Function ".utf8), message.firstRange(of: " not permitted on endpoint".utf8) != nil {
             return .notPermitted
         }
-        if message.starts(with: "Failed to start task".utf8) { return .startFailed }
+        if message.starts(with: "Failed to start task".utf8) {
+            return message.firstRange(of: "Error 1:".utf8) == nil ? .startFailed : .jobFailed
+        }
+        if exception.name == nil, message.firstRange(of: "SystemExit)".utf8) != nil { return .startFailed }
         if exception.name == nil, message.starts(with: "MaxResultSizeExceeded(".utf8) { return .resultTooLarge }
         return exception.name == nil ? .other : .raised
+    }
+
+    /// Whether a user endpoint refused to start because its last process still seems alive, as agents of several versions say it.
+    static func isRestart(_ text: String) -> Bool {
+        let words = text.lowercased()
+        return ["systemexit) 73", "another instance of this endpoint", "endpoint is already active"].contains {
+            words.contains($0)
+        }
+    }
+
+    /// The end of what `sbatch`, `qsub` or the job wrote to standard error; else Parsl's own words.
+    private static func schedulerWords(_ exception: PythonException) -> String {
+        let message = Array(exception.message.prefix(65_536))
+        let first = Array(message[..<(message.firstRange(of: "Error 2:".utf8)?.lowerBound ?? message.count)])
+        func lines(after mark: String) -> [String] {
+            guard let start = first.firstRange(of: mark.utf8)?.upperBound else { return [] }
+            return String(decoding: first[start...], as: UTF8.self).split(whereSeparator: \.isNewline)
+                .map { $0.split(whereSeparator: \.isWhitespace).joined(separator: " ") }.filter { !$0.isEmpty }
+        }
+        let found = ["stderr=", "STDERR:", "Error 1:"].map(lines).first { !$0.isEmpty }
+        guard let found else { return SafeSummary.of(exception) }
+        return String(SafeSummary.safe(found.suffix(2).joined(separator: "; ")).prefix(SafeSummary.limit))
     }
 
     /// `MaxResultSizeExceeded(n, limit)`.

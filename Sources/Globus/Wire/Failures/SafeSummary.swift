@@ -62,6 +62,8 @@ enum SafeSummary {
 /// What a word gives away about a site.
 enum HostileWord {
     private static let hostIntroductions: Set<String> = ["host", "hostname", "node", "machine", "server"]
+    /// What schedulers say after "node" that names none.
+    private static let schedulerWords: Set<String> = ["configuration", "count", "specification", "failure", "hours"]
 
     /// Nil for a word that may stay.
     static func replacement(for word: String, after previous: String) -> String? {
@@ -70,6 +72,7 @@ enum HostileWord {
         if bytes.firstRange(of: "://".utf8) != nil || bytes.contains(UInt8(ascii: "@")) { return "(address)" }
         if isPath(bytes) { return "(path)" }
         if word.hasPrefix("0x"), bytes.count > 6 { return "(address)" }
+        if schedulerWords.contains(word) { return nil }
         if hostIntroductions.contains(previous.lowercased()), previous != "server" || bytes.contains(UInt8(ascii: ".")) {
             return "(host)"
         }

@@ -22,7 +22,7 @@ enum LoginCommand {
                         + "\(Lifetime.sentence(of: issued.token, now: keeper.now()))\n--force logs in anew\n")
             }
         }
-        login.tokens = try tokens(login, invocation, now: keeper.now)
+        login.tokens = try tokens(login, policies: discovery.authentication.policies ?? [], invocation, now: keeper.now)
         let made = login
         try store.update { (logins) throws(CommandFailure) in logins.federations[discovery.federation] = made }
         report(discovery.federation, login, store, now: keeper.now())
@@ -56,14 +56,15 @@ enum LoginCommand {
     // MARK: The browser's way
 
     private static func tokens(
-        _ login: FederationLogin, _ invocation: Invocation, now: () -> Int64
+        _ login: FederationLogin, policies: [String], _ invocation: Invocation, now: () -> Int64
     ) throws(CommandFailure) -> [String: StoredToken] {
         let server = AuthorizationServer(origin: login.authorizationServer, clientID: login.clientID)
         let (verifier, state) = (LoginChallenge.verifier(), Random.token())
         let scopes = login.sites.map(\.scope).reduce(into: [String]()) { if !$0.contains($1) { $0.append($1) } }
         func url(_ redirect: String) -> String {
             server.authorizationURL(
-                scopes: scopes, redirect: redirect, state: state, verifier: verifier, signInAnew: invocation.flag(.force))
+                scopes: scopes, redirect: redirect, state: state, verifier: verifier, signInAnew: invocation.flag(.force),
+                policies: policies)
         }
         let (code, redirect): (String, String)
         if invocation.flag(.local) {

@@ -68,6 +68,8 @@ extension GlobusComputeBackend {
         backend.upstreamModel = fields["upstreamModel"].optional { $0.string(length: 1...512, allowed: "a model's name") }
         backend.slots = fields["slots"].optional { $0.integer(in: 1...100_000) }
         backend.deadlineSeconds = fields["deadlineSeconds"].duration(in: deadlineSecondsAllowed, default: 3600)
+        backend.startSeconds = fields["startSeconds"].duration(in: 1...600, default: backend.startSeconds)
+        backend.jobIdleSeconds = fields["jobIdleSeconds"].duration(in: 1...31_536_000, default: backend.jobIdleSeconds)
         backend.endpointConfig = fields["endpointConfig"].optional { $0.jsonObject() }
         backend.resourceSpecification = fields["resourceSpecification"].optional { $0.jsonObject() }
         backend.userRuntime = fields["userRuntime"].optional { $0.jsonObject() }

@@ -56,6 +56,9 @@ extension GlobusComputeBackend {
         out.field("upstreamModel", upstreamModel.map { .text($0) })
         out.field("slots", slots.map { .integer($0) })
         out.field("deadlineSeconds", .number(deadlineSeconds))
+        let defaults = GlobusComputeBackend(endpoint: endpoint)
+        if startSeconds != defaults.startSeconds { out.field("startSeconds", .number(startSeconds)) }
+        if jobIdleSeconds != defaults.jobIdleSeconds { out.field("jobIdleSeconds", .number(jobIdleSeconds)) }
         if let endpointConfig { out.line("endpointConfig: \(endpointConfig),") }
         if let resourceSpecification { out.line("resourceSpecification: \(resourceSpecification),") }
         if let userRuntime { out.line("userRuntime: \(userRuntime),") }

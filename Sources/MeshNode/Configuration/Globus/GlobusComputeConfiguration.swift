@@ -66,6 +66,10 @@ struct GlobusComputeBackend: Equatable, Sendable {
     var upstreamModel: String?
     var slots: Int?
     var deadlineSeconds = 3600.0
+    /// How long a submitted task may take to reach an idle worker.
+    var startSeconds = 5.0
+    /// The endpoint's `max_idletime`.
+    var jobIdleSeconds = 120.0
     /// JSON objects for templated endpoints and engines.
     var endpointConfig: String?
     var resourceSpecification: String?

@@ -76,7 +76,7 @@ extension ModelConfiguration {
     /// A model behind Globus Compute or a FIRST gateway starts by its first request, which its site's own users may always make; another
     /// server is somebody's to start, unless a command is given.
     var starter: Starter? {
-        if backend.startsByRequest { return Starter(start ?? Starter.Settings()) }
+        if backend.startsByRequest { return Starter(start ?? Starter.Settings(), isConfigured: start != nil) }
         return start.flatMap { $0.command == nil ? nil : Starter($0) }
     }
 }

@@ -156,7 +156,12 @@ extension Topology.Model {
 extension EmulatedEndpoint {
     /// nil without `emulated`: the endpoint is a real one then.
     static func decode(_ fields: ConfigurationFields, _ description: ModelDescription) -> EmulatedEndpoint? {
-        guard fields.holds("emulated") else { return nil }
+        guard fields.holds("emulated") else {
+            fields["emulated"].fail(
+                "is missing: a topology has emulated endpoints only; a real one belongs in a node's configuration, for meshnode serve"
+            )
+            return nil
+        }
         return fields["emulated"].object { own in
             let server: Server
             if own["simulated"].isPresent {

@@ -1,6 +1,6 @@
 /// One thing that `meshnode globus check` tried.
 struct CheckStep: Encodable, Equatable, Sendable {
-    /// `token`, `endpoint`, `functions`, `task`, `status`, `inference`, `batches`.
+    /// `token`, `scope`, `endpoint`, `functions`, `task`, `status`, `inference`, `batches`.
     var step: String
     /// What it was tried on: a client's, an endpoint's or a model's name.
     var of: String
@@ -20,7 +20,7 @@ struct CheckStep: Encodable, Equatable, Sendable {
             text + String(repeating: " ", count: max(0, width - text.count))
         }
         let line =
-            "\(ok ? "ok    " : "FAILED") \(padded(step, 10)) \(padded(time, 8)) \(Quoting.cut(of)): \(Quoting.cut(says, scalars: 300))\n"
+            "\(ok ? "ok    " : "FAILED") \(padded(step, 10)) \(padded(time, 8)) \(Quoting.cut(of)): \(Quoting.cut(says, scalars: 1800))\n"
         return line + (advice.map { "       → \(Quoting.cut($0, scalars: 500))\n" } ?? "")
     }
 }

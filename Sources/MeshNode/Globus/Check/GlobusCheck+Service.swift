@@ -1,11 +1,35 @@
 import Globus
+import Transport
 
 /// What is asked of Globus' services themselves.
 extension GlobusCheck {
+    /// Who submits this node's tasks.
+    private var identity: String { "\(compute.clientID)@clients.auth.globus.org" }
+
+    /// The scope of users' tokens, and whether it lets the node read their groups.
+    func scope(_ login: GlobusConfiguration) async throws(CheckFailure) -> String {
+        let secret = SecretSource(file: login.secretFile, environment: login.secretEnvironment)
+        let registration = ClientRegistration(
+            client: GlobusClient(clientID: login.clientID, secret: secret.read), services: login.reach.services,
+            web: WebClient(login.reach.webSettings(try? site.configuration.proxy?.httpProxy())))
+        let found: ClientRegistration.Scope?
+        do throws(GlobusError) { found = try await registration.scope(named: login.wantedScope) } catch {
+            throw CheckFailure(error.message, advice: "check clientId and the secret of authentication.globus")
+        }
+        let advice = "run: meshnode globus setup --client-id \(login.clientID) --secret-file \(login.secretFile ?? "FILE")"
+        guard let found else { throw CheckFailure("the scope \(login.wantedScope) does not exist", advice: advice) }
+        let names = found.dependencies.map { $0.id == ClientRegistration.groupsScopeID ? "Globus Groups" : $0.id }
+        let says = "\(login.wantedScope) depends on \(names.isEmpty ? "nothing" : names.joined(separator: ", "))"
+        guard found.readsGroups || !login.groups else {
+            throw CheckFailure("\(says), so users' groups cannot be read", advice: advice)
+        }
+        return says
+    }
+
     func token() async throws(CheckFailure) -> String {
         do throws(GlobusError) {
             _ = try await site.token.token()
-            return "Globus Auth knows this client and its secret"
+            return "Globus Auth knows this client and its secret; endpoints see the identity \(identity)"
         } catch {
             let auth = compute.services.services.auth
             let advice: String? =
@@ -60,11 +84,12 @@ extension GlobusCheck {
             case .functionNotFound: "register the function again: meshnode globus register --force --config FILE"
             case .functionNotPermitted: "have the endpoint's owner put the function's id into allowed_functions"
             case .forbidden, .endpointStartFailed:
-                "the endpoint's owner has to map the identity \(compute.clientID)@clients.auth.globus.org there"
+                "the endpoint sees the identity \(identity): start it with this client's GLOBUS_COMPUTE_CLIENT_ID and GLOBUS_COMPUTE_CLIENT_SECRET, "
+                    + "or have its owner map the identity; globus-compute-endpoint render-user-config checks its template"
             case .unauthorized: "check clientId and the secret of globusCompute: \(compute.secretPlace)"
             case .unavailable: "can this machine reach \(compute.services.services.compute)?"
             case .rateLimited, .quotaExceeded:
-                "another program uses the same client: give each node a client of its own, or lower requestsPerTenSeconds"
+                "the nodes of a site share their client's limit: divide requestsPerTenSeconds among them"
             default: nil
             }
         return CheckFailure(failure.detail.map { "\(failure.message) (\($0))" } ?? failure.message, advice: advice)

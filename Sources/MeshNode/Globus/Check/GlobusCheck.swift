@@ -3,7 +3,7 @@ import Globus
 import Routing
 
 /// Tries what a request through Globus Compute needs, one thing after the other: the client's token, each endpoint's state, the
-/// functions that it allows, a task that does nothing, and one token of each model.
+/// functions that it allows, a task that does nothing, one token of each model through the callback, and the status and batch functions.
 struct GlobusCheck: Sendable {
     let site: GlobusSite
     let compute: GlobusComputeConfiguration
@@ -26,6 +26,11 @@ struct GlobusCheck: Sendable {
         else { return false }
         var seen: Set<String> = []
         var failed: Set<String> = []
+        if let login = site.configuration.authentication.globus,
+            !step("scope", "client \(login.clientID)", report, { () async throws(CheckFailure) in try await scope(login) })
+        {
+            failed.insert("scope")
+        }
         for model in models {
             let endpoint = model.globus.endpoint
             func attempt(_ name: String, _ of: String, _ body: @escaping @Sendable () async throws(CheckFailure) -> String) {
@@ -42,12 +47,19 @@ struct GlobusCheck: Sendable {
                 attempt("task", endpoint) { () async throws(CheckFailure) in try await probe(model) }
             }
             attempt("inference", model.model.id) { () async throws(CheckFailure) in try await infer(model) }
+            if let order = site.status([(model.model.id, model.name, model.globus)]) {
+                attempt("status", model.model.id) { () async throws(CheckFailure) in try await status(order, model) }
+            }
             guard let batch = model.globus.batch else { continue }
             let place = batch.endpoint ?? endpoint
             guard seen.insert("batches \(place)").inserted else { continue }
             let function = batch.function ?? site.store.identifier(of: .batch)
             let isAllowed = step("batches", place, report) { () async throws(CheckFailure) in
-                try await allowance(of: place, function.map { [$0] } ?? [])
+                let allowed = try await allowance(of: place, function.map { [$0] } ?? [])
+                guard batch.style == .meshnode else {
+                    return "\(allowed); FIRST's function was not run: it would load the model"
+                }
+                return "\(allowed); \(try await runBatchFunction(function, at: place, batch, model))"
             }
             if !isAllowed { failed.insert("batches \(place)") }
         }

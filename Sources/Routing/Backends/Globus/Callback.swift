@@ -1,4 +1,5 @@
 import Base
+import CLinux
 import Trust
 public import Transport
 
@@ -8,12 +9,18 @@ public final class Callback: Sendable {
     public let name: String
     /// 43 characters of base64url: 256 bits.
     let secret: String
-    public let answer: AnswerChannel
+    public let answer = AnswerChannel()
+    fileprivate let userEndpoint: String
+    /// Model, endpoint and request, for messages.
+    let fields: String
+    let report: @Sendable (TaskEvent) -> Void
 
     private struct State {
         var startAction: (@Sendable () -> Void)?
         var isTaken = false
         var hasStarted = false
+        var isStalled = false
+        var failure: TaskFailure?
         /// Events of FIRST's function kept back: `[DONE]` is not true before the task's result says that nothing was lost.
         var heldEnd: [UInt8] = []
         var isDone = false
@@ -21,11 +28,54 @@ public final class Callback: Sendable {
     }
     private let state = Locked(State())
 
-    init() {
-        name = UUIDText.random()
-        secret = Random.token()
-        answer = AnswerChannel()
+    fileprivate init(
+        name: String, secret: String, userEndpoint: String, fields: String, report: @escaping @Sendable (TaskEvent) -> Void
+    ) {
+        self.name = name
+        self.secret = secret
+        self.userEndpoint = userEndpoint
+        self.fields = fields
+        self.report = report
     }
+
+    /// Begins the answer with the inference server's head.
+    ///
+    /// - Returns: false if nobody takes its body.
+    public func begin(_ head: AnswerChannel.Head) -> Bool {
+        // The server never sees a user's token.
+        guard head.status != 401 else {
+            fail(.refusedKey)
+            return false
+        }
+        report(.answered(byCallback: hasStarted))
+        return answer.begin(head)
+    }
+
+    /// Ends the answer: with a status of its own where nothing was sent yet, else in the stream. Only the first failure counts.
+    public func fail(_ failure: TaskFailure) {
+        let isFirst = state.withLock { state in
+            defer { state.failure = state.failure ?? failure }
+            return state.failure == nil
+        }
+        guard isFirst else { return }
+        report(.failed(failure))
+        let message = "\(failure.message) (\(fields))"
+        answer.fail(
+            AnswerChannel.Head(
+                status: failure.status, contentType: "application/json", retryAfterSeconds: failure.retryAfterSeconds,
+                isPlaceFault: failure.fault != .request),
+            body: OpenAIError.body(message, code: failure.code, status: failure.status), else: message)
+    }
+
+    var failure: TaskFailure? { state.withLock { $0.failure } }
+
+    /// No worker takes the task: its client stops waiting.
+    func didStall() {
+        state.withLock { $0.isStalled = true }
+        answer.end(TransportError(.cancelled, "no worker has taken the task"))
+    }
+
+    var isStalled: Bool { state.withLock { $0.isStalled } }
 
     /// Whether this is the task's secret; in constant time.
     public func admits(_ given: UnsafeRawBufferPointer) -> Bool {
@@ -58,6 +108,7 @@ public final class Callback: Sendable {
             return action
         }
         action?()
+        report(.started)
     }
 
     public var hasStarted: Bool { state.withLock { $0.hasStarted } }
@@ -94,19 +145,48 @@ public final class Callback: Sendable {
 /// The callbacks that are awaited, by their names.
 public final class CallbackTable: Sendable {
     private let open = Locked<[String: Callback]>([:])
+    /// When a running task last ended at each user endpoint; monotonic nanoseconds.
+    private let lastEnded = Locked<[String: UInt64]>([:])
 
     public init() {}
 
     /// A new name and secret; to be closed when the task has ended.
-    func make() -> Callback {
-        let callback = Callback()
+    func make(at userEndpoint: String, fields: String, report: @escaping @Sendable (TaskEvent) -> Void) -> Callback {
+        add(
+            Callback(
+                name: UUIDText.random(), secret: Random.token(), userEndpoint: userEndpoint, fields: fields, report: report))
+    }
+
+    /// Awaits the answer of a task that `meshnode globus check` submits.
+    public func expect(name: String, secret: String, report: @escaping @Sendable (TaskEvent) -> Void) -> Callback {
+        add(Callback(name: name, secret: secret, userEndpoint: "", fields: "request=\(name)", report: report))
+    }
+
+    private func add(_ callback: Callback) -> Callback {
         open.withLock { $0[callback.name] = callback }
         return callback
     }
 
     public func find(_ name: String) -> Callback? { open.withLock { $0[name] } }
 
-    func close(_ callback: Callback) { open.withLock { _ = $0.removeValue(forKey: callback.name) } }
+    public func close(_ callback: Callback) {
+        if callback.hasStarted {
+            lastEnded.withLock {
+                // Peers' offers name user endpoints too.
+                if $0.count >= 1024 { $0.removeAll() }
+                $0[callback.userEndpoint] = mesh_monotonic_ns()
+            }
+        }
+        open.withLock { _ = $0.removeValue(forKey: callback.name) }
+    }
+
+    /// Whether a task of any model runs at a user endpoint, or has just ended there.
+    func hasWorked(at userEndpoint: String, withinSeconds seconds: Double) -> Bool {
+        if let ended = lastEnded.withLock({ $0[userEndpoint] }), Double(mesh_monotonic_ns() - ended) < seconds * 1e9 {
+            return true
+        }
+        return open.withLock { $0 }.values.contains { $0.userEndpoint == userEndpoint && $0.hasStarted && $0.answer.isOpen }
+    }
 
     /// Awaited just now.
     public var count: Int { open.withLock { $0.count } }

@@ -1,4 +1,5 @@
 import Base
+import CLinux
 public import Globus
 import Transport
 
@@ -35,6 +36,15 @@ public struct GlobusBackendSettings: Sendable {
     public var connectSeconds: Double
     public var firstByteSeconds: Double
     public var stallSeconds: Double
+    /// The model's id, and its name at the inference server.
+    public var model = ""
+    public var upstreamModel = ""
+    /// Whether the model makes embeddings and cannot chat.
+    public var embedsOnly = false
+    /// How long a submitted task may take to reach an idle worker.
+    public var startSeconds = 5.0
+    /// How long the endpoint keeps a job without tasks: its `max_idletime`.
+    public var jobIdleSeconds = 120.0
 
     public init(
         endpoint: String, style: FunctionStyle = .meshnode, serverJSON: String = "{}", apiPort: Int = 8000,
@@ -64,9 +74,15 @@ public final class GlobusBackend: Sendable {
     public let settings: GlobusBackendSettings
     public let service: ComputeService
     public let callbacks: CallbackTable
-    let observed = OwnObservation()
-    private let registered: Locked<String?>
-    private let log: @Sendable (String) -> Void
+    let log: @Sendable (String) -> Void
+
+    private struct State {
+        var function: String?
+        var history = TaskHistory()
+        var lacksJob = false
+        var onChange: (@Sendable () -> Void)?
+    }
+    private let state: Locked<State>
 
     /// - Parameters:
     ///   - function: UUID of the registered function; nil until `useFunction`.
@@ -79,23 +95,65 @@ public final class GlobusBackend: Sendable {
         self.service = service
         self.callbacks = callbacks
         self.log = log
-        registered = Locked(function)
+        state = Locked(State(function: function))
     }
 
-    public var function: String? { registered.withLock { $0 } }
+    public var function: String? { state.withLock { $0.function } }
 
-    /// Sets the function's UUID, once it is registered.
-    public func useFunction(_ identifier: String) { registered.withLock { $0 = identifier } }
+    /// Sets the function's UUID, once it is registered or registered anew.
+    public func useFunction(_ identifier: String) {
+        guard identifier != function else { return }
+        state.withLock { $0.function = identifier }
+        changeHistory { $0.forgetFailures() }
+    }
+
+    var history: TaskHistory { state.withLock { $0.history } }
+
+    /// Whether the scheduler or the endpoint last reported that no job runs.
+    var lacksJob: Bool {
+        get { state.withLock { $0.lacksJob } }
+        set { state.withLock { $0.lacksJob = newValue } }
+    }
+
+    /// Whether a task that starts says so at once.
+    var expectsCallback: Bool { settings.style == .meshnode && history.callsBack }
+
+    /// Names the process that runs the tasks: a templated endpoint has one for each configuration.
+    var userEndpoint: String { "\(settings.endpoint) \(settings.endpointConfig ?? "")" }
+
+    /// Sets what is called, on any thread, when the model's state may have changed.
+    func onChange(_ action: @escaping @Sendable () -> Void) { state.withLock { $0.onChange = action } }
+
+    func changeHistory<Value: Sendable>(_ change: (inout TaskHistory) -> Value) -> Value {
+        let now = mesh_monotonic_ns()
+        func summary(_ history: TaskHistory) -> (Bool, Bool, String?) {
+            let seconds = min(EndpointJudgement.freshSeconds, settings.jobIdleSeconds)
+            return (history.isStalled, history.sawWorker(withinSeconds: seconds, now: now), history.failure(now: now))
+        }
+        let (value, onChange) = state.withLock { state in
+            let before = summary(state.history)
+            let value = change(&state.history)
+            return (value, summary(state.history) == before ? nil : state.onChange)
+        }
+        onChange?()
+        return value
+    }
+
+    /// What messages and log lines name.
+    func fields(request: String) -> String { "model=\(settings.model) endpoint=\(settings.endpoint) request=\(request)" }
 
     /// Seconds that a task now waits before it is submitted, as the endpoint's figures have it.
     var queueSeconds: Double? { service.figures.endpoints[settings.endpoint]?.queueDelaySeconds }
 
-    /// A request under way at the endpoint.
-    struct Run {
+    /// An in-flight task.
+    struct Run: Sendable {
         let callback: Callback
         let task: ComputeTask
-        /// Its client gave it less time than the place has for a task.
-        let isHurried: Bool
+        let requestID: String
+        /// Ends when the task's outcome has been made an answer.
+        let settled: Task<Void, Never>
+        /// Whether it was sent to get a worker, for no client.
+        var isWarmUp = false
     }
 
     /// Submits a request as a task. Its answer comes through the callback's channel, whichever way it takes.
@@ -110,18 +168,33 @@ public final class GlobusBackend: Sendable {
                 .unreachable, status: 503, "the node has not registered its function with Globus Compute yet",
                 retryAfterSeconds: 5)
         }
-        let callback = callbacks.make()
+        let fields = fields(request: requestID)
+        let callback = callbacks.make(at: userEndpoint, fields: fields) { event in
+            if case .failed(let failure) = event { self.log("a task failed: \(fields) reason=\(failure.message)") }
+            self.changeHistory { $0.on(event, now: mesh_monotonic_ns()) }
+        }
         do throws(RoutingFailure) {
             let arguments = try arguments(
                 for: callback, path: path, body: body, isStream: isStream, requestID: requestID, trace: trace)
             let order = ComputeOrder(
                 endpoint: settings.endpoint, function: function, arguments: arguments,
                 endpointConfig: settings.endpointConfig, resourceSpecification: settings.resourceSpecification,
-                userRuntime: settings.userRuntime, deadlineSeconds: min(settings.deadlineSeconds, deadlineSeconds))
+                userRuntime: settings.userRuntime,
+                // Our function stops when its client has gone. Until it starts, the task shows whether there is a worker.
+                deadlineSeconds: settings.style == .first
+                    ? min(settings.deadlineSeconds, deadlineSeconds) : settings.deadlineSeconds)
             let task = try submit(order)
             callback.onStart { task.started() }
             callback.onDone { task.ending() }
-            return Run(callback: callback, task: task, isHurried: deadlineSeconds < settings.deadlineSeconds)
+            let end = TaskEnd(
+                style: settings.style, isStream: isStream, isHurried: order.deadlineSeconds < settings.deadlineSeconds,
+                log: log)
+            // Off the loops: reading a hostile result of many megabytes takes its time.
+            let settled = Task.detached {
+                end.settle(await task.outcome(), callback)
+                self.callbacks.close(callback)
+            }
+            return Run(callback: callback, task: task, requestID: requestID, settled: settled)
         } catch {
             callbacks.close(callback)
             throw error
@@ -139,21 +212,14 @@ public final class GlobusBackend: Sendable {
         }
     }
 
-    /// Waits for a task's end and makes an answer of its result where the callback brought none.
-    func follow(_ run: Run, isStream: Bool) async {
-        let outcome = await run.task.outcome()
-        TaskEnd(style: settings.style, isStream: isStream, isHurried: run.isHurried, log: log).settle(outcome, run.callback)
-        callbacks.close(run.callback)
-    }
-
-    /// What an attempt says of the endpoint. Only what no user can bring about counts against it: users who make requests fail must not
-    /// take the model from others.
-    func note(_ attempt: Attempt) {
-        switch attempt {
-        case .answered: observed.succeeded()
-        case .failed(let failure) where failure.isPlaceFault: observed.failed()
-        case .failed, .interrupted, .broken, .refused, .clientGone: break
-        }
+    /// Submits a request for one token, which makes the endpoint start a job where it has none.
+    func submitWarmUp() throws(RoutingFailure) -> Run {
+        let request = WarmUpRequest(model: settings.upstreamModel, embedsOnly: settings.embedsOnly)
+        var run = try begin(
+            path: request.path, body: request.body, isStream: false, requestID: "start-\(mesh_realtime_ns())", trace: nil,
+            deadlineSeconds: settings.deadlineSeconds)
+        run.isWarmUp = true
+        return run
     }
 
     private func arguments(

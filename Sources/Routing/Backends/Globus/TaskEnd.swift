@@ -45,7 +45,7 @@ struct TaskEnd {
     private func settleOurs(_ value: WireValue, _ callback: Callback) {
         switch value["status"]?.text {
         case "returned":
-            if let why = value["why"]?.text { log("a function returned its answer whole: \(why)") }
+            if let why = value["why"]?.text { log("a function returned its answer whole: \(callback.fields) reason=\(why)") }
             let body =
                 value["body"]?.text.map { Array($0.utf8) }
                 ?? value["bodyBase64"]?.text.flatMap { try? Base64.decode($0) } ?? []
@@ -63,20 +63,18 @@ struct TaskEnd {
         case "aborted":
             // Told by this node, or by whoever stands at the callback's address in its place.
             let why = value["why"]?.text ?? "the function was told to stop"
-            if callback.answer.hasBegun {
+            if callback.hasStarted {
                 callback.answer.end(TransportError(.cancelled, why))
             } else {
-                log("a function's callback was refused: \(why)")
                 fail(
                     callback, 502, "globus_callback_refused", "the function could not bring its answer to this node: \(why)",
-                    isPlaceFault: !callback.answer.isAbandoned)
+                    isPlaceFault: true)
             }
         case "failed":
-            let code = value["code"]?.text ?? "upstream_failed"
-            let status = code == "upstream_timeout" ? 504 : 502
-            fail(
-                callback, status, code, value["message"]?.text ?? "the function could not reach its inference server",
-                isPlaceFault: code == "upstream_unreachable")
+            callback.fail(
+                TaskFailure(
+                    functionCode: value["code"]?.text ?? "upstream_failed",
+                    message: value["message"]?.text ?? "the function could not reach its inference server"))
         default: fail(callback, 502, "globus_bad_result", "the function returned what ours never does")
         }
     }
@@ -105,6 +103,7 @@ struct TaskEnd {
             guard callback.answer.hasBegun else {
                 return fail(callback, 502, "globus_stream_lost", "the function ended its stream and none of it came here")
             }
+            callback.report(.answered(byCallback: true))
             _ = callback.answer.offer(end)
             callback.answer.end()
         }
@@ -112,23 +111,29 @@ struct TaskEnd {
 
     private func settleFailure(_ failure: RemoteFailure, _ callback: Callback) {
         if let status = failure.upstreamStatus, (400...599).contains(status) {
+            if status == 401 { return callback.fail(.refusedKey) }
+            callback.report(.answered(byCallback: false))
             let body = failure.upstreamBody ?? OpenAIError.body(failure.summary, code: "upstream_error", status: status)
             return callback.answer.fail(
                 AnswerChannel.Head(status: status, contentType: "application/json"), body: body, else: failure.summary)
         }
-        log("a task failed: \(failure.summary)")
-        let isPlaceFault =
-            switch failure.kind {
-            case .workerLost, .managerLost, .notPermitted, .startFailed, .serializerRefused: true
-            case .raised, .resultTooLarge, .other: false
-            }
-        fail(callback, 502, "globus_task_failed", "the task failed: \(failure.summary)", isPlaceFault: isPlaceFault)
+        switch failure.kind {
+        case .jobFailed:
+            callback.fail(
+                TaskFailure(
+                    status: 503, code: "globus_job_failed", message: failure.summary, fault: .setup,
+                    retryAfterSeconds: Int(TaskHistory.setupRetrySeconds)))
+        case .workerLost, .managerLost, .notPermitted, .startFailed, .serializerRefused:
+            fail(callback, 502, "globus_task_failed", "the task failed: \(failure.summary)", isPlaceFault: true)
+        case .raised, .resultTooLarge, .other:
+            fail(callback, 502, "globus_task_failed", "the task failed: \(failure.summary)")
+        }
     }
 
     // MARK: The channel
 
     private func deliver(_ callback: Callback, _ head: AnswerChannel.Head, _ body: [UInt8]) {
-        if callback.answer.begin(head) {
+        if callback.begin(head) {
             _ = callback.answer.offer(body)
             callback.answer.end()
         } else {
@@ -140,10 +145,10 @@ struct TaskEnd {
     private func fail(
         _ callback: Callback, _ status: Int, _ code: String, _ message: String, retry: Int? = nil, isPlaceFault: Bool = false
     ) {
-        callback.answer.fail(
-            AnswerChannel.Head(
-                status: status, contentType: "application/json", retryAfterSeconds: retry, isPlaceFault: isPlaceFault),
-            body: OpenAIError.body(message, code: code, status: status), else: message)
+        callback.fail(
+            TaskFailure(
+                status: status, code: code, message: message, fault: isPlaceFault ? .site : .request,
+                retryAfterSeconds: retry))
     }
 }
 

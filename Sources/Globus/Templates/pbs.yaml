@@ -1,0 +1,1 @@
+../../../deploy/globus/pbs.yaml

@@ -1,0 +1,86 @@
+import Base
+import CLinux
+import Globus
+import Transport
+
+// Globus Compute accepts tasks for an endpoint that is dead or has no job, and reports them as pending until they end. So the node finds
+// out by itself that a task has not started, releases its client, and finds out when a worker is back.
+
+extension GlobusBackend {
+    private static let checkInterval = Duration.milliseconds(250)
+    private static let longestProbeSeconds = 300.0
+
+    /// Watches a task until it starts, ends or stalls. A stalled task's client is released.
+    ///
+    /// - Returns: whether it stalled.
+    func watchStart(of run: Run) async -> Bool {
+        var quietSince = mesh_monotonic_ns()
+        var submission: String?
+        while !run.callback.hasStarted, !run.task.hasEnded {
+            let now = mesh_monotonic_ns()
+            let isAbandoned = run.callback.answer.isAbandoned
+            if submission == nil || submission != run.task.taskID { quietSince = now }
+            submission = run.task.taskID
+            if Double(now - quietSince) >= settings.startSeconds * 1e9 {
+                if await isStalled(run), !run.callback.hasStarted, !run.task.hasEnded {
+                    stall(run)
+                    return true
+                }
+                if isAbandoned, !run.isWarmUp { break }
+                if expectsCallback { quietSince = now }
+            }
+            try? await Task.sleep(for: Self.checkInterval)
+        }
+        if run.callback.answer.isAbandoned, settings.style == .meshnode { run.task.giveUp() }
+        return false
+    }
+
+    /// Whether a task that has not started in time has no worker to wait for.
+    private func isStalled(_ run: Run) async -> Bool {
+        let (history, now) = (history, mesh_monotonic_ns())
+        if history.sawWorker(withinSeconds: settings.startSeconds, now: now) { return false }
+        if history.isStalled || run.isWarmUp { return true }
+        // It may wait behind other tasks.
+        if expectsCallback, !callbacks.hasWorked(at: userEndpoint, withinSeconds: settings.startSeconds) { return true }
+        guard let status = await recentStatus() else { return false }
+        // A heartbeat may be older than the job.
+        let mayBeNew = history.sawWorker(withinSeconds: EndpointJudgement.freshSeconds, now: now)
+        return !status.isOnline || !mayBeNew && (status.managers == 0 || lacksJob)
+    }
+
+    private func recentStatus() async -> EndpointStatus? {
+        try? await service.status(of: settings.endpoint, maximumAgeSeconds: settings.startSeconds)
+    }
+
+    private func stall(_ run: Run) {
+        let isFirst = changeHistory { $0.onStall() }
+        run.callback.didStall()
+        guard isFirst else { return run.task.giveUp() }
+        log("no worker has taken a task: \(fields(request: run.requestID))")
+        Task.detached { await self.awaitWorker(keeping: run) }
+    }
+
+    /// Keeps the first stalled task, so that its job is still wanted, until a worker is seen or the task ends. An endpoint that dies loses
+    /// its tasks, and only a submission starts it again, so small ones follow, ever more seldom.
+    private func awaitWorker(keeping first: Run) async {
+        var runs = [first]
+        var pauseSeconds = settings.startSeconds
+        var probedAt = mesh_monotonic_ns()
+        _ = await recentStatus()
+        while history.isStalled, !runs.contains(where: \.task.hasEnded) {
+            let now = mesh_monotonic_ns()
+            if (try? await service.status(of: settings.endpoint, maximumAgeSeconds: 15))?.isOnline != true {
+                pauseSeconds = settings.startSeconds
+            } else if Double(now - probedAt) >= pauseSeconds * 1e9, let probe = try? submitWarmUp() {
+                runs.append(probe)
+                probedAt = now
+                pauseSeconds = min(pauseSeconds * 2, Self.longestProbeSeconds)
+            }
+            try? await Task.sleep(for: Self.checkInterval)
+        }
+        for run in runs where !run.callback.hasStarted { run.task.giveUp() }
+        // Their failures are counted first, so that the model is not offered in between.
+        for run in runs where run.task.hasEnded { await run.settled.value }
+        changeHistory { $0.onStalledTaskEnded() }
+    }
+}

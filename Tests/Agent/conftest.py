@@ -1,0 +1,20 @@
+"""The unmodified agent of Globus Compute, with RabbitMQ. scripts/check-globus installs them and runs these tests."""
+
+import os
+import pathlib
+import sys
+
+import pytest
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if os.getppid() != 1:
+        raise pytest.UsageError("these tests kill agents and need namespaces of their own: run scripts/check-globus")
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    for report in terminalreporter.getreports("passed"):
+        for name, value in report.user_properties:
+            terminalreporter.line(f"{name:<52} {value}")
