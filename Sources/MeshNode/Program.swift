@@ -17,6 +17,7 @@ struct Program {
     /// Ends the process at once. Threads may still be at work, for curl and for OpenSSL among others: what libraries would tidy up at an ordinary
     /// exit they would do under those, which now and then ends in a crash.
     static func leave(_ code: Int32) -> Never {
+        LogOutput.shared.flush()
         fflush(nil)
         _exit(code)
     }
@@ -112,6 +113,7 @@ struct Program {
     }
 
     private static func fail(_ code: Int32, _ message: String) -> Never {
+        LogOutput.shared.flush()
         var line = message.hasSuffix("\n") ? "meshnode: \(message)" : "meshnode: \(message)\n"
         line.withUTF8 { _ = write(2, $0.baseAddress, $0.count) }
         leave(code)

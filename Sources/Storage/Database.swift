@@ -1,4 +1,5 @@
 import CSQLite
+import Glibc
 
 /// One connection to an SQLite file; closed with its owner. To be used by one thread at a time.
 ///
@@ -23,7 +24,7 @@ public struct Database: ~Copyable, @unchecked Sendable {
         var opened: OpaquePointer?
         let base = SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_NOFOLLOW
         let flags = creates ? base | SQLITE_OPEN_CREATE : base
-        let result = sqlite3_open_v2(path, &opened, flags, nil)
+        let result = sqlite3_open_v2(Self.resolvingDirectory(of: path), &opened, flags, nil)
         guard let opened else { throw StorageError(.library, "no memory to open \(path)") }
         guard result == SQLITE_OK else {
             let error = Self.error(opened, result, path)
@@ -36,6 +37,13 @@ public struct Database: ~Copyable, @unchecked Sendable {
         _ = mesh_sqlite_lookaside(handle, Self.pieceBytes, Self.pieces)
         sqlite3_extended_result_codes(handle, 1)
         sqlite3_busy_timeout(handle, Self.busyMilliseconds)
+    }
+
+    /// The path without links in its directories. SQLite refuses them from 3.39 on, where only the file itself must not be one.
+    static func resolvingDirectory(of path: String) -> String {
+        guard let slash = path.lastIndex(of: "/"), let directory = realpath(String(path[..<slash]), nil) else { return path }
+        defer { free(directory) }
+        return String(cString: directory) + path[slash...]
     }
 
     // Statements that outlive it keep it open until they end too.
@@ -95,9 +103,17 @@ public struct Database: ~Copyable, @unchecked Sendable {
 
     /// Brings what was deleted to its end: until then it still stands in the file of changes beside this one, and in a copy that was kept
     /// for the way back to an earlier version.
+    ///
+    /// - Throws: `.busy` while a reader still needs the write-ahead log.
     public func forgetDeleted() throws(StorageError) {
         EarlierCopy.removeAll(of: path)
-        try execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        sqlite3_busy_timeout(handle, 1000)
+        defer { sqlite3_busy_timeout(handle, Self.busyMilliseconds) }
+        // A blocked checkpoint is no error to SQLite: it says so in its row.
+        guard try integer("PRAGMA wal_checkpoint(TRUNCATE)") == 0 else {
+            throw StorageError(
+                .busy, "\(path): deleted data stays in the write-ahead log until another program stops reading")
+        }
     }
 
     /// Rows that the last statement changed.

@@ -14,7 +14,11 @@ public enum DatabaseFile {
     public static func open(
         _ path: String, migrations: [String], nowSeconds: UInt64
     ) throws(StorageError) -> Database {
+        // On a full disk a new file stays empty, and must not look damaged at the next start.
+        let isNew = access(path, F_OK) != 0
+        defer { if isNew, isEmpty(path) { unlink(path) } }
         do throws(StorageError) {
+            try refuseEmpty(path)
             try prepare(path)
             return try checked(path, migrations, nowSeconds)
         } catch {
@@ -24,6 +28,16 @@ public enum DatabaseFile {
         var database = try checked(path, migrations, nowSeconds)
         database.damagedFile = aside
         return database
+    }
+
+    /// SQLite would take an empty file for a new database.
+    static func refuseEmpty(_ path: String) throws(StorageError) {
+        if isEmpty(path) { throw StorageError(.damaged, "\(path) is empty") }
+    }
+
+    private static func isEmpty(_ path: String) -> Bool {
+        var status = stat()
+        return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG && status.st_size == 0
     }
 
     /// Sees that the path can hold a database that nobody else reads. SQLite gives its side files the same mode.

@@ -16,6 +16,8 @@ import uuid
 import httpx
 import pika
 
+# Where the agent looks for Globus Compute with GLOBUS_SDK_ENVIRONMENT=local.
+PORT = 5000
 ONLINE_SECONDS = 120
 # How long a submission waits for a user endpoint to refuse its start.
 START_SECONDS = 3
@@ -48,7 +50,7 @@ class Cloud:
         for queue in ("results", "heartbeats"):
             self.channel.queue_declare(queue)
             self.channel.queue_bind(queue, "amq.direct", queue)
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), self._handler())
+        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", PORT), self._handler())
         self.url = f"http://127.0.0.1:{self.server.server_port}"
         for work in (self.server.serve_forever, self._consume):
             threading.Thread(target=work, daemon=True).start()

@@ -66,13 +66,13 @@ class Facility:
         environment = {
             "HOME": str(self.folder), "USER": "nobody", "CLUSTER": str(self.cluster), "MESHNODE": str(PROGRAM),
             "PATH": f"{pathlib.Path(__file__).parent}/cluster:{AGENT}/bin:/usr/bin:/bin",
-            "GLOBUS_SDK_SERVICE_URL_AUTH": self.cloud.url, "GLOBUS_SDK_SERVICE_URL_COMPUTE": self.cloud.url}
+            "GLOBUS_SDK_SERVICE_URL_AUTH": self.cloud.url, "GLOBUS_SDK_ENVIRONMENT": "local"}
         with (self.folder / "shell.log").open("w+") as output:
             ended = subprocess.run(["unshare", "--map-user=65534", "--map-group=65534", "bash", "-ec", commands],
                                    env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                                    timeout=SECONDS)
             output.seek(0)
-            assert ended.returncode == 0, output.read()
+            assert ended.returncode == 0, output.read()[-2000:]
             return output.read()
 
     def setup(self, scheduler: str) -> str:

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
+from sites import COMPILER, Clock
 from harness import run
 from nodes import serving
 from processes import free_port, wait_for
@@ -58,12 +59,9 @@ class Restored:
 
 def shifted_clock(folder: pathlib.Path, now: int) -> dict[str, str]:
     """The environment in which a program sees the time `now`; empty without a C compiler."""
-    compiler = shutil.which("cc") or shutil.which("clang")
-    if compiler is None:
+    if COMPILER is None:
         return {}
-    library = folder / "clock.so"
-    subprocess.run([compiler, "-O1", "-shared", "-fPIC", HERE / "clock.c", "-o", library], check=True)
-    return {"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(now - int(time.time())), "TZ": "UTC"}
+    return {**Clock(folder, now - int(time.time())).environment, "TZ": "UTC"}
 
 
 @pytest.fixture(scope="module")

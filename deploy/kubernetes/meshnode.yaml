@@ -90,7 +90,8 @@ spec:
           startupProbe:
             httpGet: { path: /readyz, port: api, scheme: HTTPS }
             periodSeconds: 1
-            failureThreshold: 60
+            # A start checks every database, which takes minutes for gigabytes.
+            failureThreshold: 1800
           readinessProbe:
             httpGet: { path: /readyz, port: api, scheme: HTTPS }
             periodSeconds: 5

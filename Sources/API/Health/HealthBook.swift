@@ -16,6 +16,10 @@ public struct NodeHealth: Codable, Sendable, Equatable {
     public var requests: Int?
     public var failures: Int?
     public var lastFailure: String?
+    /// Peers have tried to call it, and none has got through.
+    public var isUnreachable: Bool?
+    /// Nodes whose clock is too far off for the mesh, with the seconds that it is ahead.
+    public var wrongClocks: [String: Double]?
 
     public init(at: UInt64, stateFreeBytes: UInt64, heldEntries: Int, globusQueueSeconds: Double? = nil) {
         self.at = at

@@ -29,6 +29,16 @@ extension AskedHealth {
         writer.field("requests", health?.requests)
         writer.field("failures", health?.failures)
         writer.field("lastFailure", health?.lastFailure)
+        writer.field("unreachable", health?.isUnreachable)
+        writer.key("wrongClocks")
+        writer.array { list in
+            for (node, seconds) in (health?.wrongClocks ?? [:]).sorted(by: <) {
+                list.object {
+                    $0.field("node", node)
+                    $0.field("aheadSeconds", seconds)
+                }
+            }
+        }
         writer.field("problem", problem)
     }
 }

@@ -48,6 +48,7 @@ extension NodeAPI {
         guard !body.isEmpty else {
             throw APIError(400, code: "empty_body", "the request has no body; it takes a JSON object with a \"model\"")
         }
+        if control.awaitsFirstView { await awaitFirstView(call, route, body) }
         var draft = InferenceDraft(needs: needs)
         try await prepare(&draft, UnsafeRawBufferPointer(rebasing: client.bytes[body]))
         let prepared = draft.body.map { MadeBody($0) }
@@ -118,6 +119,17 @@ extension NodeAPI {
         return (request, routes, TokenEstimate(scan, route, usualAnswer: usualTokens))
     }
 
+    /// Holds a request for a model that this node does not know until it has heard what the others have.
+    @inline(never)
+    private func awaitFirstView(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>) async {
+        let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
+        guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
+        let name = JSONScanner.text(bytes, in: range)
+        while control.awaitsFirstView, routes(of: name) == nil {
+            await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
+        }
+    }
+
     /// Estimated tokens of the longest prompt, after truncation: each prompt has the context to itself.
     private func promptTokens(_ scan: InferenceBody, _ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute) -> Int {
         var prompt = route.takesLists ? scan.longestPromptTokens(bytes) : scan.estimatedPromptTokens
@@ -182,8 +194,8 @@ extension NodeAPI {
             return routes
         }
         let known = view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
-        let hint = nearest(name, among: known).map { "; did you mean \($0)?" } ?? ""
-        if control.awaitsOthers {
+        let hint = nearest(name, among: known).map { "; did you mean \($0)?" } ?? "."
+        if control.awaitsOthers || control.awaitsFirstView {
             throw APIError(
                 503, type: "server_error", code: "model_not_running", parameter: "model",
                 "this site does not have the model \(name.prefix(200))\(hint) The node has just started, and no other site has answered it yet",

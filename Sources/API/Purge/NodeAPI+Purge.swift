@@ -29,7 +29,8 @@ extension NodeAPI {
                 removed.append((store.holds, try await store.purge(user: user)))
             } catch {
                 control.log(.error, "\(store.holds) could not be purged: \(error)")
-                failed.append(store.holds)
+                let mustWait = (error as? StorageError)?.code == .busy
+                failed.append(store.holds + (mustWait ? " (the purge must wait for a program that reads the database)" : ""))
             }
         }
         let counts = removed.map { "\($0.count) \($0.holds)" }.joined(separator: ", ")

@@ -2,7 +2,7 @@ extension Variant {
     private enum Key: String, CodingKey {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
-        case highAssurance, dataClasses, path, lacks
+        case highAssurance, dataClasses, path, lacks, stateReason
     }
 
     /// Reads a peer's. Records of before there were rules have no `access`.
@@ -50,6 +50,19 @@ extension Variant {
             highAssurance: try members.decodeIfPresent(Bool.self, forKey: .highAssurance) ?? false,
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
+        stateReason = try members.decodeIfPresent(String.self, forKey: .stateReason).map(Self.shortened)
+    }
+
+    /// A reason as a catalog carries it: one line of 200 bytes at most.
+    private static func shortened(_ reason: String) -> String {
+        var scalars = String.UnicodeScalarView()
+        var bytes = 0
+        for scalar in reason.unicodeScalars {
+            bytes += UTF8.width(scalar)
+            guard bytes <= 200 else { break }
+            scalars.append([.control, .format].contains(scalar.properties.generalCategory) ? " " : scalar)
+        }
+        return String(scalars)
     }
 
     public func encode(to encoder: any Encoder) throws {
@@ -57,6 +70,7 @@ extension Variant {
         try members.encode(id, forKey: .id)
         try members.encode(aliases, forKey: .aliases)
         try members.encode(state, forKey: .state)
+        try members.encodeIfPresent(stateReason.map(Self.shortened), forKey: .stateReason)
         try members.encode(backend, forKey: .backend)
         try members.encode(repository, forKey: .repository)
         try members.encode(revision, forKey: .revision)

@@ -1,12 +1,18 @@
 import Base
 import Storage
 import Transport
+import Trust
 
 /// Sends audit entries to a syslog server by TLS (RFC 5425): kept in memory while it is away, up to a limit; what is dropped beyond it is
 /// counted, and the count written to the log.
 final class SyslogSink: AuditSink {
+    struct Frame: Sendable {
+        let sequence: UInt64
+        let bytes: [UInt8]
+    }
+
     private struct State {
-        var frames: [[UInt8]] = []
+        var frames: [Frame] = []
         var dropped: UInt64 = 0
         var isSending = false
         var sender: SyslogSender?
@@ -20,7 +26,27 @@ final class SyslogSink: AuditSink {
     private let message: SyslogMessage
     private let state = Locked(State())
 
-    init(source: String) { message = SyslogMessage(source: source) }
+    /// Replaced when the configuration is reloaded.
+    let tls = TLSSource(nil)
+    /// Holds the sequence number of the last entry that the server has acknowledged.
+    private let markFile: String
+
+    init(source: String, stateDirectory: String) {
+        message = SyslogMessage(source: source)
+        markFile = stateDirectory + "/syslog-sent"
+    }
+
+    /// The entries that the last process wrote and could not deliver.
+    func undelivered(upTo head: UInt64) -> ClosedRange<UInt64>? {
+        guard let bytes = try? SecretFile.read(markFile), let sent = UInt64(String(decoding: bytes, as: UTF8.self)) else {
+            mark(sent: head)
+            return nil
+        }
+        return sent < head ? sent + 1...head : nil
+    }
+
+    /// Blocks. If it fails, the next start counts too many entries as missing, never too few.
+    func mark(sent sequence: UInt64) { try? SecretFile.write(markFile, Array("\(sequence)".utf8)) }
 
     /// Begins to send what waits; from now on by `sender`.
     func start(_ sender: SyslogSender) {
@@ -32,7 +58,7 @@ final class SyslogSink: AuditSink {
         state.withLock { state in
             for entry in entries {
                 if state.frames.count < Self.framesKept {
-                    state.frames.append(message.frame(entry))
+                    state.frames.append(Frame(sequence: entry.sequence, bytes: message.frame(entry)))
                 } else {
                     state.dropped += 1
                 }
@@ -54,7 +80,7 @@ final class SyslogSink: AuditSink {
     // MARK: For the sender
 
     /// What is to be sent next; nil: nothing, and sending has ended.
-    func next() -> [[UInt8]]? {
+    func next() -> [Frame]? {
         state.withLock { state in
             guard !state.frames.isEmpty else {
                 state.isSending = false
@@ -83,7 +109,7 @@ actor SyslogSender {
     nonisolated let loop: Loop
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
 
-    private let pool: SyslogConnector
+    private let target: HostPort
     private let name: String
     private let log: @Sendable (String) -> Void
     private let dropped: @Sendable (UInt64) -> Void
@@ -97,15 +123,20 @@ actor SyslogSender {
     init(
         _ configuration: AuditConfiguration.Syslog, loop: Loop, log: @escaping @Sendable (String) -> Void,
         dropped: @escaping @Sendable (UInt64) -> Void
-    ) throws(TransportError) {
+    ) {
         self.loop = loop
         self.log = log
         self.dropped = dropped
         name = "\(configuration.host):\(configuration.port)"
+        target = HostPort(host: configuration.host, port: UInt16(configuration.port))
+    }
+
+    static func context(_ configuration: AuditConfiguration.Syslog) throws(CommandFailure) -> TLSContext {
         var settings = TLSContext.Settings(role: .client, verification: .authorities(file: configuration.caFile))
         settings.applicationProtocols = []
-        pool = SyslogConnector(
-            target: HostPort(host: configuration.host, port: UInt16(configuration.port)), tls: try TLSContext(settings))
+        do throws(TransportError) { return try TLSContext(settings) } catch {
+            throw CommandFailure(exitCode: 1, message: "audit.syslog: \(error.message)")
+        }
     }
 
     /// Sends until nothing waits, trying again for as long as it takes.
@@ -113,9 +144,12 @@ actor SyslogSender {
         var failures = 0
         while let frames = sink.next() {
             do throws(TransportError) {
-                let stream = try await connection()
-                for frame in frames { stream.output.append(frame) }
+                let stream = try await connection(sink.tls.tls)
+                for frame in frames { stream.output.append(frame.bytes) }
                 try await stream.flush()
+                // The kernel takes megabytes for a server that is gone.
+                try await stream.waitAcknowledged()
+                if let last = frames.last { _ = await onThread { sink.mark(sent: last.sequence) } }
                 let lost = sink.sent(frames.count)
                 if lost > 0 { dropped(lost) }
                 if failures > 0 { log("the syslog server \(name) takes audit entries again") }
@@ -132,38 +166,15 @@ actor SyslogSender {
     }
 
     /// The one there is, unless the server has ended it, or a new one.
-    private func connection() async throws(TransportError) -> Transport.Stream {
+    private func connection(_ tls: TLSContext?) async throws(TransportError) -> Transport.Stream {
         if let stream, stream.isOpen, !stream.peerHungUp { return stream }
         stream?.close()
-        stream = nil
-        let made = try await pool.connect(loop)
+        guard let tls else { throw TransportError(.tls, "no certificate authority is loaded") }
+        let deadline = loop.now &+ 10_000_000_000
+        let made = try await Transport.connect(loop, to: target, deadline: deadline)
         stream = made
+        made.writeTimeout = 5_000_000_000
+        try await made.startTLS(tls, serverName: target.host, deadline: deadline)
         return made
-    }
-}
-
-/// Dials a syslog server.
-struct SyslogConnector: Sendable {
-    let target: HostPort
-    let tls: TLSContext
-
-    private static let timeoutNanoseconds: UInt64 = 10_000_000_000
-
-    func connect(_ loop: Loop) async throws(TransportError) -> Transport.Stream {
-        let deadline = loop.now &+ Self.timeoutNanoseconds
-        var last = TransportError(.unknownHost, "no address is known for \(target.host)")
-        for address in try await Resolver(loop: loop).resolve(target) {
-            do throws(TransportError) {
-                let stream = try await Transport.connect(loop, to: address, deadline: deadline)
-                do throws(TransportError) {
-                    try await stream.startTLS(tls, serverName: target.host, deadline: deadline)
-                    return stream
-                } catch {
-                    stream.close()
-                    throw error
-                }
-            } catch { last = error }
-        }
-        throw last
     }
 }

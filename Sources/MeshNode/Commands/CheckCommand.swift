@@ -11,30 +11,36 @@ enum CheckCommand {
         guard let path = invocation.positional(CommandSpecification.file) else {
             throw CommandFailure(exitCode: 2, message: "check: FILE is missing: \(CommandSpecification.file.summary)")
         }
-        do throws(ConfigurationErrors) {
-            let file = try CheckedFile.load(path: path)
-            if invocation.flag(.json) {
-                let warnings = file.warnings.map { Quoting.json($0) }.joined(separator: ",")
-                Output.write(#"{"errors":[]\#(warnings.isEmpty ? "" : #","warnings":[\#(warnings)]"#)}"# + "\n")
-                return
-            }
-            for warning in file.warnings { Output.note("\(path): warning: \(warning)") }
-            switch file {
-            case .node(let node):
-                Output.write(
-                    "\(path): a node of \(node.federation): \(node.site)/\(node.node), \(node.models.count) models\n")
-            case .topology(let topology):
-                Output.write("\(path): a topology: federation \(topology.federation), \(topology.sites.count) sites\n")
-            case .scenario(let scenario):
-                let seconds = ConfigurationCursor.text(of: scenario.runSeconds)
-                Output.write("\(path): a scenario: \(scenario.name), \(scenario.nodes) nodes for \(seconds) s\n")
-            case .study(let study):
-                let sites = study.sites.reduce(0) { $0 + $1.count }
-                Output.write("\(path): a study: \(study.name), \(study.placements.count) placements at \(sites) sites\n")
-            }
-        } catch {
+        let file: CheckedFile
+        do throws(ConfigurationErrors) { file = try CheckedFile.load(path: path) } catch {
             if invocation.flag(.json) { Output.write(error.json + "\n") }
             throw CommandFailure(exitCode: 2, message: error.description)
+        }
+        if case .node(let node) = file, case let problems = Preflight.problems(of: node), !problems.isEmpty {
+            let errors = problems.map {
+                #"{"file":\#(Quoting.json(path)),"line":1,"column":1,"field":"","message":\#(Quoting.json($0))}"#
+            }
+            if invocation.flag(.json) { Output.write("[\(errors.joined(separator: ","))]\n") }
+            throw CommandFailure(exitCode: 2, message: problems.map { "\(path): \($0)" }.joined(separator: "\n"))
+        }
+        if invocation.flag(.json) {
+            let warnings = file.warnings.map { Quoting.json($0) }.joined(separator: ",")
+            Output.write(#"{"errors":[]\#(warnings.isEmpty ? "" : #","warnings":[\#(warnings)]"#)}"# + "\n")
+            return
+        }
+        for warning in file.warnings { Output.note("\(path): warning: \(warning)") }
+        switch file {
+        case .node(let node):
+            Output.write(
+                "\(path): a node of \(node.federation): \(node.site)/\(node.node), \(node.models.count) models\n")
+        case .topology(let topology):
+            Output.write("\(path): a topology: federation \(topology.federation), \(topology.sites.count) sites\n")
+        case .scenario(let scenario):
+            let seconds = ConfigurationCursor.text(of: scenario.runSeconds)
+            Output.write("\(path): a scenario: \(scenario.name), \(scenario.nodes) nodes for \(seconds) s\n")
+        case .study(let study):
+            let sites = study.sites.reduce(0) { $0 + $1.count }
+            Output.write("\(path): a study: \(study.name), \(study.placements.count) placements at \(sites) sites\n")
         }
     }
 

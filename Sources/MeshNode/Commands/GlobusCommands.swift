@@ -94,6 +94,7 @@ private enum GlobusCommand {
         guard let compute = configuration.globusCompute else {
             throw CommandFailure(exitCode: 2, message: "\(path) has no globusCompute: docs/globus.md shows one")
         }
+        try PackagedService.refuseRoot(in: configuration.stateDirectory)
         return (configuration, compute)
     }
 

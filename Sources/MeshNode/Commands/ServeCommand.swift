@@ -1,9 +1,14 @@
+import Transport
+
 /// `meshnode serve --config node.json5`: runs one node until a signal ends it.
 enum ServeCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         let path = invocation.text(.config) ?? ""
-        let node = try Node(try load(path))
-        node.run(path, under: ServiceManager())
+        let (configuration, manager) = (try load(path), ServiceManager())
+        try PackagedService.refuseRoot(in: configuration.stateDirectory)
+        Descriptors.raiseLimit()
+        let node = try manager.extendingTimeout { () throws(CommandFailure) in try Node(configuration) }
+        node.run(path, under: manager)
     }
 
     /// The configuration, and FIPS as it says: before anything else uses OpenSSL.

@@ -18,7 +18,15 @@ extension Doctor {
             add([.fail("certificate", error.message, Self.advice(for: error.message, files))])
             return nil
         }
-        if let refusal = trust.ownRefusal {
+        if let refusal = trust.ownRefusal, case .expired = refusal {
+            let otherwise = Recovery.advice(site: configuration.site, certificateFile: files.certificateFile)
+            add([
+                .fail(
+                    "certificate", "\(files.certificateFile): \(refusal)",
+                    "run meshnode serve: the node renews it by itself. If its log says that this is refused: \(otherwise)")
+            ])
+            return nil
+        } else if let refusal = trust.ownRefusal {
             add([.fail("certificate", "\(files.certificateFile): \(refusal)", "ask the federation's operator")])
         } else {
             add([Self.life(of: trust.current.certificate, now: PeerGate.now, files.certificateFile)])
@@ -53,7 +61,6 @@ extension Doctor {
 
     private static func advice(for message: String, _ files: TrustConfiguration) -> String? {
         if message.contains("chmod") { return nil }
-        if message.contains("has expired") { return "renew it: meshnode federation renew, or join again" }
         if message.contains("not valid before") { return "set this machine's clock right" }
         return "look at trust.certificateFile, trust.keyFile and trust.caFile; meshnode federation join makes them anew"
     }

@@ -18,8 +18,10 @@ extension Doctor {
             let began = mesh_monotonic_ns()
             let found = Blocking.run {
                 await worker.run { context -> [String] in
-                    let resolver = Resolver(loop: context.loop)
-                    return ((try? await resolver.resolve(HostPort(host: host, port: 0))) ?? []).map(\.host)
+                    let (waiter, deadline) = (RequestCancellation(loop: context.loop), context.loop.now + 10_000_000_000)
+                    return
+                        ((try? await Resolver.shared.resolve(HostPort(host: host, port: 0), for: waiter, deadline: deadline))
+                        ?? []).map(\.host)
                 }
             }
             add([Self.name(host, found, seconds: Double(mesh_monotonic_ns() - began) / 1e9)])

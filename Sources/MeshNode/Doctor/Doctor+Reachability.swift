@@ -141,11 +141,11 @@ extension Doctor {
             return .fail(
                 "dial-back", "\(answer.peer) does not reach this node at \(address)",
                 "does advertise.mesh name the place that leads to listen.mesh? look at port forwarding and NAT, and give the network team "
-                    + "meshnode doctor --firewall")
+                    + "meshnode doctor --firewall; if no port can be opened, name carriers (docs/outbound.md)")
         case .timedOut:
             return .fail(
                 "dial-back", "\(answer.peer) gets no answer from \(address)",
-                "inbound TCP to it is dropped: give the network team meshnode doctor --firewall")
+                "inbound TCP to it is dropped: \(Reachability.advice)")
         }
     }
 

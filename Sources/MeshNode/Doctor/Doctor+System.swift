@@ -1,3 +1,4 @@
+import Transport
 import CLinux
 import Glibc
 import Storage
@@ -78,6 +79,13 @@ extension Doctor {
             return [.fail("state", "others may write to \(path)", "run: chmod go-w \(path)")]
         }
         guard access(path, R_OK | W_OK | X_OK) == 0 else {
+            if errno == EROFS {
+                return [
+                    .fail(
+                        "state", "\(path) is on a read-only file system", "mount it writable, or name another stateDirectory"
+                    )
+                ]
+            }
             return [
                 .fail("state", "\(path) is not writable for user \(geteuid())", "run: chown -R USER-OF-THE-NODE \(path)")
             ]
@@ -92,6 +100,8 @@ extension Doctor {
     /// Each client may need a connection to a server or node beside its own; logs, databases and links take a few.
     static func limits(_ configured: LimitConfiguration) -> [Finding] {
         let wanted = UInt64(configured.connections) * 2 + 256
+        // As the node does.
+        Descriptors.raiseLimit()
         let allowed = mesh_descriptor_limit()
         guard allowed >= wanted else {
             return [

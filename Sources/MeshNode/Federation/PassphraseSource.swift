@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import Trust
 
@@ -21,7 +22,9 @@ enum PassphraseSource {
 
     /// One that a new key is encrypted with, asked for twice.
     static func new(_ invocation: Invocation) throws(TrustError) -> [UInt8] {
-        if let given = try given(invocation) { return given }
+        if let given = try given(invocation) {
+            return try typeable(given, from: invocation.text(.passphraseFile) ?? "MESHNODE_PASSPHRASE")
+        }
         let first = try ask("passphrase for the federation's root key: ")
         guard PrivateKey.passphraseBytes.contains(first.count) else {
             throw TrustError(
@@ -31,6 +34,24 @@ enum PassphraseSource {
             throw TrustError(.wrongPassphrase, "the two passphrases differ")
         }
         return first
+    }
+
+    /// A passphrase as its owner would type it years later.
+    private static func typeable(_ bytes: [UInt8], from source: String) throws(TrustError) -> [UInt8] {
+        func refusal(_ problem: String) -> TrustError {
+            TrustError(.wrongPassphrase, "the passphrase in \(source) \(problem)")
+        }
+        guard let text = SecretText.decode(bytes) else { throw refusal("is not UTF-8, perhaps Latin-1: save it as UTF-8") }
+        if text.contains(where: \.isNewline) { throw refusal("has several lines: keep one") }
+        if text.first?.isWhitespace == true || text.last?.isWhitespace == true {
+            throw refusal("begins or ends with a space: remove it")
+        }
+        if SecretText.assignedValue(in: text[...]) != nil { throw refusal("has the form NAME=value: keep the value alone") }
+        if text.unicodeScalars.contains(where: { (0x300...0x36F).contains($0.value) }) {
+            throw refusal(
+                "has decomposed accents, which a keyboard does not type: save it in Unicode NFC, or use no accents")
+        }
+        return Array(text.utf8)
     }
 
     /// Reads one line of the terminal without showing it.

@@ -61,22 +61,6 @@ final class GlobusSite: Sendable {
         return url
     }
 
-    /// The secret that FIRST's functions prove themselves by; nil: none run here.
-    func internalSecret() throws(CommandFailure) -> [UInt8]? {
-        guard compute.internalSecretFile != nil || compute.internalSecretEnvironment != nil else { return nil }
-        let secret: String
-        do throws(GlobusError) {
-            secret = try SecretSource(file: compute.internalSecretFile, environment: compute.internalSecretEnvironment)
-                .read()
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
-        // FIRST's documented default is known to everyone.
-        guard secret.utf8.count >= 16, secret != "default-secret-change-me" else {
-            throw CommandFailure(
-                exitCode: 2, message: "the internal secret of FIRST's functions must be of 16 characters or more")
-        }
-        return Array(secret.utf8)
-    }
-
     /// The backend of one model.
     func backend(_ model: ModelConfiguration, _ globus: GlobusComputeBackend) -> GlobusBackend {
         var settings = settings(endpoint: globus.endpoint, style: globus.style == .first ? .first : .meshnode)
@@ -158,8 +142,7 @@ final class GlobusSite: Sendable {
     static func serverJSON(_ globus: GlobusComputeBackend) -> String {
         var url = globus.serverURL ?? ""
         while url.hasSuffix("/") { url.removeLast() }
-        // Requests bring their own /v1.
-        if url.hasSuffix("/v1") { url.removeLast(3) }
+        url = Backends.withoutRoute(url)
         func text(_ value: String?) -> String { value.map(Quoting.json) ?? "null" }
         return #"{"url":\#(text(url)),"keyEnvironment":\#(text(globus.serverKeyEnvironment)),"#
             + #""caFile":\#(text(globus.serverCAFile)),"ca":null,"verify":true}"#
@@ -277,5 +260,23 @@ extension GlobusServicesConfiguration {
         settings.connectionsPerHost = 16
         settings.userAgent = "meshnode/\(Version.text)"
         return settings
+    }
+}
+
+extension GlobusComputeConfiguration {
+    /// The secret that FIRST's functions prove themselves by; nil: none run here.
+    func internalSecret() throws(CommandFailure) -> [UInt8]? {
+        guard internalSecretFile != nil || internalSecretEnvironment != nil else { return nil }
+        let secret: String
+        do throws(GlobusError) {
+            secret = try SecretSource(file: internalSecretFile, environment: internalSecretEnvironment)
+                .read()
+        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        // FIRST's documented default is known to everyone.
+        guard secret.utf8.count >= 16, secret != "default-secret-change-me" else {
+            throw CommandFailure(
+                exitCode: 2, message: "the internal secret of FIRST's functions must be of 16 characters or more")
+        }
+        return Array(secret.utf8)
     }
 }

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import Globus
 import Trust
@@ -14,23 +15,22 @@ struct SecretSource: Sendable {
 
     /// - Throws: `.configuration` naming where the secret should be, never what is there.
     @Sendable func read() throws(GlobusError) -> String {
-        let text: String
+        let secret: String
         if let file {
             do {
-                text = String(decoding: try SecretFile.read(file), as: UTF8.self)
+                secret = SecretText.token(in: try SecretFile.read(file))
             } catch { throw GlobusError(.configuration, "\(error)") }
         } else if let environment {
             guard let value = getenv(environment) else {
                 throw GlobusError(.configuration, "the variable \(environment), which should hold a secret, is not set")
             }
-            text = String(cString: value)
+            secret = SecretText.token(in: Array(String(cString: value).utf8))
         } else {
-            text = ""
+            secret = ""
         }
-        let secret = text.drop(while: \.isWhitespace).reversed().drop(while: \.isWhitespace).reversed()
         guard !secret.isEmpty else {
             throw GlobusError(.configuration, "the secret in \(file ?? environment ?? "") is empty")
         }
-        return String(secret)
+        return secret
     }
 }

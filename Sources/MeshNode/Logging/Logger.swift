@@ -93,13 +93,8 @@ final class Logger: Sendable {
     private static let wholeBytes = 4096
 
     private func write(_ lines: UnsafeRawBufferPointer) {
-        var rest = lines
-        while !rest.isEmpty {
-            let count = Glibc.write(2, rest.baseAddress, rest.count)
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else { return }
-            rest = UnsafeRawBufferPointer(rebasing: rest[count...])
-        }
+        let dropped = LogOutput.shared.write(lines)
+        if dropped > 0 { write(.error, "log lines were dropped because standard error was not read: lines=\(dropped)") }
     }
 
     private func write(_ level: LogLevel, _ message: String) {

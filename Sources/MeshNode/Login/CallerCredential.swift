@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// What shows a node who asks.
@@ -23,15 +24,16 @@ struct CallerCredential: Sendable {
         let node = invocation.text(.node)
         if let file = invocation.text(.tokenFile) {
             do throws(TrustError) {
-                let token = trimmed(String(decoding: try SecretFile.read(file), as: UTF8.self))
+                let token = SecretText.token(in: try SecretFile.read(file))
                 return (node ?? ownNode, CallerCredential(token: token, source: .given))
             } catch { throw CommandFailure(exitCode: 1, message: error.message) }
         }
         if let token = Environment.value("MESHNODE_TOKEN") {
-            return (node ?? ownNode, CallerCredential(token: token, source: .given))
+            return (node ?? ownNode, CallerCredential(token: SecretText.token(in: Array(token.utf8)), source: .given))
         }
         let store = try TokenStore.own()
         guard !(try store.read()).federations.isEmpty else {
+            if let own = ofOperator(for: node) { return own }
             throw CommandFailure(
                 exitCode: 2,
                 message: "no token: run meshnode login, or put one into MESHNODE_TOKEN or a file named by --token-file")
@@ -42,10 +44,20 @@ struct CallerCredential: Sendable {
         return (node ?? issued.choice.login.node, credential)
     }
 
-    private static func trimmed(_ text: String) -> String {
-        var rest = text[...]
-        while rest.last?.isWhitespace == true { rest.removeLast() }
-        while rest.first?.isWhitespace == true { rest.removeFirst() }
-        return String(rest)
+    /// The operator's token of a node that was set up here, an authority first. It goes to that node's own address only.
+    private static func ofOperator(for node: String?) -> (node: String, CallerCredential)? {
+        let nodes = JoinFolder.nearby.compactMap { folder in
+            (try? NodeConfiguration.load(path: folder.configurationFile)).map { (folder, $0) }
+        }
+        for (folder, configuration) in nodes.filter({ $0.1.trust.issuer != nil }) + nodes {
+            let url =
+                configuration.advertise.api ?? "\(configuration.tls == nil ? "http" : "https")://\(configuration.listen.api)"
+            guard node.map({ WebAddress($0)?.origin == WebAddress(url)?.origin }) ?? true,
+                let bytes = try? SecretFile.read(folder.operatorTokenFile)
+            else { continue }
+            Output.note("using \(folder.operatorTokenFile) for \(url)")
+            return (url, CallerCredential(token: SecretText.token(in: bytes), source: .given))
+        }
+        return nil
     }
 }

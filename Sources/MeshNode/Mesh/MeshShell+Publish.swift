@@ -28,11 +28,26 @@ extension MeshShell {
         let seconds = wallSeconds
         let models = local.map { blocks?.published($0.variant, nowSeconds: seconds) ?? $0.variant }
         let offered = linkedFederations.offered(of: models)
-        perform(
-            publish(
-                .catalog(Catalog(models: models, vouching: narrowing.isEmpty ? nil : narrowing, linked: offered))))
+        var catalog = Catalog(models: models, vouching: narrowing.isEmpty ? nil : narrowing, linked: offered)
+        withheldCatalog = withholdsModels ? catalog : nil
+        for index in models.indices where withholdsModels {
+            catalog.models[index].state = .unknown
+            catalog.models[index].stateReason = "no other node has reached its node yet"
+        }
+        // Reasons must not make a large catalog too large.
+        for index in models.indices.filter({ catalog.models[$0].stateReason != nil }).dropFirst(16) {
+            catalog.models[index].stateReason = nil
+        }
+        perform(publish(.catalog(catalog)))
         publishLoad()
         showOwnChange()
+    }
+
+    /// Other nodes can reach this one.
+    func offerModels() {
+        guard withholdsModels else { return }
+        withholdsModels = false
+        publishCatalog()
     }
 
     /// Offers other models from now on.

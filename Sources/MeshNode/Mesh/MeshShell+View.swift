@@ -11,7 +11,10 @@ extension MeshShell {
         let now = mesh_monotonic_ns()
         guard pace.dueAt(nodes: router.view.mesh.nodes.count) <= now else { return }
         pace.made(at: now)
-        let view = machine.view
+        var view = machine.view
+        if let withheldCatalog, let own = view.nodes.firstIndex(where: { $0.id == machine.me }) {
+            view.nodes[own].withheldCatalog = withheldCatalog
+        }
         witness(view)
         router.setView(builder.build(view, linked: linked, now: now))
     }

@@ -30,6 +30,8 @@ actor MeshShell {
         let vouches: @Sendable (String) -> [String]?
         let narrowing: [String: [String]]
         let linkedFederations: [LinkedFederation]
+        /// Whether other nodes are offered no model until `offerModels`.
+        let withholdsModels: Bool
     }
 
     var machine: GossipMachine
@@ -61,6 +63,8 @@ actor MeshShell {
     private var admitted: [String]?
     /// What of the blocks our catalog shows.
     var publishedBlocks: [String] = []
+    var withholdsModels: Bool
+    var withheldCatalog: Catalog?
     var usesQuietUntil = Instant(nanoseconds: 0)
 
     /// Our own load is looked at this often at least; the machine decides what of it is news.
@@ -78,6 +82,7 @@ actor MeshShell {
         log = parts.log
         gossipLog = GossipLog(me: parts.machine.me, log: parts.log)
         vouches = parts.vouches
+        withholdsModels = parts.withholdsModels
         narrowing = parts.narrowing
         linkedFederations = parts.linkedFederations
         upstreams = PeerUpstreams(parts.links)

@@ -69,6 +69,8 @@ final class RecordSigner: RecordAuthority, Sendable {
         do {
             try JWS.verify(parsed, certificate: certificate)
         } catch { throw .badSignature }
+        let aheadSeconds = Double(record.issuedAt) - Double(PeerGate.now)
+        if aheadSeconds > WrongClocks.toleranceSeconds { trust.clocks.note(record.origin, aheadSeconds: aheadSeconds) }
         return record
     }
 

@@ -101,7 +101,7 @@ struct Backends: Sendable {
                 key,
                 { () throws(CommandFailure) in
                     try make(
-                        server.url, kind: "openai", credential: try ServerCredential(log, proxy: proxy).of(server),
+                        server.url, kind: "openai", credential: ServerCredential(log, proxy: proxy).of(server),
                         caFile: server.caFile, proxy: proxy,
                         configuration, log)
                 }
@@ -115,7 +115,7 @@ struct Backends: Sendable {
                 "first \(shared)",
                 { () throws(CommandFailure) in
                     try make(
-                        server.url, kind: "first", credential: try ServerCredential(log, proxy: proxy).of(server),
+                        server.url, kind: "first", credential: ServerCredential(log, proxy: proxy).of(server),
                         caFile: server.caFile, proxy: proxy,
                         gateway: server, configuration, log)
                 }
@@ -131,18 +131,48 @@ struct Backends: Sendable {
         }
     }
 
+    /// A server's URL or path without `/v1`, which requests bring, and without a route that was copied along.
+    static func withoutRoute(_ url: String) -> String {
+        let routes = [
+            "/v1/chat/completions", "/chat/completions", "/v1/completions", "/v1/embeddings", "/v1/models", "/v1/messages",
+            "/v1/responses", "/v1",
+        ]
+        return String(url.dropLast(routes.first(where: url.hasSuffix)?.count ?? 0))
+    }
+
+    static func context(caFile: String?) throws(CommandFailure) -> TLSContext {
+        do throws(TransportError) {
+            return try TLSContext(TLSContext.Settings(role: .client, verification: .authorities(file: caFile)))
+        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+    }
+
+    /// Reads the servers' certificate authorities again: each source with what is to replace its context.
+    func renewedAuthorities(_ configuration: NodeConfiguration) throws(CommandFailure) -> [(TLSSource, TLSContext)] {
+        var renewed: [(TLSSource, TLSContext)] = []
+        let models = byID
+        for model in configuration.models {
+            guard case .server(let server) = models[model.id]?.backend, case let source = server.upstream.secured,
+                source.tls != nil,
+                !renewed.contains(where: { $0.0 === source })
+            else { continue }
+            let file: String? =
+                switch model.backend {
+                case .openAI(let server): server.caFile
+                case .first(let gateway): gateway.caFile
+                case .simulated, .globusCompute: nil
+                }
+            renewed.append((source, try Self.context(caFile: file)))
+        }
+        return renewed
+    }
+
     private static func make(
         _ url: String, kind: String, credential: Credential?, caFile: String?, proxy: HTTPProxy?,
         gateway: FirstBackend? = nil,
         _ configuration: NodeConfiguration, _ log: Logger
     ) throws(CommandFailure) -> InferenceServer {
         guard let address = WebAddress(url) else { throw CommandFailure(exitCode: 2, message: "\(url) is no URL") }
-        var tls: TLSContext?
-        if address.scheme == "https" {
-            do throws(TransportError) {
-                tls = try TLSContext(TLSContext.Settings(role: .client, verification: .authorities(file: caFile)))
-            } catch { throw CommandFailure(exitCode: 1, message: error.message) }
-        }
+        let tls = address.scheme == "https" ? try context(caFile: caFile) : nil
         var settings = Upstream.Settings()
         settings.connectTimeout = nanoseconds(configuration.timeouts.connectSeconds)
         let way = proxy?.way(to: address.host) ?? .direct
@@ -158,7 +188,7 @@ struct Backends: Sendable {
         let place = gateway.map {
             FirstGateway(path: path, cluster: $0.cluster, framework: $0.framework, walltimeSeconds: $0.walltimeSeconds)
         }
-        if place == nil, path.hasSuffix("/v1") { path.removeLast(3) }
+        if place == nil { path = Self.withoutRoute(path) }
         return InferenceServer(
             upstream: upstream, basePath: place?.basePath ?? path, kind: kind, credential: credential, gateway: place
         ) { message in

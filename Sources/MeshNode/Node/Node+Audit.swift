@@ -26,7 +26,9 @@ extension Node {
             sinks.append(
                 try JournalSink(socket: configuration.audit.journaldSocket, source: source) { log.warning($0) })
         }
-        let syslog = configuration.audit.syslog.map { _ in SyslogSink(source: source) }
+        let syslog = configuration.audit.syslog.map { _ in
+            SyslogSink(source: source, stateDirectory: configuration.stateDirectory)
+        }
         if let syslog { sinks.append(syslog) }
         let audit: AuditLog
         do throws(StorageError) {
@@ -36,6 +38,12 @@ extension Node {
                 // What fails is tried again every few seconds.
                 log: { log.warnSeldom($0, $0) })
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        if let missing = syslog?.undelivered(upTo: audit.head.sequence) {
+            let detail =
+                "\(missing.count) entries were not sent before the node stopped: \(missing.lowerBound) to \(missing.upperBound)"
+            log.warning("syslog: \(detail)")
+            audit.record(.audit, actor: "this node", subject: "syslog", detail: detail)
+        }
         audit.record(.operator, actor: source, subject: "node", detail: "starts, version \(Version.text)")
         return (audit, syslog)
     }
@@ -45,16 +53,15 @@ extension Node {
         _ sink: SyslogSink?, _ configuration: AuditConfiguration, _ audit: AuditLog, on loop: Loop, log: Logger
     ) throws(CommandFailure) {
         guard let sink, let server = configuration.syslog else { return }
-        do throws(TransportError) {
-            sink.start(
-                try SyslogSender(
-                    server, loop: loop, log: { log.warning($0) },
-                    dropped: { count in
-                        audit.record(
-                            .audit, actor: "this node", subject: "syslog",
-                            detail: "\(count) entries were not sent: the server was away for too long")
-                    }))
-        } catch { throw CommandFailure(exitCode: 1, message: "audit.syslog: \(error.message)") }
+        sink.tls.replace(with: try SyslogSender.context(server))
+        sink.start(
+            SyslogSender(
+                server, loop: loop, log: { log.warning($0) },
+                dropped: { count in
+                    audit.record(
+                        .audit, actor: "this node", subject: "syslog",
+                        detail: "\(count) entries were not sent: the server was away for too long")
+                }))
     }
 
     /// Opens the node's blocks.

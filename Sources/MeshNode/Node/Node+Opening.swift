@@ -72,7 +72,10 @@ extension Node {
         do throws(TransportError) {
             for index in 0..<count { workers.append(try Worker(index: index)) }
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
-        for worker in workers { worker.start() }
+        guard workers.allSatisfy({ $0.start() }) else {
+            throw CommandFailure(
+                exitCode: 1, message: "cannot start \(count) threads: lower `loops`, or raise TasksMax or ulimit -u")
+        }
         return workers
     }
 

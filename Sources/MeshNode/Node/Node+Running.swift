@@ -29,6 +29,7 @@ extension Node {
                 manager.tell(.reloading)
                 manager.tell(.ready, reload(path))
                 isReady = true
+            case SIGCHLD: ChildReaper.reapOrphans()
             default: continue
             }
         }

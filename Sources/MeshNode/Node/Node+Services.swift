@@ -20,7 +20,13 @@ extension Node {
         let proxies = configuration.trustedProxies
         return HTTPService(
             handler: handler, securedBy: secured, timeouts: timeouts, maximumConnections: connectionLimit,
-            bodyBudget: budget, admits: admits, isShared: { address in proxies.contains { $0.contains(address.host) } })
+            bodyBudget: budget, admits: admits, isShared: { address in proxies.contains { $0.contains(address.host) } },
+            onShortage: { [log] in
+                log.warnSeldom(
+                    "descriptors",
+                    "file descriptors are scarce, so idle connections are closed: raise LimitNOFILE or ulimit -Hn; limit=\(Descriptors.limit)"
+                )
+            })
     }
 
     func meshPort(_ trust: MeshTrust, _ enrolment: any Enrolment, _ dialBack: DialBack) -> MeshPort {
@@ -67,6 +73,7 @@ extension Node {
                     "direct: \(peer) submitted \(use.requestID) of \(use.user) for \(use.model) at \(use.at) in our absence")
             },
             refusals: { audit.record(.refusal, actor: "\($0)", subject: "mesh port", detail: $1) }, enrolment: enrolment,
+            recovery: { await keeper.recovery.answer($0, keeper) },
             dialBack: dialBack, trustRound: { gate.round })
     }
 

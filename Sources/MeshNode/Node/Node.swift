@@ -153,18 +153,20 @@ final class Node: Sendable {
             seeds: configuration.seeds.map(\.description), remembered: remembered, random: UInt64.random(in: 0 ... .max),
             now: now,
             wallSeconds: mesh_realtime_ns() / 1_000_000_000)
+        let expectsOthers = !(configuration.seeds.isEmpty && remembered.isEmpty && configuration.outbound == nil)
         let signer = RecordSigner(trust)
         mesh = MeshShell(
             MeshShell.Parts(
                 machine: machine, authority: signer, router: router, local: backends.models, identity: identity,
                 generationStore: generations, memory: memory, links: links, audit: audit, log: log,
                 makeDirect: { [globus] in globus?.direct($1, $2, of: $0.site) }, vouches: vouches,
-                narrowing: configuration.access.vouching, linkedFederations: configuration.links.map(\.link)),
+                narrowing: configuration.access.vouching, linkedFederations: configuration.links.map(\.link),
+                withholdsModels: expectsOthers),
             loop: workers[0].loop)
 
         let keeper = TrustKeeper(
-            trust: trust, router: router, mesh: mesh, workers: workers, store: store, issuer: issuer, audit: audit,
-            log: log)
+            trust: trust, router: router, mesh: mesh, workers: workers, store: store, issuer: issuer,
+            recovery: Recovery(configuration, remembered: remembered, way: links.way), audit: audit, log: log)
         self.keeper = keeper
         reconciler = AccountReconciler(
             accounts, me: me, mesh: mesh, router: router, trust: trust, settings: configuration.accounts)
@@ -172,20 +174,22 @@ final class Node: Sendable {
             directory: configuration.stateDirectory,
             // All that write to databases behind requests' backs.
             writers: [audit, receiptKeeper, requests, accounts])
-        let health = HealthDesk(mesh: mesh, router: router, state: state, globus: globus)
+        let reachability = Reachability(mesh: mesh, keeper: keeper)
+        let health = HealthDesk(
+            mesh: mesh, router: router, state: state, globus: globus, reachability: reachability, clocks: trust.clocks)
         let past = RequestDesk(mesh: mesh, router: router, accounts: accounts, receipts: receiptKeeper?.shelf)
         peerRoutes = [health.route, past.route]
         control = NodeState(
             mesh: mesh, router: router, workers: workers, keeper: keeper, log: log,
             serversToHear: backends.servers.count + backends.endpoints.count,
-            expectsOthers: !(configuration.seeds.isEmpty && remembered.isEmpty && configuration.outbound == nil),
+            expectsOthers: expectsOthers,
             globus: globus, links: links.metrics,
             state: state, accounts: accounts, reconciler: reconciler, traces: traces)
         var facts = NodeFacts(
             federation: configuration.federation, software: Version.text, startedAt: mesh_realtime_ns() / 1_000_000_000,
             bodyLimit: configuration.limits.bodyBytes,
             callbackTimeout: nanoseconds(Self.callbackSeconds(configuration.timeouts)),
-            internalSecret: try globus?.internalSecret())
+            internalSecret: try configuration.globusCompute?.internalSecret())
         access.apply(to: &facts, configuration)
         facts.apiURL = identity.api
         facts.federationControl = keeper
@@ -237,16 +241,19 @@ final class Node: Sendable {
             )
         }
         open([(sockets.mesh, meshService)], once: { true })
-        // Whoever holds the sockets holds new connections too: none needs to find a node that knows nobody yet.
+        // The kernel holds new connections while the node takes its first look at its own servers.
         let users: any HTTPHandler = sockets.admin.isEmpty ? api : UsersPort(api)
         open(
             [clients(sockets.api, users), clients(sockets.admin, api)],
-            once: { [self] in !sockets.areInherited || isSettled })
+            once: { [control] in
+                control.knowsOwnModels(within: sockets.areInherited ? NodeState.settlingNanoseconds : 1_000_000_000)
+            })
         mesh.start(keeper.describe)
         api.noteEvents()
         quotas.start(mesh, router, trust)
         FederationLinks(configuration.links, trust: trust, links: links, mesh: mesh, log: log, loop: workers[0].loop).start()
         keeper.start()
+        reachability.start(on: workers[0], port: meshAddress.port)
         keepLinks(meshService)
         apiCertificate?.start()
         watch(backends)

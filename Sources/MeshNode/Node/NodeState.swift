@@ -53,12 +53,21 @@ final class NodeState: NodeControl {
         if let revoked = keeper.ownRevocation { return "this node was revoked: \(revoked)" }
         let left = unheard.withLock { $0.count }
         if left > 0 { return "\(left) inference servers were not looked at yet" }
-        let mayWait = mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds
-        return mayWait && awaitsOthers ? "no other node has answered yet" : nil
+        return awaitsFirstView ? "no other node has answered yet" : nil
     }
 
     /// The longest wait for other nodes: when none answers, this one serves what it has.
     static let settlingNanoseconds: UInt64 = 5_000_000_000
+
+    /// Whether each own server was looked at, or the node has run for so many nanoseconds.
+    func knowsOwnModels(within limit: UInt64) -> Bool {
+        unheard.withLock { $0.isEmpty } || mesh_monotonic_ns() &- startedAt > limit
+    }
+
+    var awaitsFirstView: Bool {
+        guard expectsOthers, mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds else { return false }
+        return awaitsOthers || router.view.mesh.nodes.contains { $0.state == .alive && $0.catalog == nil }
+    }
 
     var awaitsOthers: Bool {
         expectsOthers && !router.view.mesh.nodes.contains { $0.id != router.me && $0.catalog != nil }

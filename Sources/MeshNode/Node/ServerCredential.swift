@@ -1,4 +1,3 @@
-import Glibc
 import Globus
 import Routing
 import Transport
@@ -14,24 +13,23 @@ struct ServerCredential {
         self.proxy = proxy
     }
 
-    /// nil where the server wants no key.
-    ///
-    /// - Throws: exit 1 where a file or variable that should hold a secret cannot be read.
-    func of(_ server: OpenAIBackend) throws(CommandFailure) -> Credential? {
-        if let path = server.keyFile ?? server.tokenFile { return try file(path, url: server.url) }
+    /// nil where the server wants no key. One that cannot be read fails its models until it can.
+    func of(_ server: OpenAIBackend) -> Credential? {
+        if let path = server.keyFile ?? server.tokenFile { return file(path, url: server.url) }
         if let command = server.tokenCommand { return self.command(command, url: server.url) }
         guard let name = server.keyEnvironment else { return nil }
-        return Credential(fixed: try environment(name, what: "the key of \(server.url)"))
+        let variable = KeyVariable(name: name)
+        return (try? variable.key()).map { Credential(fixed: $0) } ?? Credential(variable, warn: warn(server.url))
     }
 
-    func of(_ gateway: FirstBackend) throws(CommandFailure) -> Credential? {
-        if let path = gateway.tokenFile { return try file(path, url: gateway.url) }
+    func of(_ gateway: FirstBackend) -> Credential? {
+        if let path = gateway.tokenFile { return file(path, url: gateway.url) }
         if let command = gateway.tokenCommand { return self.command(command, url: gateway.url) }
         guard let client = gateway.token else { return nil }
-        return Credential(IssuedToken(try token(client)), warn: warn(gateway.url))
+        return Credential(IssuedToken(token(client)), warn: warn(gateway.url))
     }
 
-    private func token(_ client: TokenClientConfiguration) throws(CommandFailure) -> ClientToken {
+    private func token(_ client: TokenClientConfiguration) -> ClientToken {
         var services = GlobusServices()
         if var url = client.authURL {
             while url.hasSuffix("/") { url.removeLast() }
@@ -40,21 +38,15 @@ struct ServerCredential {
         var web = WebClientSettings()
         web.nodeProxy = proxy
         let secret = SecretSource(file: client.secretFile, environment: client.secretEnvironment)
-        do throws(GlobusError) { _ = try secret.read() } catch {
-            throw CommandFailure(exitCode: 1, message: "the secret of client \(client.clientID): \(error)")
-        }
         return ClientToken(
             client: GlobusClient(clientID: client.clientID, secret: secret.read), scope: client.scope,
             resourceServer: TokenClientConfiguration.resourceServer(ofScope: client.scope) ?? "", services: services,
             web: WebClient(web), jitter: GlobusJitter(seed: UInt64.random(in: 0 ... .max)))
     }
 
-    /// One that is not there at the start ends the program; later the token held is kept.
-    private func file(_ path: String, url: String) throws(CommandFailure) -> Credential {
+    private func file(_ path: String, url: String) -> Credential {
         let file = TokenFile(path: path)
-        do throws(TokenFailure) {
-            return Credential(file, first: try file.readNow(), warn: warn(url))
-        } catch { throw CommandFailure(exitCode: 1, message: "the token of \(url): \(error)") }
+        return Credential(file, first: try? file.readNow(), warn: warn(url))
     }
 
     private func command(_ command: TokenCommandConfiguration, url: String) -> Credential {
@@ -65,18 +57,21 @@ struct ServerCredential {
         return Credential(origin, warn: warn(url))
     }
 
-    private func environment(_ name: String, what: String) throws(CommandFailure) -> String {
-        guard let value = getenv(name), value.pointee != 0 else {
-            throw CommandFailure(
-                exitCode: 1, message: "\(what) should be in the environment variable \(name), which is not set")
-        }
-        do throws(TokenFailure) {
-            return try BearerToken.trimmed(Array(String(cString: value).utf8), from: "the environment variable \(name)")
-        } catch { throw CommandFailure(exitCode: 1, message: "\(what): \(error)") }
-    }
-
     private func warn(_ url: String) -> @Sendable (String) -> Void {
         let log = log
         return { log.warnSeldom("token of \(url)", "no new token for \(url): \($0)") }
     }
+}
+
+/// A key in an environment variable.
+private struct KeyVariable: TokenOrigin {
+    let name: String
+    let refusalPause: UInt64 = 0
+
+    func key() throws(TokenFailure) -> String {
+        guard let value = Environment.value(name) else { throw TokenFailure("the environment variable \(name) is not set") }
+        return try BearerToken.trimmed(Array(value.utf8), from: "the environment variable \(name)")
+    }
+
+    func read(refused: String?) async throws(TokenFailure) -> TokenReading { TokenReading(token: try key(), renewAfter: 0) }
 }

@@ -11,6 +11,8 @@ struct HealthDesk: HealthBook {
     let router: Router
     let state: StateMetrics
     let globus: GlobusSite?
+    let reachability: Reachability
+    let clocks: WrongClocks
 
     /// On the mesh port: an empty message, answered by a `NodeHealth`.
     private static let path: StaticString = "/meshnode/v1/health"
@@ -34,6 +36,7 @@ struct HealthDesk: HealthBook {
             at: mesh_realtime_ns() / 1_000_000, stateFreeBytes: state.freeBytes, heldEntries: state.held,
             globusQueueSeconds: globus?.longestQueueSeconds)
         health.isIsolated = router.blocks.current?.isolation(nowSeconds: mesh_realtime_ns() / 1_000_000_000) != nil
+        (health.isUnreachable, health.wrongClocks) = (reachability.isUnreachable, clocks.current)
         let recent = router.recent.sum(now: mesh_monotonic_ns())
         (health.requests, health.failures, health.lastFailure) = (recent.requests, recent.failures, recent.lastFailure)
         return health

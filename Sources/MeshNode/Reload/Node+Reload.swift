@@ -18,6 +18,11 @@ extension Node {
             // What can fail comes first.
             let security = try change.next.tls.map { (files) throws(CommandFailure) in (files, try Self.context(files)) }
             let backends = try Backends(change.next, site: globus, proxy: links.proxy, log: log, keeping: old)
+            var authorities = try backends.renewedAuthorities(change.next)
+            if let syslog, let server = configuration.audit.syslog {
+                authorities.append((syslog.tls, try SyslogSender.context(server)))
+            }
+            for (source, context) in authorities { source.replace(with: context) }
             for warning in change.next.warnings { log.warning(warning) }
             adopt(change.next, after: old.configuration)
             if let (files, context) = security { apiCertificate?.use(files, context) }
@@ -81,7 +86,8 @@ extension Node {
     }
 
     private func tell(of change: ConfigurationChange) -> String {
-        let applied = change.applied.isEmpty ? "nothing that it says is new" : change.applied.joined(separator: ", ")
+        let nothing = change.waiting.isEmpty ? "nothing that it says is new" : "nothing else is new"
+        let applied = change.applied.isEmpty ? nothing : change.applied.joined(separator: ", ")
         let waiting = change.waiting.joined(separator: ", ")
         if !waiting.isEmpty { log.warning("needs a restart, and is as before until then: \(waiting)") }
         log.info("reloaded: \(applied)")

@@ -1,12 +1,13 @@
 import CLinux
 import Glibc
+import Transport
 
 /// The service manager that started this process, told how it is doing: systemd's datagrams of `NAME=value` lines (sd_notify(3)). Where
 /// none did, nobody is told.
 struct ServiceManager: Sendable {
     /// What a manager acts on.
     enum State {
-        case ready, reloading, stopping, alive
+        case starting, ready, reloading, stopping, alive
     }
 
     private let datagrams: LocalDatagrams?
@@ -27,10 +28,33 @@ struct ServiceManager: Sendable {
         _ = datagrams?.send(Self.message(state, status, now: mesh_monotonic_ns()), waits: state != .alive)
     }
 
+    /// Runs a start that may take minutes, as checking gigabytes of databases does. The manager's timeout is extended for as long as this
+    /// thread does any work, so that one that hangs is still ended.
+    func extendingTimeout<Value>(_ start: () throws(CommandFailure) -> Value) throws(CommandFailure) -> Value {
+        var clock = clockid_t()
+        guard isPresent, pthread_getcpuclockid(pthread_self(), &clock) == 0 else { return try start() }
+        let isDone = Flag()
+        defer { isDone.raise() }
+        startThread(name: "start") { [clock] in
+            var before = timespec()
+            for seconds in stride(from: 2, to: Int.max, by: 2) {
+                sleep(2)
+                var used = timespec()
+                guard !isDone.isRaised, clock_gettime(clock, &used) == 0 else { return }
+                if (used.tv_sec, used.tv_nsec) != (before.tv_sec, before.tv_nsec) {
+                    tell(.starting, "checks its state, for \(seconds) s so far")
+                }
+                before = used
+            }
+        }
+        return try start()
+    }
+
     /// - Parameter now: monotonic nanoseconds, by which a manager tells an answer to its own order from an older one.
     static func message(_ state: State, _ status: String?, now: UInt64) -> String {
         let words: String
         switch state {
+        case .starting: words = "EXTEND_TIMEOUT_USEC=90000000\n"
         case .ready: words = "READY=1\n"
         case .reloading: words = "RELOADING=1\nMONOTONIC_USEC=\(now / 1000)\n"
         case .stopping: words = "STOPPING=1\n"

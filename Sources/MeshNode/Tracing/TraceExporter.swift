@@ -1,3 +1,4 @@
+import Globus
 import Base
 import API
 import CLinux
@@ -120,18 +121,13 @@ final class TraceExporter: Sendable {
         return count
     }
 
-    private struct Answer: Decodable {
-        struct Part: Decodable {
-            var rejectedSpans: String?
-            var errorMessage: String?
-        }
-        var partialSuccess: Part?
-    }
-
     private func rejected(_ body: [UInt8], of count: Int) -> Int {
-        guard let part = (try? JSONDecoder().decode(Answer.self, from: Data(body)))?.partialSuccess else { return 0 }
-        if let message = part.errorMessage, !message.isEmpty { tell("the collector of traces says: \(message.prefix(300))") }
-        return min(max(part.rejectedSpans.flatMap { Int($0) } ?? 0, 0), count)
+        guard let part = (try? WireJSON.parse(body))?["partialSuccess"] else { return 0 }
+        if let message = part["errorMessage"]?.text, !message.isEmpty {
+            tell("the collector of traces says: \(message.prefix(300))")
+        }
+        // A number or its text: OTLP's JSON allows both.
+        return min(max(part["rejectedSpans"]?.integer ?? 0, 0), count)
     }
 
     private func failed(_ why: String) {

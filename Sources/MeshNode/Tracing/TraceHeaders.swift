@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// What is sent with traces to whoever takes them, out of a file that only its owner can read: a line each, `Name: value`.
@@ -12,7 +13,10 @@ struct TraceHeaders {
             self.fields = []
             return
         }
-        let lines = String(decoding: try SecretFile.read(file), as: UTF8.self).split(whereSeparator: \.isNewline)
+        guard let text = SecretText.decode(try SecretFile.read(file)) else {
+            throw Self.wrong(file, "is neither UTF-8 nor UTF-16")
+        }
+        let lines = text.split(whereSeparator: \.isNewline)
         guard lines.count <= Self.linesAllowed else { throw Self.wrong(file, "has more than \(Self.linesAllowed) lines") }
         var fields: [(name: String, value: String)] = []
         for (number, line) in lines.enumerated() {

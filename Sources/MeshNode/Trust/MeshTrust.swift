@@ -13,6 +13,7 @@ final class MeshTrust: Sendable {
     let clientTLS: TLSSource
     let serverTLS: TLSSource
     let files: IdentityFiles
+    let clocks = WrongClocks()
     private let caFile: String
     private let held: Locked<Held>
 
@@ -49,11 +50,18 @@ final class MeshTrust: Sendable {
         let key = IdentityKey(key: identity.key, certificate: identity.certificate)
         held = Locked(Held(identity: identity, keys: [key]))
         do throws(PeerRefusal) {
-            _ = try Self.check(identity, me, gate.current)
+            // With an expired certificate the node serves its own users and renews it. An authority also replaces one from the future.
+            let earliest = configuration.trust.issuer == nil ? .min : identity.certificate.notBefore
+            _ = try Self.check(
+                identity, me, gate.current, now: min(max(PeerGate.now, earliest), identity.certificate.notAfter - 1))
         } catch {
             // A node that was revoked starts all the same, to say so where its operators look.
             guard case .revoked = error else {
-                throw CommandFailure(exitCode: 1, message: "certificate \(files.certificateFile) cannot be used: \(error)")
+                let clock =
+                    PeerGate.now < identity.certificate.notBefore
+                    ? "; this machine's clock says \(TrustKeeper.text(PeerGate.now))" : ""
+                throw CommandFailure(
+                    exitCode: 1, message: "certificate \(files.certificateFile) cannot be used: \(error)\(clock)")
             }
         }
         do throws(TransportError) {
@@ -119,10 +127,10 @@ final class MeshTrust: Sendable {
     }
 
     private static func check(
-        _ identity: IdentityFiles.Identity, _ me: NodeID, _ verifier: PeerVerifier
+        _ identity: IdentityFiles.Identity, _ me: NodeID, _ verifier: PeerVerifier, now: Int64 = PeerGate.now
     ) throws(PeerRefusal) -> PeerVerifier.Proof {
         try verifier.prove(
-            leaf: identity.certificate, intermediates: identity.issuers, now: PeerGate.now,
+            leaf: identity.certificate, intermediates: identity.issuers, now: now,
             expected: (site: me.site, node: me.node))
     }
 

@@ -16,6 +16,8 @@ final class PeerGate: Sendable {
     private let proven = ProvenCertificates()
     /// Nodes that were revoked just now and are being told so: we may still dial them.
     private let told = Locked<Set<NodeID>>([])
+    /// Up to two of the nodes that have called: one may be `doctor`, with this node's own certificate.
+    private let callers = Locked<Set<NodeID>>([])
     /// Rises with each change of the ledger: what was checked before is checked again.
     private let rounds = Atomic<UInt64>(0)
 
@@ -86,8 +88,11 @@ final class PeerGate: Sendable {
             throw TransportError(.revoked, "\(error)")
         }
         try admits(node)
+        if !isDialled { callers.withLock { if $0.count < 2 { $0.insert(node) } } }
         return node
     }
+
+    func wasCalled(byOtherThan me: NodeID) -> Bool { callers.withLock { $0.contains { $0 != me } } }
 
     /// The certificate that a node shows in its identity record, checked as a peer's is.
     ///

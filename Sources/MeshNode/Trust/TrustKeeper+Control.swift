@@ -55,12 +55,13 @@ extension TrustKeeper: FederationControl {
         return Self.expiry(of: known.compactMap(\.identity), now: now)
     }
 
-    /// When the last certificate has ended that a revocation could be about: the longest that an issuer gives, or what is known to last
+    /// Until when a certificate that a revocation is about could be renewed. Its life is the longest that an issuer gives, or what is known to last
     /// longer. By the certificates themselves: what nodes say beside them of their end may be any number.
     static func expiry(of identities: [Identity], now: Int64) -> Int64 {
         let known = identities.compactMap { PeerGate.decode($0.certificate)?.notAfter }
         let latest = min(known.max() ?? 0, now + Int64(Issuer.maximumValidSeconds))
-        return max(now + Int64(Issuer.validSeconds), latest) + TrustLedger.leewaySeconds
+        return max(now + Int64(Issuer.validSeconds), latest) + Int64(Recovery.maximumDays) * 86_400
+            + TrustLedger.leewaySeconds
     }
 
     /// The highest serial of what was said of a place: a revocation stands above the admission before it.

@@ -26,7 +26,14 @@ extension TrustKeeper {
         Task(executorPreference: loop) { await self.tryToRenew() }
     }
 
+    private var hasExpired: Bool { PeerGate.now >= trust.current.certificate.notAfter }
+
     private func plan() {
+        // The clock was set back: what was planned by it is void, and a certificate from the future is replaced at once.
+        let isFromFuture = issuer != nil && PeerGate.now < trust.current.certificate.notBefore
+        if isFromFuture && renewal.failures == 0 || renewal.failures > 0 && renewal.nextTry ?? 0 > wallSeconds + 3600 {
+            renewal.nextTry = wallSeconds
+        }
         if renewal.nextTry == nil {
             renewal.nextTry = RenewalSchedule(trust.current.certificate).firstTry(spread: unit())
         }
@@ -52,7 +59,9 @@ extension TrustKeeper {
         } catch {
             renewal.failures += 1
             let schedule = RenewalSchedule(trust.current.certificate)
-            renewal.nextTry = wallSeconds + schedule.retry(spread: unit())
+            // Without a valid certificate the node is cut off: it tries again within a minute.
+            let longest = hasExpired ? min(Double(renewal.failures) * 2, 60) : .infinity
+            renewal.nextTry = wallSeconds + min(schedule.retry(spread: unit()), longest)
             complain(error, schedule)
         }
         renewal.isUnderWay = false
@@ -68,7 +77,11 @@ extension TrustKeeper {
         case .due: log.warnSeldom("renewal", message)
         case .pressing:
             log.error("RENEW SOON: \(message); ask for a registration authority, or run: meshnode federation renew")
-        case .over: log.error("CERTIFICATE ENDED: \(message); other nodes refuse this one until it joins anew")
+        case .over:
+            let advice = Recovery.advice(site: me.site, certificateFile: trust.files.certificateFile)
+            log.error(
+                "CERTIFICATE ENDED: \(message). The node serves its own users and keeps trying. If it stays refused: \(advice)"
+            )
         }
     }
 
@@ -113,6 +126,7 @@ extension TrustKeeper {
                 return "this node"
             } catch { throw RenewalFailure(description: "\(error)") }
         }
+        if hasExpired { return try await certifiedLate(request, key) }
         let authorities = router.view.mesh.nodes.filter {
             $0.id != me && $0.identity?.issues == true && ($0.state == .alive || $0.state == .suspect)
         }
@@ -138,6 +152,29 @@ extension TrustKeeper {
             } catch { last = "\(node.id): \(error.message)" }
         }
         throw RenewalFailure(description: last)
+    }
+
+    /// The same after the certificate has expired, when no peer accepts a link.
+    private func certifiedLate(_ request: CertificateRequest, _ key: PrivateKey) async throws(RenewalFailure) -> String {
+        let authorities = router.view.mesh.nodes.compactMap { $0.identity?.issues == true ? $0.identity?.mesh : nil }
+        let addresses =
+            authorities.compactMap { HostAndPort(meshURL: $0).flatMap { HostPort($0.description) } } + recovery.addresses
+        var reasons: [String] = []
+        for address in addresses.prefix(4) + addresses.dropFirst(4).shuffled().prefix(4) {
+            do {
+                let answer = try await recover(at: address, request: request).get()
+                if let refusal = answer.refusal {
+                    throw RenewalFailure(description: "\(address): \(Quoting.cut(refusal, scalars: 300))")
+                }
+                if let bundle = answer.bundle { _ = await take([Array(bundle.utf8)], from: nil) }
+                try adopt(
+                    try EncodedCertificates.decode(answer.certificates ?? [], atMost: JoinAnswer.certificatesAllowed), key)
+                return "\(address)"
+            } catch { reasons.append("\(error)") }
+        }
+        throw RenewalFailure(
+            description: reasons.isEmpty
+                ? "no registration authority is known: name one in seeds" : reasons.joined(separator: "; "))
     }
 
     private func adopt(_ chain: [Certificate], _ key: PrivateKey) throws(TrustError) {
@@ -174,18 +211,22 @@ extension TrustKeeper {
             guard renewals.admits(call.peer, now: mesh_monotonic_ns()) else {
                 return .refusal(429, "too_many", "\(call.peer) renews its certificate too often: try again in a minute")
             }
-            let request = try CertificateRequest(der: call.body)
-            let chain = try Renewal.issue(
-                request, like: previous, of: call.peer, by: issuer, revokedAt: revokedAt(call.peer))
-            log.info("certificate of \(call.peer) renewed, good until \(Self.text(chain[0].notAfter))")
-            audit.record(
-                .renewal, actor: "\(me)", subject: "\(call.peer)",
-                detail: "certificate good until \(Self.text(chain[0].notAfter))")
+            let chain = try issue(try CertificateRequest(der: call.body), like: previous, of: call.peer, by: issuer)
             return MeshAnswer(200, Renewal.contentType, chain.flatMap(\.pem))
         } catch {
             log.warnSeldom("renewal \(call.peer)", "the certificate of \(call.peer) is not renewed: \(error)")
             return .refusal(400, "bad_request", "\(error)")
         }
+    }
+
+    nonisolated func issue(_ request: CertificateRequest, like previous: Certificate, of node: NodeID, by issuer: Issuer)
+        throws(TrustError) -> [Certificate]
+    {
+        let chain = try Renewal.issue(request, like: previous, of: node, by: issuer, revokedAt: revokedAt(node))
+        log.info("certificate of \(node) renewed, good until \(Self.text(chain[0].notAfter))")
+        audit.record(
+            .renewal, actor: "\(me)", subject: "\(node)", detail: "certificate good until \(Self.text(chain[0].notAfter))")
+        return chain
     }
 
     static func text(_ seconds: Int64) -> String { Timestamp.text(seconds: UInt64(max(0, seconds))) }

@@ -16,6 +16,8 @@ actor TrustKeeper {
     nonisolated let log: Logger
     nonisolated let audit: AuditLog
     nonisolated let issuer: RegistrationAuthority?
+    nonisolated let recovery: Recovery
+    nonisolated let startedAt = mesh_monotonic_ns()
     let mesh: MeshShell
     let workers: [Worker]
     let store: StatementStore
@@ -29,6 +31,7 @@ actor TrustKeeper {
     var renewal = RenewalState()
     /// How often others are served.
     nonisolated let renewals = RenewalLimiter()
+    private var clocksDueAt = mesh_monotonic_ns() + NodeState.settlingNanoseconds
     private var selfRefusalSaidAt: UInt64 = 0
 
     nonisolated var ledger: TrustLedger { trust.ledger }
@@ -37,8 +40,9 @@ actor TrustKeeper {
     /// - Parameter issuer: what makes this node a registration authority; nil: it is none.
     init(
         trust: MeshTrust, router: Router, mesh: MeshShell, workers: [Worker], store: StatementStore,
-        issuer: RegistrationAuthority?, audit: AuditLog, log: Logger
+        issuer: RegistrationAuthority?, recovery: Recovery, audit: AuditLog, log: Logger
     ) {
+        self.recovery = recovery
         self.trust = trust
         self.router = router
         self.mesh = mesh
@@ -66,6 +70,7 @@ actor TrustKeeper {
             renewIfDue()
             for worker in workers { await worker.endExpiredConnections(now: PeerGate.now) }
             sayOwnRefusal()
+            watchClocks()
             await alarm.sleep(nanoseconds: UInt64((Self.tickSeconds * (0.8 + 0.4 * unit())) * 1e9))
         }
     }
@@ -90,6 +95,34 @@ actor TrustKeeper {
     }
 
     func publish() async { await mesh.update { self.describe(&$0) } }
+
+    /// Whether peers have had the time to bring what was revoked while this node was off.
+    nonisolated var hasHeardOfRevocations: Bool {
+        recovery.addresses.isEmpty || mesh_monotonic_ns() - startedAt > NodeState.settlingNanoseconds
+    }
+
+    /// Once a minute: names wrong clocks. A node that reaches no peer compares its own, since a wrong one fails every handshake.
+    private func watchClocks() {
+        guard mesh_monotonic_ns() >= clocksDueAt else { return }
+        clocksDueAt = mesh_monotonic_ns() + 60_000_000_000
+        for (node, seconds) in trust.clocks.current {
+            log.warning(
+                "a clock is too far off for the mesh: set it right (timedatectl); node=\(node) aheadSeconds=\(seconds.rounded())"
+            )
+        }
+        guard !router.view.mesh.nodes.contains(where: { $0.id != me && $0.state == .alive }),
+            router.blocks.current == nil, let address = recovery.addresses.randomElement()
+        else { return }
+        Task(executorPreference: loop) { _ = await self.recover(at: address, request: nil) }
+    }
+
+    func recover(at address: HostPort, request: CertificateRequest?) async -> Result<Recovery.Answer, RenewalFailure> {
+        let result = await recovery.call(address, as: trust.current, request: request, on: workers[0])
+        if case .success(let answer) = result {
+            trust.clocks.note(me, aheadSeconds: Double(PeerGate.now) - Double(answer.at))
+        }
+        return result
+    }
 
     // MARK: Our own revocation
 

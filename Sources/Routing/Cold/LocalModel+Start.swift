@@ -85,7 +85,7 @@ extension LocalModel {
                 let said = String(decoding: output.errors.prefix(300), as: UTF8.self)
                 return "\(program) ended with \(output.ending)\(said.isEmpty ? "" : ": \(said)")"
             } catch { return error.description }
-        }
+        } ?? .some(TokenFailure.noThread.description)
     }
 
     /// Has a router of llama.cpp load it: it does so on a request for the model's properties, and answers when it runs.

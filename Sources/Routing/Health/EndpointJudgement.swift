@@ -46,7 +46,7 @@ struct EndpointJudgement: Sendable {
             seen.reason = report.reason
         }
         if let failure = history.failure(now: now) {
-            seen.reason = Self.cut(failure)
+            seen.reason = failure
             seen.endsStart = true
         } else if history.isStalled, seen.reason == nil {
             seen.reason = "no worker at the endpoint has taken a task"
@@ -76,12 +76,5 @@ struct EndpointJudgement: Sendable {
             if let nodes = managers ?? consoleNodes { return nodes > 0 ? .running : waiting > 0 ? .queued : .stopped }
             return isBusy || history.sawWorker(withinSeconds: jobIdleSeconds, now: now) ? .running : .stopped
         }
-    }
-
-    /// A reason as long as a catalog takes it: 200 bytes.
-    static func cut(_ reason: String) -> String {
-        var reason = String(reason.prefix(200))
-        while reason.utf8.count > 200 { reason.removeLast() }
-        return reason
     }
 }

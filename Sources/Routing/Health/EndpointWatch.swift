@@ -245,7 +245,7 @@ public final class EndpointWatch: Sendable {
             found[id] = EndpointJudgement.Report(
                 state: state, etaSeconds: item["etaSeconds"]?.number.map { max(0, $0) },
                 walltimeRemainingSeconds: item["walltimeRemainingSeconds"]?.number.map { max(0, $0) },
-                reason: item["reason"]?.text.map { EndpointJudgement.cut($0) })
+                reason: item["reason"]?.text.map { String($0.prefix(200)) })
         }
         return found
     }

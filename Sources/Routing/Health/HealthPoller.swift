@@ -41,6 +41,14 @@ public final class HealthPoller: Sendable {
     public func stop() { isStopped.store(true, ordering: .relaxed) }
 
     private func look(_ context: WorkerContext) async -> ServerPoll.Report {
+        if let credential = server.credential, credential.authorization == nil {
+            await credential.prepare()
+            if credential.authorization == nil {
+                let failed = Observation(state: .failed, reason: "the key of its server cannot be read: see the node's log")
+                return ServerPoll.Report(
+                    models: Dictionary(models.map { ($0.upstreamModel, failed) }) { $1 }, absent: .failed)
+            }
+        }
         let wanted = Set(models.map(\.upstreamModel))
         guard let gateway = server.gateway else {
             return await ServerPoll(

@@ -35,6 +35,8 @@ public enum EnrolmentRoutes {
     public static let applicationProtocol = "meshnode-join/1"
     public static let bundlePath: StaticString = "/meshnode/v1/join/bundle"
     public static let joinPath: StaticString = "/meshnode/v1/join"
+    /// For nodes whose certificate has expired, or whose clock is far off.
+    public static let recoveryPath: StaticString = "/meshnode/v1/recover"
     /// Bytes of a request to join.
     public static let bodyBytes = 65_536
     /// Bytes of an answer to one.

@@ -16,12 +16,13 @@ extension MeshPort {
         let isJoin = exchange.withPath { Self.equal($0, EnrolmentRoutes.joinPath) }
         switch exchange.request.head.method {
         case .get where isBundle: await send(await enrolment.bundle(), exchange)
-        case .post where isJoin:
+        case .post where isJoin || exchange.withPath({ Self.equal($0, EnrolmentRoutes.recoveryPath) }):
             // One join a connection.
             exchange.closesAfter = true
             do throws(HTTPSyntaxError) {
                 let range = try await exchange.readBody(limit: EnrolmentRoutes.bodyBytes)
-                await send(await enrolment.join(Array(exchange.headBytes[range]), from: address), exchange)
+                let body = Array(exchange.headBytes[range])
+                await send(isJoin ? await enrolment.join(body, from: address) : await recovery(body), exchange)
             } catch { await send(.refusal(error.status, "bad_body", error.reason), exchange) }
         default:
             exchange.closesAfter = true

@@ -24,6 +24,7 @@ public final class MeshPort: HTTPHandler {
     private let log: @Sendable (TransportError, SocketAddress?) -> Void
     private let audit: @Sendable (NodeID, DirectUse) -> Void
     private let enrolment: (any Enrolment)?
+    let recovery: @Sendable ([UInt8]) async -> EnrolmentAnswer
     let strangers = EnrolmentLimiter()
     let refusals: @Sendable (NodeID, String) -> Void
     private let routes: [MeshRoute]
@@ -43,6 +44,7 @@ public final class MeshPort: HTTPHandler {
     ///   - routes: what else is answered here: small messages between nodes.
     ///   - audit: takes what a peer submitted to our endpoints while we were away.
     ///   - enrolment: answers those who are no nodes yet; nil: nobody does.
+    ///   - recovery: answers nodes that cannot use their certificate.
     ///   - dialBack: dials nodes that ask whether they can be reached; nil: none.
     ///   - refusals: takes what of a peer's was refused, and why.
     ///   - trustRound: rises when it has changed whom this node trusts: peers that were let in before are checked again.
@@ -55,9 +57,13 @@ public final class MeshPort: HTTPHandler {
         log: @escaping @Sendable (TransportError, SocketAddress?) -> Void, routes: [MeshRoute] = [],
         audit: @escaping @Sendable (NodeID, DirectUse) -> Void = { _, _ in },
         refusals: @escaping @Sendable (NodeID, String) -> Void = { _, _ in }, enrolment: (any Enrolment)? = nil,
+        recovery: @escaping @Sendable ([UInt8]) async -> EnrolmentAnswer = { _ in
+            .refusal(404, "unknown_route", "no such route")
+        },
         dialBack: DialBack? = nil, trustRound: @escaping @Sendable () -> UInt64 = { 0 }
     ) {
         self.trustRound = trustRound
+        self.recovery = recovery
         self.enrolment = enrolment
         self.dialBack = dialBack
         self.refusals = refusals

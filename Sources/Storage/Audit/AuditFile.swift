@@ -74,12 +74,7 @@ struct AuditFile: ~Copyable {
         _ database: consuming Database, _ keeper: AuditKeeper, _ notice: String?
     ) throws(StorageError) -> AuditFile {
         let (found, start) = try chain(database)
-        guard found == keeper else {
-            throw StorageError(
-                .file,
-                "\(database.path) is the audit log of \(found.site)/\(found.node) in \(found.federation), not of this node: "
-                    + "move it away")
-        }
+        try found.check(is: keeper, path: database.path)
         let head = try head(database, start)
         return AuditFile(database: database, start: start, head: head, notice: notice)
     }

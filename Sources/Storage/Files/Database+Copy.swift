@@ -13,7 +13,7 @@ extension Database {
         defer { close(descriptor) }
         do throws(StorageError) {
             var statement = try prepare("VACUUM INTO ?1")
-            try statement.bind(1, target)
+            try statement.bind(1, Self.resolvingDirectory(of: target))
             try statement.run()
             // SQLite leaves that to whoever asked for the copy.
             guard fsync(descriptor) == 0 else {
@@ -27,7 +27,7 @@ extension Database {
 
     private func attach(_ other: String, as name: String) throws(StorageError) {
         var statement = try prepare("ATTACH ?1 AS \(name)")
-        try statement.bind(1, other)
+        try statement.bind(1, Self.resolvingDirectory(of: other))
         try statement.run()
     }
 
@@ -58,6 +58,7 @@ extension DatabaseFile {
     ///
     /// - Throws: `.damaged`, with what is wrong; `.file`.
     public static func check(_ path: String) throws(StorageError) {
+        try refuseEmpty(path)
         try quickCheck(try Database(path: path, creates: false))
     }
 

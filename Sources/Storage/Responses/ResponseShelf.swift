@@ -127,7 +127,8 @@ public actor ResponseShelf {
         try delete.bind(1, id)
         try delete.run()
         let count = try Self.forgotten(database)
-        if count > 0 { try database.forgetDeleted() }
+        // The response is deleted even while a backup reads the log.
+        if count > 0 { try? database.forgetDeleted() }
         return count > 0
     }
 

@@ -37,6 +37,10 @@ static inline void mesh_easy_quick_exit(CURL *h) {
 #endif
 }
 
+// Each new connection reads the file of authorities. From 7.87 on libcurl would keep it for a day. The number is CURLOPT_CA_CACHE_TIMEOUT,
+// which the library at run time may know although these headers do not.
+static inline void mesh_easy_no_ca_cache(CURL *h) { (curl_easy_setopt)(h, (CURLoption)321, 0L); }
+
 // Sockets do not pass into programs that this one starts.
 static inline int mesh_curl_close_on_exec(void *p, curl_socket_t s, curlsocktype t) {
     (void)p;

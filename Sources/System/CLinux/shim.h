@@ -2,6 +2,7 @@
 // What Linux has and Swift's Glibc module does not. No _GNU_SOURCE here: it changes fd_set and clashes with other modules.
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -11,6 +12,7 @@
 #include <stddef.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -46,6 +48,17 @@ static inline uint32_t mesh_file_system(const char *path) { struct statfs s; ret
 static inline uint32_t mesh_device_major(dev_t device) { return gnu_dev_major(device); }
 static inline uint32_t mesh_device_minor(dev_t device) { return gnu_dev_minor(device); }
 static inline uint64_t mesh_descriptor_limit(void) { struct rlimit r; return getrlimit(RLIMIT_NOFILE, &r) == 0 ? (uint64_t)r.rlim_cur : 0; }
+static inline void mesh_raise_descriptor_limit(uint64_t most) { struct rlimit r; if (getrlimit(RLIMIT_NOFILE, &r) == 0 && r.rlim_cur < most) { r.rlim_cur = r.rlim_max < most ? r.rlim_max : most; setrlimit(RLIMIT_NOFILE, &r); } }
+// Bytes of a TCP socket that the peer has not acknowledged; -1: not known.
+static inline int mesh_unacknowledged(int fd) { int n; return ioctl(fd, TIOCOUTQ, &n) == 0 ? n : -1; }
+// A listener drops every SYN from now on, so that its queue can be emptied. Such a client tries again and is refused, or meets the next node.
+static inline void mesh_drop_incoming(int fd) {
+    struct sock_filter code[] = {BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 13), BPF_JUMP(BPF_JMP | BPF_JSET | BPF_K, 2, 0, 1), BPF_STMT(BPF_RET | BPF_K, 0), BPF_STMT(BPF_RET | BPF_K, ~0u)};
+    struct sock_fprog program = {4, code};
+    setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program);
+}
+// The child `pid`, or any for 0, if it has ended; it is left to be waited for. 0: none.
+static inline pid_t mesh_ended_child(pid_t pid) { siginfo_t i; memset(&i, 0, sizeof i); return waitid(pid ? P_PID : P_ALL, pid, &i, WEXITED | WNOHANG | WNOWAIT) == 0 ? i.si_pid : 0; }
 static inline int mesh_errno(void) { return errno; }
 static inline int mesh_die_with_parent(void) { return prctl(PR_SET_PDEATHSIG, SIGKILL); }
 static inline int mesh_wait_status_signal(int s) { return WIFSIGNALED(s) ? WTERMSIG(s) : 0; }

@@ -1,12 +1,8 @@
 /// Opens connections on one loop: by address, through a proxy, or over a carrier; with TLS where the upstream has it.
 public final class Dialler {
     public let loop: Loop
-    let resolver: Resolver
 
-    init(loop: Loop, resolver: Resolver) {
-        self.loop = loop
-        self.resolver = resolver
-    }
+    init(loop: Loop) { self.loop = loop }
 
     /// Connects and shakes hands.
     ///
@@ -35,12 +31,12 @@ public final class Dialler {
         -> Stream
     {
         switch upstream.way {
-        case .direct: return try await connect(to: upstream.target, for: client, deadline: deadline)
+        case .direct: return try await connect(loop, to: upstream.target, for: client, deadline: deadline)
         case .over(let other): return try await other.dial(with: self, for: client, deadline: deadline)
         case .proxy(let proxy):
             let stream: Stream
             do throws(TransportError) {
-                stream = try await connect(to: proxy.address, for: client, deadline: deadline)
+                stream = try await connect(loop, to: proxy.address, for: client, deadline: deadline)
             } catch {
                 guard error.code != .cancelled else { throw error }
                 throw TransportError(.proxy, "proxy \(proxy.name) cannot be reached: \(error.message)")
@@ -53,22 +49,6 @@ public final class Dialler {
                 throw error
             }
         }
-    }
-
-    /// Connects to the first of the host's addresses that answers.
-    private func connect(
-        to target: HostPort, for client: RequestCancellation?, deadline: UInt64
-    ) async throws(TransportError) -> Stream {
-        var last = TransportError.connectionLost
-        for address in try await resolver.resolve(target) {
-            do throws(TransportError) {
-                return try await Transport.connect(loop, to: address, for: client, deadline: deadline)
-            } catch {
-                if error.code == .cancelled || error.code == .timedOut { throw error }
-                last = error
-            }
-        }
-        throw last
     }
 }
 

@@ -22,14 +22,10 @@ public final class ConnectionPool {
     /// Connections made, ever.
     public private(set) var dialled = 0
 
-    init(loop: Loop, resolver: Resolver) {
+    /// For use on `loop` only.
+    public init(loop: Loop) {
         self.loop = loop
-        dialler = Dialler(loop: loop, resolver: resolver)
-    }
-
-    /// A pool of its own for a component that lives on `loop` and must not share a worker's connections.
-    public convenience init(loop: Loop) {
-        self.init(loop: loop, resolver: Resolver(loop: loop))
+        dialler = Dialler(loop: loop)
     }
 
     /// A connection ready for a request. Give it back with `release`.
@@ -141,45 +137,4 @@ public final class ConnectionPool {
 
     /// Idle connections kept just now.
     public var idleCount: Int { shelves.values.reduce(0) { $0 + $1.idle.count } }
-}
-
-/// Opens a TCP connection.
-///
-/// - Parameter client: the attempt is given up when nobody waits for it any more.
-public func connect(
-    _ loop: Loop, to address: SocketAddress, for client: RequestCancellation? = nil, deadline: UInt64
-) async throws(TransportError) -> Stream {
-    let descriptor = openSocket(address.family)
-    guard descriptor >= 0 else { throw TransportError(.system, "no descriptor left for a connection: \(systemMessage())") }
-    let result = address.withSockaddr { Glibc.connect(descriptor, $0, $1) }
-    guard result == 0 || mesh_errno() == EINPROGRESS else {
-        let reason = systemMessage()
-        close(descriptor)
-        throw TransportError(.connectionLost, "cannot connect to \(address): \(reason)")
-    }
-    // Firewalls forget links on which nothing is said.
-    _ = mesh_setsockopt(descriptor, SOL_SOCKET, SO_KEEPALIVE, 1)
-    _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 25)
-    _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_KEEPINTVL, 10)
-    guard let stream = Stream(descriptor: descriptor, loop: loop) else {
-        throw TransportError(.system, "the event loop takes no more connections")
-    }
-    try client?.begin(stream)
-    if result == 0 { return stream }
-    stream.canWrite = false
-    let usual = stream.writeTimeout
-    stream.writeTimeout = deadline > loop.now ? deadline - loop.now : 1
-    do throws(TransportError) {
-        try await stream.waitWritable()
-    } catch {
-        stream.close()
-        throw error.code == .timedOut ? TransportError(.timedOut, "connecting to \(address) timed out") : error
-    }
-    let code = mesh_socket_error(descriptor)
-    guard code == 0 else {
-        stream.close()
-        throw TransportError(.connectionLost, "cannot connect to \(address): \(systemMessage(code))")
-    }
-    stream.writeTimeout = usual
-    return stream
 }

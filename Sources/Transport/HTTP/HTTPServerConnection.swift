@@ -5,6 +5,7 @@ final class HTTPServerConnection {
     private let exchange: HTTPExchange
     private let worker: WorkerContext
     private var isIdle = true
+    private var usedAt: UInt64
     var isDraining = false
     /// Of the certificate that this connection was made with.
     private var generation: UInt64 = 0
@@ -13,6 +14,7 @@ final class HTTPServerConnection {
         self.stream = stream
         self.service = service
         self.worker = worker
+        usedAt = worker.loop.now
         exchange = HTTPExchange(stream: stream, service: service, worker: worker)
         stream.writeTimeout = service.timeouts.write
     }
@@ -64,6 +66,15 @@ final class HTTPServerConnection {
         return true
     }
 
+    /// Since when a client has had no request; `.max` while it has one, and for other nodes.
+    var idleSince: UInt64 { isIdle && stream.failure == nil && stream.peerIdentity == nil ? usedAt : .max }
+
+    func closeIfIdle() -> Bool {
+        guard idleSince != .max else { return false }
+        stream.fail(.cancelled)
+        return true
+    }
+
     /// False: the connection is to be closed.
     private func serveOne() async throws(TransportError) -> Bool {
         exchange.begin()
@@ -82,6 +93,7 @@ final class HTTPServerConnection {
         if generation != service.secured.generation { exchange.closesAfter = true }
         await service.handler.handle(exchange)
         isIdle = true
+        usedAt = worker.loop.now
         switch await exchange.finish() {
         case .next: return true
         case .close: return false

@@ -38,6 +38,8 @@ public final class HTTPService: Sendable {
     public let bodyBudget: BodyBudget
     /// Which addresses may connect; nil: all.
     let admits: (@Sendable (SocketAddress) -> Bool)?
+    /// Called for each connection that comes while file descriptors are scarce.
+    let onShortage: @Sendable () -> Void
     private let connections = Atomic<Int>(0)
     private let refusedConnections = Atomic<Int>(0)
     /// Connections open by the network that they come from.
@@ -47,8 +49,10 @@ public final class HTTPService: Sendable {
         handler: any HTTPHandler, securedBy source: TLSSource = TLSSource(nil), limits: HTTPLimits = HTTPLimits(),
         timeouts: HTTPServerTimeouts = HTTPServerTimeouts(), maximumConnections: Limit = Limit(10_000),
         bodyBudget: BodyBudget = BodyBudget(bytes: 512 << 20), admits: (@Sendable (SocketAddress) -> Bool)? = nil,
-        isShared: @escaping @Sendable (SocketAddress) -> Bool = { _ in false }
+        isShared: @escaping @Sendable (SocketAddress) -> Bool = { _ in false },
+        onShortage: @escaping @Sendable () -> Void = {}
     ) {
+        self.onShortage = onShortage
         self.isShared = isShared
         self.handler = handler
         secured = source

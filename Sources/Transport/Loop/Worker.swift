@@ -6,7 +6,6 @@ public final class WorkerContext {
     public let loop: Loop
     /// This worker's number, from 0.
     public let index: Int
-    public let resolver: Resolver
     public let pool: ConnectionPool
     let dateLine: DateLine
     fileprivate weak var worker: Worker?
@@ -17,9 +16,7 @@ public final class WorkerContext {
     init(loop: Loop, index: Int) {
         self.loop = loop
         self.index = index
-        let resolver = Resolver(loop: loop)
-        self.resolver = resolver
-        pool = ConnectionPool(loop: loop, resolver: resolver)
+        pool = ConnectionPool(loop: loop)
         dateLine = DateLine()
     }
 
@@ -54,10 +51,11 @@ public actor Worker {
         context.worker = self
     }
 
-    /// Runs the loop on a thread of its own until `stop`.
-    public nonisolated func start() {
+    /// Runs the loop on a thread of its own until `stop`; false if the system has no thread left.
+    @discardableResult
+    public nonisolated func start() -> Bool {
         let loop = loop
-        startThread(name: "loop") { loop.run() }
+        return startThread(name: "loop") { loop.run() }
     }
 
     public nonisolated func stop() { loop.stop() }
@@ -75,8 +73,8 @@ public actor Worker {
     /// Takes connections from a socket and serves HTTP on each.
     public func serve(_ socket: ListeningSocket, _ service: HTTPService) {
         if draining { return }
-        let own = socket.shared ? dup(socket.descriptors[0]) : socket.descriptors[context.index]
-        let acceptor = Acceptor(descriptor: own, loop: loop) { descriptor in
+        let own = socket.shared ? fcntl(socket.descriptors[0], F_DUPFD_CLOEXEC, 0) : socket.descriptors[context.index]
+        let acceptor = Acceptor(descriptor: own, isShared: socket.shared, loop: loop) { descriptor in
             self.assumeIsolated { $0.accepted(descriptor, service) }
         }
         acceptors.append(acceptor)
@@ -84,11 +82,20 @@ public actor Worker {
     }
 
     private func accepted(_ descriptor: Int32, _ service: HTTPService) {
-        guard let place = service.admitConnection(from: SocketAddress.of(descriptor, remote: true)) else {
+        let address = SocketAddress.of(descriptor, remote: true)
+        guard makeRoom(for: descriptor, from: address, service), let place = service.admitConnection(from: address) else {
             Glibc.close(descriptor)
             return
         }
         Task(executorPreference: loop) { await self.converse(descriptor, place, service) }
+    }
+
+    /// Where descriptors are scarce, closes the client that has been idle longest. Without one, only this machine's own are let in.
+    private func makeRoom(for descriptor: Int32, from address: SocketAddress?, _ service: HTTPService) -> Bool {
+        guard Descriptors.isScarce(descriptor) else { return true }
+        service.onShortage()
+        let oldest = connections.values.min { $0.idleSince < $1.idleSince }
+        return (oldest?.closeIfIdle() == true || address?.isLoopback == true) && Descriptors.allowsIncoming(descriptor)
     }
 
     private func converse(_ descriptor: Int32, _ place: HTTPService.Place, _ service: HTTPService) async {
@@ -142,9 +149,9 @@ public actor Worker {
     @discardableResult
     public func drain() -> Bool {
         draining = true
-        for acceptor in acceptors { acceptor.close() }
+        let hadWaiting = acceptors.reduce(false) { $1.close() || $0 }
         acceptors.removeAll()
-        return connections.values.reduce(false) { $1.drain() || $0 }
+        return connections.values.reduce(hadWaiting) { $1.drain() || $0 }
     }
 
     /// Ends every connection, taken or made on this loop, with a peer that is no longer trusted: what waits on it fails with

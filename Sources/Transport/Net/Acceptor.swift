@@ -5,19 +5,22 @@ import Glibc
 final class Acceptor: Source {
     private let loop: Loop
     private let accepted: (Int32) -> Void
+    /// Whether another process holds the socket too, and its queue with it.
+    private let isShared: Bool
     private var pause: Pause?
     private var isOpen = true
 
     /// Taken in one go before other work has its turn.
     private static let inARow = 64
 
-    init(descriptor: Int32, loop: Loop, accepted: @escaping (Int32) -> Void) {
+    init(descriptor: Int32, isShared: Bool, loop: Loop, accepted: @escaping (Int32) -> Void) {
+        self.isShared = isShared
         self.loop = loop
         self.accepted = accepted
         super.init(descriptor: descriptor)
     }
 
-    func start() { _ = loop.add(self, events: MESH_EPOLLIN) }
+    func start() { if !loop.add(self, events: MESH_EPOLLIN) { rest() } }
 
     override func ready(_ events: UInt32) {
         for _ in 0..<Self.inARow {
@@ -46,12 +49,22 @@ final class Acceptor: Source {
         loop.arm(pause, at: loop.now &+ 100_000_000)
     }
 
-    func close() {
-        guard isOpen else { return }
+    /// Takes the connections that wait, which closing would reset, and closes.
+    ///
+    /// - Returns: whether there were any.
+    func close() -> Bool {
+        guard isOpen else { return false }
         isOpen = false
         if let pause { loop.disarm(pause) }
         loop.remove(self)
+        var waiting: [Int32] = []
+        if !isShared {
+            mesh_drop_incoming(descriptor)
+            while case let connection = mesh_accept4(descriptor), connection >= 0 { waiting.append(connection) }
+        }
         Glibc.close(descriptor)
+        for connection in waiting { accepted(connection) }
+        return !waiting.isEmpty
     }
 
     private final class Pause: TimerNode {

@@ -1,51 +1,124 @@
+import Base
 import CLinux
 import Glibc
 
-/// Turns host names into addresses without blocking the loop; one a worker.
+/// Turns host names into addresses without blocking a loop: on a few threads, with one look-up for all who wait for a name.
 ///
-/// Answers are kept for 30 s, also the answer that there is none (5 s): `getaddrinfo` tells no lifetime. Waiters for one name share one look-up.
-public final class Resolver {
+/// Addresses are cached for 30 s and failures for 5 s, since `getaddrinfo` reports no lifetime. While the name server is silent, a name keeps
+/// its last addresses.
+public final class Resolver: Sendable {
+    /// The addresses of a name; empty if it has none, nil if the name server did not answer.
+    typealias LookUp = @Sendable (String) -> [[UInt8]]?
+
+    public static let shared = Resolver(lookUp: systemAddresses)
+
+    static let maximumThreads = 8
+    static let maximumNames = 4096
+    /// Nanoseconds to wait for fresh addresses where old ones are known.
+    private static let refreshWait: UInt64 = 250_000_000
+
     private struct Entry {
-        var addresses: [[UInt8]]
-        var expires: UInt64
+        var addresses: [[UInt8]] = []
+        var expires: UInt64 = 0
+        /// When the pending look-up was asked for; nil: there is none.
+        var askedAt: UInt64?
+        var waiters: [ObjectIdentifier: Parking] = [:]
     }
 
-    private let loop: Loop
-    private var cache: [String: Entry] = [:]
-    private static let keptNames = 1024
+    private struct State {
+        var entries: [String: Entry] = [:]
+        var queue: [String] = []
+        var threads = 0
+    }
 
-    /// For use on `loop` only.
-    public init(loop: Loop) { self.loop = loop }
+    private let state = Locked(State())
+    private let lookUp: LookUp
+    private let cacheNanoseconds: UInt64
+
+    init(cacheNanoseconds: UInt64 = 30_000_000_000, lookUp: @escaping LookUp) {
+        self.cacheNanoseconds = cacheNanoseconds
+        self.lookUp = lookUp
+    }
 
     /// All addresses of a host, in the system's order of preference; at least one.
-    public func resolve(_ target: HostPort) async throws(TransportError) -> [SocketAddress] {
+    ///
+    /// - Parameter deadline: monotonic nanoseconds.
+    public func resolve(_ target: HostPort, for client: RequestCancellation, deadline: UInt64) async throws(TransportError)
+        -> [SocketAddress]
+    {
         if let literal = SocketAddress(literal: target.host, port: target.port) { return [literal] }
-        let found: [[UInt8]]
-        if let entry = cache[target.host], entry.expires > loop.now {
-            found = entry.addresses
-        } else {
-            found = await Self.lookUp(target.host)
-            if cache.count >= Self.keptNames { cache.removeAll() }
-            let seconds: UInt64 = found.isEmpty ? 5 : 30
-            cache[target.host] = Entry(addresses: found, expires: loop.now &+ seconds &* 1_000_000_000)
+        let (host, parking) = (target.host, Parking())
+        var outcome = Parking.Outcome.granted
+        if let until = try enqueue(host, parking, now: client.loop.now).get() {
+            outcome = await parking.wait(for: client, deadline: min(until, deadline))
         }
-        guard !found.isEmpty else { throw TransportError(.unknownHost, "no address is known for host \(target.host)") }
+        let found = state.withLock { state in
+            state.entries[host]?.waiters[ObjectIdentifier(parking)] = nil
+            return state.entries[host]?.addresses ?? []
+        }
+        if let reason = client.reason { throw reason }
+        guard !found.isEmpty else {
+            let why = outcome == .timedOut ? ": the name server did not answer in time" : ""
+            throw TransportError(.unknownHost, "no address is known for host \(host)\(why)")
+        }
         return found.map { SocketAddress(bytes: $0, port: target.port) }
     }
 
-    /// Asks the system on a thread of its own: look-ups are rare and may take seconds.
-    private static func lookUp(_ host: String) async -> [[UInt8]] {
-        await withUnsafeContinuation { (continuation: UnsafeContinuation<[[UInt8]], Never>) in
-            startThread(name: "resolver", stackBytes: 256 * 1024) { continuation.resume(returning: systemAddresses(host)) }
+    /// - Returns: until when the look-up is worth waiting for; nil if the cache answers.
+    private func enqueue(_ host: String, _ parking: Parking, now: UInt64) -> Result<UInt64?, TransportError> {
+        state.withLock { state in
+            if let entry = state.entries[host], entry.expires > now { return .success(nil) }
+            if state.entries[host]?.askedAt == nil {
+                if state.entries.count >= Self.maximumNames {
+                    state.entries = state.entries.filter { $0.value.askedAt != nil }
+                }
+                if state.threads < Self.maximumThreads, startThread(name: "resolver", stackBytes: 256 << 10, { self.work() })
+                {
+                    state.threads += 1
+                }
+                guard state.threads > 0, state.entries.count < Self.maximumNames else {
+                    let isKnown = state.entries[host]?.addresses.isEmpty == false
+                    return isKnown
+                        ? .success(nil) : .failure(TransportError(.system, "no thread is free to look up \(host)"))
+                }
+                state.entries[host, default: Entry()].askedAt = now
+                state.queue.append(host)
+            }
+            state.entries[host]?.waiters[ObjectIdentifier(parking)] = parking
+            guard let entry = state.entries[host], !entry.addresses.isEmpty else { return .success(.max) }
+            return .success((entry.askedAt ?? now) + Self.refreshWait)
         }
     }
 
-    private static func systemAddresses(_ host: String) -> [[UInt8]] {
+    private func work() {
+        while let host = nextHost() {
+            let found = lookUp(host)
+            let life = found?.isEmpty == false ? cacheNanoseconds : cacheNanoseconds / 6
+            let waiters = state.withLock { state in
+                let old = state.entries[host] ?? Entry()
+                state.entries[host] = Entry(addresses: found ?? old.addresses, expires: mesh_monotonic_ns() + life)
+                return old.waiters
+            }
+            for waiter in waiters.values { waiter.grant() }
+        }
+    }
+
+    /// nil ends the thread.
+    private func nextHost() -> String? {
+        state.withLock { state in
+            guard state.queue.isEmpty else { return state.queue.removeFirst() }
+            state.threads -= 1
+            return nil
+        }
+    }
+
+    @Sendable private static func systemAddresses(_ host: String) -> [[UInt8]]? {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         hints.ai_flags = Int32(AI_ADDRCONFIG)
         var list: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(host, nil, &hints, &list) == 0 else { return [] }
+        let result = getaddrinfo(host, nil, &hints, &list)
+        guard result == 0 else { return [EAI_AGAIN, EAI_SYSTEM, EAI_MEMORY].contains(result) ? nil : [] }
         defer { freeaddrinfo(list) }
         var found: [[UInt8]] = []
         var next = list
@@ -56,30 +129,5 @@ public final class Resolver {
             next = entry.pointee.ai_next
         }
         return found
-    }
-}
-
-/// Runs `body` on a new detached thread.
-public func startThread(name: String, stackBytes: Int = 1 << 20, _ body: @escaping @Sendable () -> Void) {
-    final class Box {
-        let body: @Sendable () -> Void
-        init(_ body: @escaping @Sendable () -> Void) { self.body = body }
-    }
-    var attributes = pthread_attr_t()
-    pthread_attr_init(&attributes)
-    pthread_attr_setstacksize(&attributes, stackBytes)
-    pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
-    defer { pthread_attr_destroy(&attributes) }
-    var thread = pthread_t()
-    let box = Unmanaged.passRetained(Box(body))
-    let started = pthread_create(
-        &thread, &attributes,
-        { raw in
-            if let raw { Unmanaged<Box>.fromOpaque(raw).takeRetainedValue().body() }
-            return nil
-        }, box.toOpaque())
-    if started != 0 {
-        // No thread can be had: better late on this one than never.
-        box.takeRetainedValue().body()
     }
 }

@@ -1,3 +1,5 @@
+import CLinux
+
 /// Waits for bytes, and for room for them.
 extension Stream {
     /// Waits until bytes may have come.
@@ -35,6 +37,20 @@ extension Stream {
             try checkOpen()
         }
         timedOutWriting = false
+    }
+
+    /// Waits until the peer's TCP has acknowledged all that was flushed, for `writeTimeout` at most.
+    public func waitAcknowledged() async throws(TransportError) {
+        let (alarm, deadline) = (Alarm(loop: loop), loop.now &+ writeTimeout)
+        while true {
+            try checkOpen()
+            if mesh_unacknowledged(descriptor) == 0 { return }
+            if peerHungUp { throw .connectionLost }
+            guard loop.now < deadline else {
+                throw TransportError(.timedOut, "nothing was acknowledged for \(writeTimeout / 1_000_000_000) s")
+            }
+            await alarm.sleep(nanoseconds: 10_000_000)
+        }
     }
 
     /// Waits until either of two streams may have bytes, has failed, or its deadline has passed.

@@ -13,6 +13,7 @@ final class WebThread: Sendable {
 
     private let settings: WebClientSettings
     private let inbox = Locked<[Command]>([])
+    private let isRunning = Locked(false)
     /// Used by the thread alone but for `curl_multi_wakeup`, which libcurl allows from any; freed when neither the thread nor
     /// anybody else can reach this object any more.
     private nonisolated(unsafe) let multi: UnsafeMutableRawPointer?
@@ -31,9 +32,22 @@ final class WebThread: Sendable {
 
     deinit { if let multi { curl_multi_cleanup(multi) } }
 
-    func start() { startThread(name: "web") { self.run() } }
+    /// Starts the thread unless it runs; false without a multi handle or a thread.
+    @discardableResult
+    func start() -> Bool {
+        isRunning.withLock { isRunning in
+            if !isRunning, multi != nil { isRunning = startThread(name: "web") { self.run() } }
+            return isRunning
+        }
+    }
+
     func stop() { send(.stop) }
-    func add(_ call: WebCall) { send(.add(call)) }
+
+    func add(_ call: WebCall) {
+        guard !start() else { return send(.add(call)) }
+        let error = WebError(.unreachable, "no thread or memory is left for libcurl", mayHaveArrived: false)
+        call.continuation.resume(returning: .failure(error))
+    }
 
     func cancel(_ ticket: WebTicket) {
         ticket.cancel()
@@ -51,7 +65,7 @@ final class WebThread: Sendable {
         sigemptyset(&pipe)
         sigaddset(&pipe, SIGPIPE)
         pthread_sigmask(SIG_BLOCK, &pipe, nil)
-        guard let multi else { return refuseAll() }
+        guard let multi else { return }
         let transfers = WebTransfers(multi, settings)
         while true {
             for command in inbox.withLock({ exchange(&$0, with: []) }) {
@@ -63,22 +77,6 @@ final class WebThread: Sendable {
             }
             transfers.perform()
             curl_multi_poll(multi, nil, 0, transfers.waitMilliseconds(), nil)
-        }
-    }
-
-    /// Without a multi handle (no memory, no descriptors) each call fails at once.
-    private func refuseAll() {
-        while true {
-            for command in inbox.withLock({ exchange(&$0, with: []) }) {
-                switch command {
-                case .add(let call):
-                    let error = WebError(.unreachable, "libcurl cannot be used here", mayHaveArrived: false)
-                    call.continuation.resume(returning: .failure(error))
-                case .cancel: break
-                case .stop: return
-                }
-            }
-            usleep(10_000)
         }
     }
 }

@@ -53,6 +53,7 @@ final class WebTransfer {
         set(CURLOPT_SSL_VERIFYHOST, 2)
         if let file = settings.caFile {
             set(CURLOPT_CAINFO, file)
+            mesh_easy_no_ca_cache(easy)
             // The system's folder of roots would otherwise be trusted too.
             set(CURLOPT_CAPATH, nil)
         }

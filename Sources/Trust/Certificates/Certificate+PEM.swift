@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 
 extension Certificate {
@@ -16,7 +17,16 @@ extension Certificate {
     public static func load(pemFile path: String) throws(TrustError) -> [Certificate] {
         let bytes = try PublicFile.read(path)
         do throws(TrustError) {
-            return try load(pem: bytes)
+            if bytes.starts(with: [0x30, 0x82]) {
+                throw TrustError(.unusableCertificate, "it is DER, not PEM: convert it with openssl x509 -inform der")
+            }
+            if bytes.starts(with: "-----BEGIN PKCS7".utf8) {
+                throw TrustError(.unusableCertificate, "it is PKCS #7: convert it with openssl pkcs7 -print_certs")
+            }
+            guard let text = SecretText.decode(bytes) else { return try load(pem: bytes) }
+            // Indented, as in YAML, or two files joined without a line end.
+            let lines = text.replacing("----------BEGIN", with: "-----\n-----BEGIN").split(whereSeparator: \.isNewline)
+            return try load(pem: lines.flatMap { Array($0.drop(while: \.isWhitespace).utf8) + [10] })
         } catch {
             throw TrustError(error.code, "\(path): \(error.message)")
         }

@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 
 /// Keys at rest under a passphrase: PKCS #8 by PBES2 (RFC 8018), PBKDF2 with HMAC-SHA-256 and AES-256-CBC, all of them
@@ -53,11 +54,19 @@ extension PrivateKey {
         let isEncrypted = ["-----BEGIN ENCRYPTED PRIVATE KEY-----", "Proc-Type: 4,ENCRYPTED"].contains {
             String(decoding: bytes, as: UTF8.self).contains($0)
         }
-        let answer = PassphraseAnswer(isEncrypted ? try passphrase() : nil)
-        let source = try MemoryBIO(bytes)
-        ERR_clear_error()
-        let found = withExtendedLifetime(answer) {
-            PEM_read_bio_PrivateKey(source.pointer, nil, answerPassphrase, answer.pointer)
+        func open(with secret: [UInt8]?) throws(TrustError) -> OpaquePointer? {
+            let answer = PassphraseAnswer(secret)
+            let source = try MemoryBIO(bytes)
+            ERR_clear_error()
+            return withExtendedLifetime(answer) {
+                PEM_read_bio_PrivateKey(source.pointer, nil, answerPassphrase, answer.pointer)
+            }
+        }
+        // A key may be encrypted with a file's very bytes, or with the text that they stand for.
+        let secret = isEncrypted ? try passphrase() : nil
+        var found = try open(with: secret)
+        if found == nil, let text = secret.flatMap(SecretText.decode), Array(text.utf8) != secret {
+            found = try open(with: Array(text.utf8))
         }
         guard let found else {
             guard !isEncrypted else {

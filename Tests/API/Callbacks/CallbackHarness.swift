@@ -17,6 +17,7 @@ struct CallbackNode {
 
     struct Control: NodeControl {
         var notReady: String? { nil }
+        var awaitsFirstView: Bool { false }
         var awaitsOthers: Bool { false }
         func setDraining(_ draining: Bool) async {}
         func blocksChanged() async {}

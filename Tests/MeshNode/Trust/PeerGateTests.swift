@@ -131,7 +131,7 @@ import Trust
         var liar = identity(try leaf())
         liar.certificateExpires = told
         let end = TrustKeeper.expiry(of: [liar], now: now)
-        let usual = now + Int64(Issuer.validSeconds)
+        let usual = now + Int64(Issuer.validSeconds) + Int64(Recovery.maximumDays) * 86_400
         #expect((usual...usual + 1000).contains(end))
         let long = try authority.issuer.issue(
             id: try SPIFFEID(federation: "demo", site: "alpha", node: "a1"),

@@ -40,7 +40,7 @@ final class PythonTask: Sendable {
     ///
     /// - Parameter ended: called once, on a thread of its own, after the process and its group are gone.
     func start(_ order: Order, ended: @escaping @Sendable (PythonOutcome) -> Void) {
-        startThread(name: "python") { ended(self.run(order)) }
+        if !startThread(name: "python", { ended(self.run(order)) }) { ended(.notStarted("no thread is left")) }
     }
 
     /// Ends the process and all that it started; also one that has not started yet.

@@ -64,6 +64,10 @@ struct CatalogAnswer: Decodable {
 }
 
 struct HealthAnswer: Decodable {
+    struct WrongClock: Decodable {
+        var node: String
+        var aheadSeconds: Double
+    }
     struct Node: Decodable {
         var site: String
         var node: String
@@ -75,6 +79,8 @@ struct HealthAnswer: Decodable {
         var requests: Int?
         var failures: Int?
         var lastFailure: String?
+        var unreachable: Bool?
+        var wrongClocks: [WrongClock]?
         var problem: String?
 
         var name: String { "\(site)/\(node)" }

@@ -1,3 +1,5 @@
+import Trust
+
 /// `meshnode federation invite SITE`: the token for a facility, alone on standard output.
 enum InviteCommand {
     private struct Order: Encodable {
@@ -26,8 +28,13 @@ enum InviteCommand {
             addsNodes: invocation.flag(.addNodes), address: invocation.text(.inviteAddress))
         let body = try NodeClient(invocation).get(
             "/mesh/federation/invites", method: "POST", json: Array(try encode(order).utf8))
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         let made = try decode(Answer.self, body)
+        if let address = (try? InviteToken(made.token))?.address, WebAddress("https://\(address)")?.isLoopback == true {
+            Output.note(
+                "warning: the invitation names the loopback address \(address), which no other machine reaches: set listen.mesh or advertise.mesh, or give \(OptionSpecification.inviteAddress.name)"
+            )
+        }
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         guard Names.isVisible(made.token) else {
             throw CommandFailure(exitCode: 1, message: "the node made no token")
         }

@@ -22,13 +22,18 @@ enum JoinCommand {
             token = try InviteToken(text)
         } catch { throw CommandFailure(exitCode: 2, message: error.message) }
         let folder = JoinFolder(invocation.text(.joinDirectory) ?? token.site)
-        guard !folder.isComplete else {
+        let expired = (try? Certificate(pemFile: folder.certificateFile)).flatMap {
+            $0.notAfter <= PeerGate.now ? try? SPIFFEID(of: $0) : nil
+        }
+        let returning = expired.flatMap { $0.federation == token.federation && $0.site == token.site ? $0.node : nil }
+        guard !folder.isComplete || returning != nil else {
             throw CommandFailure(
                 exitCode: 1,
-                message: "\(folder.configurationFile) is there already: start it with meshnode serve --config "
-                    + "\(folder.configurationFile), or give another --directory")
+                message:
+                    "\(folder.configurationFile) is there already: start it with \(folder.startCommand). To write it anew, "
+                    + "for example with --server, move it away and run this again")
         }
-        let node = try NodeName.of(invocation)
+        let node = if let returning { returning } else { try NodeName.of(invocation) }
         // Looked at first: what is wrong on the command line must not cost the invitation.
         _ = try NodeAddresses(invocation, local: "127.0.0.1")
         let findings = try Findings.look(servers: invocation.list(.server))
@@ -47,10 +52,16 @@ enum JoinCommand {
             throw CommandFailure(
                 exitCode: 1, message: error.message + (error.isWorthARetry ? "; the same command tries again" : ""))
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        guard !folder.isComplete else { return try finishReplacing(folder) }
         try NodeSetup(
             folder: folder, answer: outcome.answer, addresses: try NodeAddresses(invocation, local: outcome.localAddress),
             findings: findings, carriers: invocation.list(.carrier) ?? [], proxy: proxy
         ).finish(invocation)
+    }
+
+    private static func finishReplacing(_ folder: JoinFolder) throws(CommandFailure) {
+        try PackagedService.handOver(folder)
+        Output.write("\(folder.certificateFile) is replaced; restart the node\n")
     }
 
     private static func tokenText(_ invocation: Invocation) throws(CommandFailure) -> String {
@@ -116,7 +127,7 @@ enum JoinCommand {
         } catch let error as CommandFailure { throw error } catch {
             throw CommandFailure(exitCode: 1, message: "\(error)")
         }
-        guard !folder.isComplete else { return Output.write("\(folder.certificateFile) is replaced; restart the node\n") }
+        guard !folder.isComplete else { return try finishReplacing(folder) }
         try NodeSetup(
             folder: folder, answer: answer, addresses: try NodeAddresses(invocation, local: NodeAddresses.outward),
             findings: try Findings.look(servers: invocation.list(.server)), carriers: invocation.list(.carrier) ?? [],

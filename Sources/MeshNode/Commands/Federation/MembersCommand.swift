@@ -22,7 +22,10 @@ enum MembersCommand {
         if !answer.revocations.isEmpty {
             var table = Table(["REVOKED", "SINCE", "FORGOTTEN", "REASON"])
             for entry in answer.revocations {
-                table.add([entry.site + (entry.node.map { "/\($0)" } ?? ""), entry.revokedAt, entry.expires, entry.reason])
+                table.add([
+                    entry.site + (entry.node.map { "/\($0)" } ?? ""), entry.revokedAt,
+                    entry.node == nil ? "after a new invitation" : entry.expires, entry.reason,
+                ])
             }
             out += "\n" + table.text
         }

@@ -45,7 +45,8 @@ enum RevokeCommand {
             // The longest that one of its certificates may last is that of the issuer.
             let revocation = Revocation(
                 site: order.site, node: order.node, revokedAt: UInt64(max(0, now)),
-                expires: UInt64(max(issuer.certificate.notAfter, now + 1)), reason: order.reason)
+                expires: UInt64(max(issuer.certificate.notAfter, now + 1) + Int64(Recovery.maximumDays) * 86_400),
+                reason: order.reason)
             token = try issuer.sign(.revocation(revocation), now: now, previous: serial)
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         _ = try client.get("/mesh/federation/statements", method: "POST", json: token + [UInt8(ascii: "\n")])

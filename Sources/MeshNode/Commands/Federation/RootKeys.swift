@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import Trust
 
@@ -15,12 +16,14 @@ enum RootKeys {
     /// A key by its URI; nil: none was named.
     static func held(_ invocation: Invocation, _ option: OptionSpecification) throws(TrustError) -> PrivateKey? {
         guard let uri = invocation.text(option) else { return nil }
-        return try PrivateKey.open(storeURI: uri, pin: try given(invocation))
+        return try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.given(invocation))
     }
 
     /// What the new root's key is encrypted with: as the old one's is. nil: in the clear, as that.
     static func newPassphrase(_ rollover: RootRollover, _ invocation: Invocation) throws(TrustError) -> [UInt8]? {
-        if let secret = try given(invocation) { return secret }
+        if let secret = try PassphraseSource.given(invocation) {
+            return SecretText.decode(secret).map { Array($0.utf8) } ?? secret
+        }
         let path = rollover.directory + "/root.key"
         guard access(path, F_OK) == 0 else { return try passphrase(invocation) }
         let isEncrypted = String(decoding: try SecretFile.read(path), as: UTF8.self).contains("ENCRYPTED")
@@ -28,18 +31,9 @@ enum RootKeys {
     }
 
     private static func passphrase(_ invocation: Invocation) throws(TrustError) -> [UInt8] {
-        if let secret = try given(invocation) { return secret }
+        if let secret = try PassphraseSource.given(invocation) { return secret }
         throw TrustError(
             .unusableKey,
             "the root's key is encrypted: put the passphrase into MESHNODE_PASSPHRASE or a file named by --passphrase-file")
-    }
-
-    private static func given(_ invocation: Invocation) throws(TrustError) -> [UInt8]? {
-        if let file = invocation.text(.passphraseFile) {
-            var bytes = try SecretFile.read(file)
-            while let last = bytes.last, last == 10 || last == 13 { bytes.removeLast() }
-            return bytes
-        }
-        return Environment.value("MESHNODE_PASSPHRASE").map { Array($0.utf8) }
     }
 }

@@ -16,7 +16,7 @@ struct MeshFindings {
     private static let heldEntries = 1000
 
     var all: [Finding] {
-        let found = nodes + links + certificates + models + machines + versions
+        let found = nodes + links + certificates + models + machines + lostClocks + versions
         return found.filter { $0.level == .fail } + found.filter { $0.level != .fail }
     }
 
@@ -130,6 +130,12 @@ struct MeshFindings {
     private var machines: [Finding] {
         health.nodes.flatMap { node -> [Finding] in
             var found: [Finding] = []
+            if node.unreachable == true {
+                found.append(
+                    .fail(
+                        "link", "other nodes cannot reach \(node.name), so its models serve its own users only",
+                        Reachability.advice))
+            }
             if node.isolated == true {
                 found.append(
                     .warn(
@@ -171,6 +177,20 @@ struct MeshFindings {
                         "see docs/globus-compute.md on its budget"))
             }
             return found
+        }
+    }
+
+    /// Clocks so far off that their nodes are missing from the mesh, or find no other.
+    private var lostClocks: [Finding] {
+        let measured = health.nodes.filter { $0.clockAheadSeconds != nil }.map(\.name)
+        let reported = health.nodes.flatMap { $0.wrongClocks ?? [] }.filter {
+            measured.count == 1 || !measured.contains($0.node)
+        }
+        return Dictionary(reported.map { ($0.node, $0.aheadSeconds) }) { $1 }.sorted(by: <).map { node, seconds in
+            let offset = Lifetime.text(seconds: Int64(min(seconds.magnitude, 1e12)))
+            return .fail(
+                "clock", "that of \(node) is \(offset) \(seconds < 0 ? "behind" : "ahead"), too far for the mesh",
+                "set the wrong one right: timedatectl")
         }
     }
 

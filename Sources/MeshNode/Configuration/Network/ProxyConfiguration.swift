@@ -1,3 +1,4 @@
+import Base
 import Transport
 import Trust
 
@@ -35,7 +36,7 @@ struct ProxyConfiguration: Equatable, Sendable {
         do throws(TrustError) {
             bytes = try SecretFile.read(path)
         } catch { throw CommandFailure(exitCode: 1, message: "the proxy's credentials: \(error)") }
-        let text = String(decoding: bytes, as: UTF8.self)
+        let text = SecretText.decode(bytes) ?? String(decoding: bytes, as: UTF8.self)
         let line = String(text.prefix { !$0.isNewline })
         guard !line.isEmpty, line.utf8.allSatisfy({ $0 >= 32 && $0 != 127 }) else {
             throw CommandFailure(exitCode: 1, message: "the proxy's credentials: \(path) holds no line of text")

@@ -141,7 +141,9 @@ extension TrustConfiguration {
         cursor.object { fields in
             TrustConfiguration(
                 caFile: fields["caFile"].file(), certificateFile: fields["certificateFile"].file(),
-                keyFile: fields["keyFile"].file(), issuer: fields["issuer"].optional(CertificateConfiguration.decode))
+                keyFile: fields["keyFile"].file(), issuer: fields["issuer"].optional(CertificateConfiguration.decode),
+                renewAfterExpiryDays: fields["renewAfterExpiryDays"].integer(
+                    in: 0...Recovery.maximumDays, default: defaultRenewalDays))
         }
     }
 }

@@ -49,6 +49,9 @@ extension NodeConfiguration {
             out.field("caFile", .text(trust.caFile))
             out.field("certificateFile", .text(trust.certificateFile))
             out.field("keyFile", .text(trust.keyFile))
+            if trust.renewAfterExpiryDays != TrustConfiguration.defaultRenewalDays {
+                out.field("renewAfterExpiryDays", .integer(trust.renewAfterExpiryDays))
+            }
             if let issuer = trust.issuer {
                 out.comment("This node is a registration authority: it certifies others.")
                 out.object("issuer") { out in

@@ -98,6 +98,10 @@ struct TrustConfiguration: Equatable, Sendable {
     var keyFile: String
     /// What makes this node a registration authority: an issuing certificate with its chain, and its key; nil: it is none.
     var issuer: CertificateConfiguration?
+    /// For how long after its expiry this authority still renews a certificate.
+    var renewAfterExpiryDays = defaultRenewalDays
+
+    static let defaultRenewalDays = 30
 }
 
 /// Whether cryptography must come from a module validated after FIPS 140.

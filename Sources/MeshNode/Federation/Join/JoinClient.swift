@@ -111,7 +111,7 @@ struct JoinClient: Sendable {
     }
 
     /// Takes any certificate in the handshake and keeps it: it is judged once the federation's roots are known.
-    private static func context() throws(JoinFailure) -> TLSContext {
+    static func context() throws(JoinFailure) -> TLSContext {
         var settings = TLSContext.Settings(role: .client, verification: .custom { $0 })
         settings.applicationProtocols = [EnrolmentRoutes.applicationProtocol]
         settings.onlyNewest = true

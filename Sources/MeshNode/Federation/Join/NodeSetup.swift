@@ -44,6 +44,17 @@ struct NodeSetup {
         do throws(ConfigurationErrors) {
             _ = try NodeConfiguration.load(path: folder.configurationFile, validatingFiles: true)
         } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+        try PackagedService.handOver(folder)
+        if PackagedService.isInstalled, folder.path != PackagedService.directory {
+            Output.note(
+                "the package's service runs the node in \(PackagedService.directory), not this one: \(isAuthority ? "--node-directory" : "--directory") sets a node up there"
+            )
+        }
+        if isAuthority, invocation.text(.listenMesh) == nil, addresses.advertisedMesh == nil, addresses.mesh.isLoopback {
+            Output.note(
+                "warning: this machine has no default route, so the mesh port is on loopback, where no other machine reaches it: set listen.mesh in node.json5"
+            )
+        }
         let report = report(unit, invocation)
         Output.write(invocation.flag(.json) ? try encode(report) : text(report))
     }
@@ -58,11 +69,11 @@ struct NodeSetup {
             mesh: "https://\(addresses.advertisedMesh?.description ?? addresses.mesh.description)",
             models: NodeFile.models(findings).map(\.id), operatorTokenFile: folder.operatorTokenFile,
             systemdUnit: invocation.flag(.systemd) ? unit.path : nil,
-            start: invocation.flag(.systemd) ? unit.command : "\(Self.program) serve --config \(folder.configurationFile)")
+            start: invocation.flag(.systemd) ? unit.command : folder.startCommand)
     }
 
     /// As it was called: by its name where that is enough.
-    private static var program: String {
+    fileprivate static var program: String {
         let called = CommandLine.arguments.first ?? ""
         return called.contains("/") || called.isEmpty ? ChildProcess.ownPath : called
     }
@@ -77,7 +88,7 @@ struct NodeSetup {
             table.add(["  found \(server.url)", what])
         }
         if findings.servers.isEmpty {
-            table.add(["  no inference server found", "name one with --server, or in node.json5"])
+            table.add(["  no inference server found", "add it under models in node.json5"])
         }
         if let scheduler = findings.scheduler { table.add(["  found \(scheduler)", "see docs/globus.md for its jobs"]) }
         if findings.globusClient != nil { table.add(["  found credentials for Globus", "see globusCompute in node.json5"]) }
@@ -85,6 +96,7 @@ struct NodeSetup {
         table.add(["  API", report.api])
         table.add(["  configuration", "\(report.configuration), checked"])
         table.add(["  operator's token", report.operatorTokenFile])
+        if !isAuthority { table.add(["  once it runs", "meshnode status says whether other sites reach it"]) }
         out += table.text.split(separator: "\n", omittingEmptySubsequences: true).map { "\($0)\n" }.joined()
         return out + "start it:\n  \(report.start)\n"
     }
@@ -107,4 +119,11 @@ extension NodeSetup {
     }
 
     private static func withScheme(_ url: String) -> String { url.contains("://") ? url : "http://\(url)" }
+}
+
+extension JoinFolder {
+    var startCommand: String {
+        path == PackagedService.directory && PackagedService.isInstalled
+            ? PackagedService.startCommand : "\(NodeSetup.program) serve --config \(configurationFile)"
+    }
 }

@@ -75,7 +75,8 @@ enum GlobusSetupCommand {
                 commands += "  globus-compute-endpoint start --detach \(name)\n"
             }
             Output.write(
-                "\nOn a login node, as the user whose jobs these are:\n\n\(commands)  globus-compute-endpoint list\n")
+                "\nOn a login node, as the user whose jobs these are:\n\n\(commands)  grep endpoint_id ~/.globus_compute/*/endpoint.json\n"
+            )
             lines += "  globusCompute: { \(credentials) },\n" + endpoint.configuration
         }
         Output.write("\nInto node.json5:\n\n\(lines)\nThen restart the node")

@@ -40,14 +40,14 @@ enum ProgramRun {
         }
         let pid = try spawn(
             arguments, ProgramEnvironment.variables(passing: passing), output: output.writing, errors: errors.writing)
+        defer { ChildReaper.release(pid) }
         output.closeWriting()
         errors.closeWriting()
         var text: [UInt8] = []
         var said: [UInt8] = []
         let deadline = mesh_monotonic_ns() &+ UInt64(limits.seconds * 1e9)
         do throws(ProgramFault) {
-            try collect(output, errors, &text, &said, limits, deadline)
-            // It has closed its output and may yet stay.
+            if try collect(from: pid, output, errors, &text, &said, limits, deadline) { discard(output, errors) }
             return Output(text: text, errors: said, status: try end(of: pid, limits, deadline))
         } catch {
             // The whole group: what it started has the same right to end. What has ended may be another's number by now.
@@ -79,12 +79,28 @@ enum ProgramRun {
         return signal != 0 ? 128 + signal : mesh_wait_status_exit(status)
     }
 
-    /// Reads both pipes to their ends.
+    /// Leaves pipes to readers that outlive this node: a server in the background would die of writing to a closed one.
+    private static func discard(_ output: Pipe, _ errors: Pipe) {
+        let script = "cat <&1 >/dev/null 2>&1 & cat <&2 >/dev/null 2>&1 &"
+        guard
+            let pid = try? spawn(
+                ["/bin/sh", "-c", script], ["PATH": "/usr/bin:/bin"], output: output.reading, errors: errors.reading)
+        else { return }
+        while waitpid(pid, nil, 0) < 0, mesh_errno() == EINTR {}
+        ChildReaper.release(pid)
+    }
+
+    /// Reads both pipes until they end or the program does.
+    ///
+    /// - Returns: whether a child of the program still holds one.
     private static func collect(
-        _ output: borrowing Pipe, _ errors: borrowing Pipe, _ text: inout [UInt8], _ said: inout [UInt8], _ limits: Limits,
+        from pid: pid_t, _ output: borrowing Pipe, _ errors: borrowing Pipe, _ text: inout [UInt8], _ said: inout [UInt8],
+        _ limits: Limits,
         _ deadline: UInt64
-    ) throws(ProgramFault) {
-        var buffer = [UInt8](repeating: 0, count: 4096)
+    ) throws(ProgramFault) -> Bool {
+        // One read empties a pipe.
+        var buffer = [UInt8](repeating: 0, count: 65_536)
+        var readsAfterExit = 0
         var open = [
             pollfd(fd: output.reading, events: Int16(POLLIN), revents: 0),
             pollfd(fd: errors.reading, events: Int16(POLLIN), revents: 0),
@@ -93,7 +109,10 @@ enum ProgramRun {
         while open.contains(where: { $0.fd >= 0 }) {
             let now = mesh_monotonic_ns()
             guard now < deadline else { throw ProgramFault("took longer than \(limits.seconds) s") }
-            let count = poll(&open, nfds_t(open.count), Int32((deadline - now) / 1_000_000 + 1))
+            if mesh_ended_child(pid) == pid { readsAfterExit += 1 }
+            // One for its last output, one for the pipes' ends.
+            if readsAfterExit > 2 { return true }
+            let count = poll(&open, nfds_t(open.count), readsAfterExit > 0 ? 0 : 20)
             if count < 0, mesh_errno() != EINTR { throw ProgramFault("could not be read") }
             guard count > 0 else { continue }
             for index in open.indices where open[index].fd >= 0 && open[index].revents != 0 {
@@ -102,7 +121,7 @@ enum ProgramRun {
                 if got <= 0 {
                     open[index].fd = -1
                 } else if index == 0 {
-                    text += buffer[..<got]
+                    if readsAfterExit < 2 { text += buffer[..<got] }
                     if text.count > limits.outputBytes {
                         throw ProgramFault("wrote more than \(limits.outputBytes) bytes")
                     }
@@ -111,6 +130,7 @@ enum ProgramRun {
                 }
             }
         }
+        return false
     }
 
     private static func spawn(
@@ -125,18 +145,24 @@ enum ProgramRun {
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }
-        // Our blocked signals are not its; a group of its own can be ended as one.
+        // Our blocked and ignored signals are not its; a group of its own can be ended as one.
         var none = sigset_t()
         sigemptyset(&none)
         posix_spawnattr_setsigmask(&attributes, &none)
+        var all = sigset_t()
+        sigfillset(&all)
+        posix_spawnattr_setsigdefault(&attributes, &all)
         posix_spawnattr_setpgroup(&attributes, 0)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETPGROUP))
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP))
         let argv = arguments.map { strdup($0) } + [nil]
         let envp = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
         defer { for pointer in argv + envp { free(pointer) } }
-        var pid: pid_t = 0
         let program = arguments.first ?? ""
-        let result = posix_spawnp(&pid, program, &actions, &attributes, argv, envp)
+        let (result, pid) = ChildReaper.protect {
+            var pid: pid_t = 0
+            let result = posix_spawnp(&pid, program, &actions, &attributes, argv, envp)
+            return (result, pid)
+        }
         guard result == 0 else { throw TokenFailure("\(program) cannot be started: \(String(cString: strerror(result)))") }
         return pid
     }

@@ -33,13 +33,13 @@ public final class TokenFile: TokenOrigin {
                 return .success(try self.readNow())
             } catch { return .failure(error) }
         }
-        switch result {
+        switch result ?? .failure(.noThread) {
         case .success(let reading): return reading
         case .failure(let failure): throw failure
         }
     }
 
-    /// Reads on this thread: at the start, where a file that is not there ends the program.
+    /// Reads on this thread: at the start.
     public func readNow() throws(TokenFailure) -> TokenReading {
         var status = stat()
         guard stat(path, &status) == 0 else {
@@ -60,12 +60,5 @@ public final class TokenFile: TokenOrigin {
 
     private static func reading(_ token: String) -> TokenReading {
         TokenReading(token: token, renewAfter: lookInterval)
-    }
-}
-
-/// Runs what may block on a thread of its own.
-func onThread<Value: Sendable>(_ body: @escaping @Sendable () -> Value) async -> Value {
-    await withCheckedContinuation { continuation in
-        startThread(name: "token") { continuation.resume(returning: body()) }
     }
 }

@@ -1,3 +1,5 @@
+import Base
+
 /// Where a server's bearer token comes from: a file, a program, a service that issues it.
 ///
 /// Never asked on an event loop's thread, and never twice at the same time.
@@ -31,6 +33,8 @@ public struct TokenReading: Sendable, Equatable {
 public struct TokenFailure: Error, Sendable, Equatable, CustomStringConvertible {
     public let description: String
     public init(_ description: String) { self.description = description }
+
+    static let noThread = TokenFailure("no thread is left: raise TasksMax or ulimit -u")
 }
 
 /// What may be a bearer token (RFC 6750 §2.1 allows less): visible ASCII, so that it can never end its header field.
@@ -38,14 +42,11 @@ public enum BearerToken {
     /// Bytes of the longest token that is taken.
     static let bytesAllowed = 16 << 10
 
-    /// The token in a file's or a program's text: what is left when space around it is taken off.
+    /// The token in a file's or a program's text.
     public static func trimmed(_ bytes: [UInt8], from source: String) throws(TokenFailure) -> String {
-        func isSpace(_ byte: UInt8) -> Bool { byte == 32 || (9...13).contains(byte) }
-        guard let first = bytes.firstIndex(where: { !isSpace($0) }), let last = bytes.lastIndex(where: { !isSpace($0) })
-        else {
-            throw TokenFailure("\(source) holds no token: it is empty")
-        }
-        return try checked(String(decoding: bytes[first...last], as: UTF8.self), from: source)
+        let token = SecretText.token(in: bytes)
+        guard !token.isEmpty else { throw TokenFailure("\(source) holds no token: it is empty") }
+        return try checked(token, from: source)
     }
 
     static func checked(_ token: String, from source: String) throws(TokenFailure) -> String {

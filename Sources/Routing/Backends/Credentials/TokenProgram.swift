@@ -1,3 +1,5 @@
+import Transport
+
 /// A program that writes the token to its standard output: run without a shell, in bounds, and again when the token's life ends.
 public final class TokenProgram: TokenOrigin {
     public let refusalPause: UInt64 = 10_000_000_000
@@ -31,7 +33,7 @@ public final class TokenProgram: TokenOrigin {
             } catch { return .failure(error) }
         }
         let program = arguments.first ?? ""
-        switch result {
+        switch result ?? .failure(.noThread) {
         case .failure(let failure): throw failure
         case .success(let output):
             let said = String(decoding: output.errors, as: UTF8.self)

@@ -1,17 +1,29 @@
-/* Shifts the calendar's clock by CLOCK_SHIFT seconds for a program that is started with this library in LD_PRELOAD.
+/* Shifts the calendar's clock for a program that is started with this library in LD_PRELOAD, by the seconds in the file CLOCK_SHIFT:
+ * a 64-bit integer, which may change while the program runs.
  *
  * Clocks for timers stay as they are: with those shifted too, as by libfaketime, a node's timers never fire. */
 #define _GNU_SOURCE
+#include <fcntl.h>
+#include <stdint.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
 
+static const volatile int64_t *shift;
+
+__attribute__((constructor)) static void map_shift(void) {
+    int file = open(getenv("CLOCK_SHIFT"), O_RDONLY);
+    shift = mmap(0, sizeof *shift, PROT_READ, MAP_SHARED, file, 0);
+    if (shift == MAP_FAILED) abort();
+    close(file);
+}
+
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int result = syscall(SYS_clock_gettime, clock, now);
-    const char *shift = getenv("CLOCK_SHIFT");
-    if (result == 0 && shift && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) now->tv_sec += atol(shift);
+    if (result == 0 && shift && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) now->tv_sec += *shift;
     return result;
 }
 

@@ -1,0 +1,50 @@
+/// Reads a key, token or passphrase as its owner sees it in an editor.
+public enum SecretText {
+    /// The text of a file in UTF-8 or UTF-16, without a byte order mark and final line ends; nil for any other encoding.
+    public static func decode(_ bytes: [UInt8]) -> String? {
+        let isBigEndian = bytes.starts(with: [0xFE, 0xFF]) || bytes.first == 0
+        let decoded: String?
+        if isBigEndian || bytes.starts(with: [0xFF, 0xFE]) || bytes.dropFirst().first == 0 {
+            let units = stride(from: 0, to: bytes.count - 1, by: 2).map { UInt16(bytes[$0]) | UInt16(bytes[$0 + 1]) << 8 }
+            decoded = String(validating: isBigEndian ? units.map(\.byteSwapped) : units, as: UTF16.self)
+        } else {
+            decoded = String(validating: bytes, as: UTF8.self)
+        }
+        guard var scalars = decoded?.unicodeScalars else { return nil }
+        if scalars.first == "\u{FEFF}" { scalars.removeFirst() }
+        while scalars.last == "\n" || scalars.last == "\r" { scalars.removeLast() }
+        return String(scalars)
+    }
+
+    /// The key or token in a file or variable: without spaces, comment lines, `export API_KEY=`, quotes and `Bearer`. What cannot be read so
+    /// is left for the caller to refuse.
+    public static func token(in bytes: [UInt8]) -> String {
+        var lines = (decode(bytes) ?? String(decoding: bytes, as: UTF8.self)).split(whereSeparator: \.isNewline).map(trim)
+            .filter { !$0.isEmpty }
+        if lines.count > 1 { lines.removeAll { $0.hasPrefix("#") } }
+        guard lines.count == 1 else { return lines.joined(separator: "\n") }
+        var token = assignedValue(in: lines[0]) ?? lines[0]
+        if token.count > 1, token.first == token.last, token.first == "\"" || token.first == "'" {
+            token = token.dropFirst().dropLast()
+        }
+        return String(token.prefix(7).lowercased() == "bearer " ? trim(token.dropFirst(7)) : token)
+    }
+
+    /// The value of `NAME=value`, where the name is one that people give to secrets: a token itself may hold `=`.
+    public static func assignedValue(in line: Substring) -> Substring? {
+        guard let sign = line.firstIndex(of: "=") else { return nil }
+        let name = trim(line[..<sign].dropFirst(line.hasPrefix("export ") ? 7 : 0)).uppercased()
+        let value = trim(line[line.index(after: sign)...])
+        let words: Set<Substring> = ["KEY", "APIKEY", "TOKEN", "SECRET", "PASSWORD", "PASSPHRASE", "NAME"]
+        let isName =
+            name.allSatisfy { $0.isLetter || $0.isNumber || $0 == "_" }
+            && !words.isDisjoint(with: name.split(separator: "_"))
+        return isName && value.contains { $0 != "=" } ? value : nil
+    }
+
+    private static func trim(_ text: Substring) -> Substring {
+        var rest = text.drop(while: \.isWhitespace)
+        while rest.last?.isWhitespace == true { rest.removeLast() }
+        return rest
+    }
+}

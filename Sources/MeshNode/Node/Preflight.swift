@@ -1,0 +1,54 @@
+import API
+import Globus
+import Routing
+import Storage
+
+/// Opens the files of a configuration as `meshnode serve` does, for `meshnode check`.
+enum Preflight {
+    /// What `serve` would refuse, or take a model out for. Secrets in variables are left out: the service has its own environment.
+    static func problems(of configuration: NodeConfiguration) -> [String] {
+        let log = Logger(level: .error, json: false, source: "check")
+        var found: [String] = []
+        func open<Value>(_ field: String, _ body: () throws -> Value) {
+            do { _ = try body() } catch { found.append("\(field): \((error as? CommandFailure)?.message ?? "\(error)")") }
+        }
+        func secret(_ field: String, _ file: String?) {
+            if file != nil { open(field) { try SecretSource(file: file, environment: nil).read() } }
+        }
+        if configuration.fips == .required { open("fips") { try FIPSRequirement.enforce() } }
+        open("trust") { try Node.trust(configuration, log) }
+        open("trust.issuer") {
+            try configuration.trust.issuer.map {
+                try RegistrationAuthority($0, federation: configuration.federation, log: log)
+            }
+        }
+        open("tls") { try Node.apiTLS(configuration) }
+        open("proxy") { try configuration.proxy?.httpProxy() }
+        open("audit.syslog") { try configuration.audit.syslog.map(SyslogSender.context) }
+        open("tracing") { try TraceHeaders(file: configuration.tracing?.headersFile) }
+        open("stateDirectory") {
+            try AuditFiles.checkOwner(
+                of: configuration.stateDirectory, federation: configuration.federation, site: configuration.site,
+                node: configuration.node)
+        }
+        secret("authentication.globus", configuration.authentication.globus?.secretFile)
+        secret("globusCompute", configuration.globusCompute?.secretFile)
+        if let compute = configuration.globusCompute, compute.internalSecretFile != nil {
+            open("globusCompute") { try compute.internalSecret() }
+        }
+        for model in configuration.models {
+            let field = "model \(model.id)"
+            let (key, authorities): (String?, String?)
+            switch model.backend {
+            case .openAI(let server): (key, authorities) = (server.keyFile ?? server.tokenFile, server.caFile)
+            case .first(let gateway):
+                (key, authorities) = (gateway.tokenFile, gateway.caFile)
+                secret(field, gateway.token?.secretFile)
+            case .simulated, .globusCompute: continue
+            }
+            if let key { open(field) { try TokenFile(path: key).readNow() } }
+            if let authorities { open(field) { try Backends.context(caFile: authorities) } }
+        }
+        return found
+    }
+}

@@ -1,0 +1,59 @@
+import Glibc
+import Storage
+
+/// The service that the Debian and RPM packages install.
+enum PackagedService {
+    static let directory = "/etc/meshnode"
+    static let user = "meshnode"
+    static let startCommand = "systemctl enable --now meshnode"
+
+    static var isInstalled: Bool { owner(of: directory) != nil }
+
+    /// The service's user and group, if a directory is theirs.
+    private static func owner(of path: String) -> (user: uid_t, group: gid_t)? {
+        var status = stat()
+        guard stat(path, &status) == 0, status.st_uid != 0, status.st_uid == getpwnam(user)?.pointee.pw_uid else {
+            return nil
+        }
+        return (status.st_uid, status.st_gid)
+    }
+
+    /// Refuses to write as root into the service's state: the service could not read those files.
+    static func refuseRoot(in stateDirectory: String) throws(CommandFailure) {
+        guard geteuid() == 0, owner(of: stateDirectory) != nil else { return }
+        throw CommandFailure(
+            exitCode: 1,
+            message:
+                "\(stateDirectory) belongs to the user \(user), who could not read what root writes there: run this with sudo -u \(user), or start the node with \(startCommand)"
+        )
+    }
+
+    /// Gives the service's user what root has just written into that user's folder. No link is followed: the user could have made it.
+    static func handOver(_ folder: JoinFolder) throws(CommandFailure) {
+        guard geteuid() == 0, let (user, group) = owner(of: folder.path) else { return }
+        let own = [
+            folder.keyFile, folder.certificateFile, folder.rootsFile, folder.configurationFile, folder.operatorTokenFile,
+            folder.issuerFile, folder.issuerKeyFile, folder.stateDirectory,
+        ]
+        let state = open(folder.stateDirectory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+        defer { close(state) }
+        for (base, path) in (state < 0 ? [] : [(state, StatementStore.fileName)]) + own.map({ (AT_FDCWD, $0) }) {
+            guard fchownat(base, path, user, group, AT_SYMLINK_NOFOLLOW) == 0 || errno == ENOENT else {
+                throw CommandFailure(
+                    exitCode: 1, message: "cannot give \(path) to the user \(Self.user): \(String(cString: strerror(errno)))"
+                )
+            }
+        }
+    }
+}
+
+extension JoinFolder {
+    /// Nodes that were set up on this machine and that the caller runs: the package's, and those in or below the working directory.
+    static var nearby: [JoinFolder] {
+        let own = (["."] + DirectoryNames.all(in: ".").sorted().prefix(1000)).map(JoinFolder.init).filter { folder in
+            var status = stat()
+            return stat(folder.configurationFile, &status) == 0 && status.st_uid == geteuid()
+        }
+        return ([JoinFolder(PackagedService.directory)] + own).filter { access($0.operatorTokenFile, R_OK) == 0 }
+    }
+}

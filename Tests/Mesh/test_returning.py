@@ -1,0 +1,114 @@
+"""Nodes that were off for long, whose clock is wrong, or that nobody can call."""
+
+import contextlib
+import os
+import pathlib
+import subprocess
+
+import pytest
+from harness import PROGRAM, run
+from joining import Wire, inference
+from processes import wait_for
+from sites import DAY, SECONDS, Site
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory):
+    with inference(tmp_path_factory.mktemp("server"), "m") as url:
+        yield url
+
+
+@pytest.fixture
+def home(tmp_path: pathlib.Path, server: str):
+    with Site(tmp_path, "home", server) as site:
+        yield site.start()
+
+
+@pytest.fixture
+def member(tmp_path: pathlib.Path, server: str, home: Site):
+    with Site(tmp_path, "member", server, home) as site:
+        yield site
+
+
+def holiday(days: int, home: Site, member: Site) -> None:
+    home.stop()
+    for site in (home, member):
+        site.clock.set(days * DAY)
+
+
+def test_a_federation_that_was_off_for_ten_days_comes_back(home: Site, member: Site):
+    holiday(10, home, member)
+    doctor = run("doctor", "--config", member.configuration, environment=member.clock.environment, seconds=SECONDS)
+    assert "run meshnode serve" in doctor.stdout
+    assert member.start().chat("m").status_code == 200
+    member.await_log("CERTIFICATE ENDED")
+    home.start().await_model("m@member")
+    member.await_model("m@home")
+
+
+def test_a_node_that_was_revoked_while_off_is_refused(home: Site, member: Site):
+    home.ask("federation", "revoke", "member/n1", "--reason", "stolen")
+    before = (member.folder / "node.pem").read_text()
+    holiday(30, home, member)
+    assert "stolen" in home.start().ask("federation", "members")
+    member.start().await_log("stolen")
+    # As if release 0.1.0 had made the revocation, which would have expired by now.
+    home.stop()
+    (home.folder / "state/statements.jws").unlink()
+    home.start()
+    member.await_log("member/n1 was revoked")
+    assert (member.folder / "node.pem").read_text() == before
+
+
+def test_past_the_limit_the_command_in_the_log_helps(home: Site, member: Site):
+    holiday(40, home, member)
+    home.start()
+    member.start().await_log("expired more than 30 days ago")
+    assert f"meshnode federation join - --directory {member.folder}" in member.log.read_text()
+    member.stop()
+    member.configure(loops=1)
+    member.join(home, "--add-nodes")
+    assert '"loops"' in member.configuration.read_text()
+    member.start().await_model("m@home")
+
+
+@pytest.mark.parametrize("ahead", [600, 400 * DAY])
+def test_a_wrong_clock_is_named_at_every_node(tmp_path: pathlib.Path, server: str, home: Site, member: Site, ahead: int):
+    with Site(tmp_path, "third", server, home) as third:
+        third.start().await_model("m@home")
+        member.clock.set(ahead)
+        member.start()
+        for site in (home, third):
+            wait_for(f"{site.name} names it", lambda: "that of member/n1 is" in site.ask("status"), SECONDS)
+        wait_for("it knows itself", lambda: "clock" in member.ask("status"), SECONDS)
+
+
+def test_a_site_that_nobody_reaches_says_so_and_offers_nothing(tmp_path: pathlib.Path, server: str, home: Site):
+    with contextlib.closing(Wire("127.0.0.1:9")) as firewall:
+        firewall.cuts = lambda *_: True
+        with Site(tmp_path, "walled", server, home, "--advertise-mesh", firewall.address) as walled:
+            walled.start().await_log("doctor --firewall")
+            status = walled.ask("status")
+            assert "cannot reach walled/n1" in status and "carriers" in status
+            assert walled.chat("m@walled").status_code == 200
+            assert home.chat("m@walled").status_code == 503
+            firewall.target = ("127.0.0.1", int(walled.options[5].rpartition(":")[2]))
+            firewall.cuts = lambda *_: False
+            home.await_model("m@walled")
+            assert "cannot reach" not in walled.ask("status")
+
+
+def test_the_first_requests_after_a_start_are_answered(home: Site, member: Site):
+    assert [member.start().chat("m").status_code, member.chat("m@home").status_code] == [200, 200]
+    member.stop()
+    assert member.start().chat("m@home").status_code == 200
+
+
+def test_invite_finds_the_founders_token_and_warns_of_loopback(tmp_path: pathlib.Path, home: Site):
+    def invite(*options: str) -> subprocess.CompletedProcess:
+        return subprocess.run([PROGRAM, "federation", "invite", "new", *options], cwd=tmp_path, text=True,
+                              capture_output=True, env={"HOME": str(tmp_path), "PATH": os.defpath}, timeout=SECONDS)
+
+    made = invite()
+    assert made.stdout.startswith("mnj1_") and "loopback" in made.stderr, made
+    assert "no token" in invite("--node", "http://127.0.0.1:9").stderr
