@@ -139,8 +139,11 @@ def growth(rows: list[dict[str, float]]) -> list[str]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--minutes", type=int, default=60, choices=range(2, 601), metavar="N")
-    rounds = parser.parse_args().minutes * 60 // ROUND_SECONDS
+    parser.add_argument("--minutes", type=int, default=60, metavar="N")
+    minutes = parser.parse_args().minutes
+    if not 2 <= minutes <= 600:
+        parser.error(f"--minutes is {minutes}: give 2 to 600")
+    rounds = minutes * 60 // ROUND_SECONDS
     if os.getppid() != 1:
         parser.error("it mounts file systems and needs namespaces of its own: run Benchmarks/soak")
     rows = collections.defaultdict(list)

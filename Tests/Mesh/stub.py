@@ -131,7 +131,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def pause(self, seconds: float) -> None:
         """Waits, but notices at once when the other side has gone."""
-        readable, _, _ = select.select([self.connection], [], [], seconds)
+        watch = select.poll()
+        watch.register(self.connection, select.POLLIN)
+        readable = watch.poll(seconds * 1000)
         if readable:
             raise ConnectionResetError("the client has gone")
 

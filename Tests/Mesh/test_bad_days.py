@@ -99,8 +99,9 @@ def test_a_start_command_may_leave_its_server_behind(tmp_path: pathlib.Path, pla
     script = f"""cd {tmp_path}; grep SigIgn /proc/self/status >signals; ls -l /proc/self/fd >descriptors
         {PROGRAM} emulate inference --port {port} --model late &
         (until [ -e go ]; do sleep 0.05; done; head -c 1000000 /dev/zero && touch written) &"""
+    (tmp_path / "start.sh").write_text(script)
     change(place, models=[{"id": "late", "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}"},
-                           "start": {"command": ["sh", "-c", script], "expectedSeconds": 5}}])
+                           "start": {"command": ["sh", f"{tmp_path}/start.sh"], "expectedSeconds": 5}}])
     # As process 1, whose end is that of all the others.
     with serving(place.configuration, prefix=["unshare", "-r", "--pid", "--kill-child"]) as (process, _):
         wait_for("an answer", lambda: chat(place, "late").is_success, SECONDS)
