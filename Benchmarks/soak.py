@@ -28,6 +28,8 @@ LIMITS = {"receipts": {"keptCount": 200, "recordCount": 1000}, "accounts": {"req
 SLACK = {"memory MB": 4, "descriptors": 12, "threads": 4, "databases MB": 1, "log B/request": 200}
 # SQLite reuses a write-ahead log once it has 1000 pages.
 WAL_MB = 6
+# Sites refuse each other's users while their clocks differ by more than 30 s.
+WRONG_CLOCK = "refused for a wrong clock"
 
 
 class NameServer:
@@ -85,8 +87,11 @@ class Soak:
             with site.client.stream("POST", path, json=body, headers=headers) as answer:
                 if kind != "abandoned" and b"mesh_stream_interrupted" in answer.read():
                     return "interrupted"
-                return "as expected" if answer.status_code == (404 if kind == "unknown model" else 200) else str(
-                    answer.status_code)
+                if answer.status_code == (404 if kind == "unknown model" else 200):
+                    return "as expected"
+                answer.read()
+                is_skewed = "identity_expired" in answer.text or "identity_not_yet_valid" in answer.text
+                return WRONG_CLOCK if is_skewed else f"{answer.status_code} {answer.text[:150]}"
         except httpx.TransportError as error:
             return type(error).__name__
 
@@ -170,7 +175,7 @@ def main() -> int:
         renewals = soak.sites[1].log.read_text().count("certificate renewed by")
     print(f"{rounds} kills and full disks, {soak.days} days, {renewals} renewals of member; requests: {dict(outcomes)}")
     problems = [f"{site}: {problem}" for site, measured in rows.items() for problem in growth(measured)]
-    if outcomes["as expected"] < 0.98 * outcomes.total():
+    if outcomes["as expected"] + outcomes[WRONG_CLOCK] < 0.98 * outcomes.total():
         problems.append("more than 2 % of the requests failed")
     print("\n".join(problems) or "Nothing keeps growing.")
     return 1 if problems else 0

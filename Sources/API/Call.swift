@@ -29,6 +29,8 @@ class Call {
     var isShared = false
     /// It is a line of a batch; nil: somebody waits for its answer.
     var batch: BatchTurn?
+    /// Whether a batch line that breaks has no tries left.
+    var isLastTry = false
     /// What limits it, as far as it has come.
     var quotas: MetQuotas?
     /// In whose words the client is told of errors.

@@ -48,6 +48,7 @@ public final class NodeAPI: HTTPHandler {
     let metrics = RequestMetrics()
     let logins = LoginStates()
     let events = EventBook(firstID: mesh_realtime_ns() / 1000)
+    let scrapedFindings = ScrapedFindings()
     /// Tasks whose functions may call back.
     let callbacks: CallbackTable
     let callbackCounters = CallbackCounters()
@@ -224,6 +225,7 @@ public final class NodeAPI: HTTPHandler {
         case .catalog: await call.json(catalog(now: exchange.worker.loop.now))
         case .load: await call.json(load(now: exchange.worker.loop.now))
         case .meshHealth: await showHealth(call)
+        case .history: await showHistory(call)
         case .quotas: await call.json(quotas())
         case .events: try await tellEvents(call)
         case .explain: try await explainRoute(call)

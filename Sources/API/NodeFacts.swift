@@ -31,6 +31,7 @@ public struct NodeFacts: Sendable {
     public var receipts: ReceiptShelf?
     /// What nodes tell of themselves; nil: nobody is asked.
     public var health: (any HealthBook)?
+    public var history = StateHistory()
     /// What nodes know of past requests; nil: nobody is asked.
     public var requests: (any RequestHistory)?
     /// The books of what was used; nil: there are none.

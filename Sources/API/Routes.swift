@@ -11,7 +11,8 @@ enum Route: Int, Sendable, CaseIterable {
     case classify, pooling
     case inputTokens, compact
     case models, model
-    case topology, catalog, load, meshHealth, quotas, events, explain, receipts, receipt, request, drain, undrain, logLevel
+    case topology, catalog, load, meshHealth, history, quotas, events
+    case explain, receipts, receipt, request, drain, undrain, logLevel
     case blocks, unblock, isolate, audit, auditWitnesses
     case federation, federationStatements, federationRevoke, federationRenew
     case metrics, health, ready, console, consoleFile, wellKnown, protectedResource, keys, key, projects
@@ -139,6 +140,7 @@ enum RouteTable {
         RouteEntry(path: "/mesh/topology", route: .topology, method: .get, role: .viewer),
         RouteEntry(path: "/mesh/catalog", route: .catalog, method: .get, role: .viewer),
         RouteEntry(path: "/mesh/load", route: .load, method: .get, role: .viewer),
+        RouteEntry(path: "/mesh/history", route: .history, method: .get, role: .viewer),
         RouteEntry(path: "/mesh/health", route: .meshHealth, method: .get, role: .viewer),
         RouteEntry(path: "/mesh/quotas", route: .quotas, method: .get, role: .viewer),
         RouteEntry(path: "/mesh/events", route: .events, method: .get, role: .viewer),

@@ -40,12 +40,14 @@ struct Program {
         do throws(CommandFailure) {
             // The doctor says by itself what keeps FIPS from working.
             if invocation.command != .doctor { try FIPSRequirement.obeyEnvironment() }
+            Width.choose(for: invocation)
             switch invocation.command {
             case .demo: try DemoCommand.run(invocation)
             case .up: try UpCommand.run(invocation)
             case .simulate: try SimulateCommand.run(invocation)
             case .serve: try ServeCommand.run(invocation)
             case .status: try StatusCommand.run(invocation)
+            case .history: try HistoryCommand.run(invocation)
             case .top: try TopCommand.run(invocation)
             case .events: try EventsCommand.run(invocation)
             case .models: try ModelsCommand.run(invocation)

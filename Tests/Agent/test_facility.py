@@ -56,6 +56,7 @@ def test_no_job_without_a_request(facility: Facility, gpu, record_property):
     def reports() -> int:
         return sum(task["status"] == "success" for task in list(facility.cloud.tasks.values()))
 
+    time.sleep(60 * float(os.environ.get("MESHNODE_IDLE_MINUTES", "0")))
     wait_for("three status tasks", lambda: reports() >= 3, SECONDS)
     assert facility.variant()["state"] == "stopped"
     assert facility.submissions() == 0

@@ -18,7 +18,7 @@ from processes import descendants, is_running, listening_ports, wait_for, wait_u
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PROGRAM = pathlib.Path(os.environ.get("MESHNODE", ROOT / ".build/release/meshnode"))
 TOPOLOGIES = pathlib.Path(__file__).parent / "topologies"
-READY_SECONDS = 70  # `up` gives up by itself after 60
+READY_SECONDS = 70  # `up` gives up by itself after 60 without progress
 STOP_SECONDS = 20
 REQUEST_SECONDS = 30
 
@@ -64,7 +64,7 @@ class Mesh:
     """A running `meshnode up`. Use as a context manager: the end checks that no process is left."""
 
     def __init__(self, topology: pathlib.Path, folder: pathlib.Path, environment: dict[str, str] | None = None,
-                 restarts: bool = False):
+                 restarts: bool = False, ready_seconds: float = READY_SECONDS):
         self.topology = topology
         self.state = folder / "state"
         self.log = folder / "up.log"
@@ -77,7 +77,7 @@ class Mesh:
         self._seen: set[int] = set()
         self._is_closed = False
         try:
-            wait_for(f"{topology.name} is ready", self._is_ready_or_ended, READY_SECONDS)
+            wait_for(f"{topology.name} is ready", self._is_ready_or_ended, ready_seconds)
             assert self.process.poll() is None, f"`up` ended with {self.process.returncode}"
             ready = json.loads(self.ready_file.read_text())
         except BaseException as problem:

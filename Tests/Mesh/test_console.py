@@ -181,6 +181,9 @@ def processor_seconds(page: Page) -> float:
 def test_two_hundred_sites_and_a_hostile_one(running: Mesh, page: Page, pictures: pathlib.Path):
     many = json.dumps(simulated(running.get("/mesh/topology").json(), SITES)).encode()
     page.answer("/mesh/topology", lambda _: ("application/json", many))
+    finding = {"level": "fail", "what": f"{HOSTILE}/n1 is dead", "advice": HOSTILE, "site": HOSTILE}
+    page.answer("/mesh/health", lambda _: ("application/json", json.dumps({"findings": [finding]}).encode()))
+    page.wait("document.querySelector('.troubles').innerText.includes('n1 is dead')", 60)
     page.call("Performance.enable", timeDomain="threadTicks")
     page.wait(f"document.querySelectorAll('.map .spot').length === {SITES}")
     before = processor_seconds(page)
@@ -209,6 +212,6 @@ def test_a_killed_node_is_seen_on_the_map(running: Mesh, page: Page, pictures: p
     page.wait("document.querySelector('.map .spot.bad, .map .spot.doubt')?.getAttribute('aria-label').startsWith('beta')", 60)
     print(f"\nseen after {page.evaluate('performance.now() - began') / 1000:.1f} s")
     page.wait("document.querySelector('.troubles')?.innerText.includes('beta')", 60)
-    page.wait("document.querySelector('.troubles')?.innerText.includes('solo is to be had nowhere')", 60)
+    page.wait("document.querySelector('.troubles')?.innerText.includes('solo is available at no site')", 60)
     assert page.evaluate("document.querySelector('h1').innerText") != "Nothing is wrong"
     page.picture(pictures / "killed.png")

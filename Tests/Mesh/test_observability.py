@@ -201,14 +201,14 @@ def test_each_alert_has_a_runbook():
 class Prometheus:
     """The real one, which asks all nodes of a mesh."""
 
-    def __init__(self, mesh: Mesh, folder: pathlib.Path):
+    def __init__(self, mesh: Mesh, folder: pathlib.Path, every: str = "1s"):
         token = folder / "token"
         token.write_text(mesh.tokens["viewer"])
         configuration = yaml.safe_load((DEPLOY / "prometheus/prometheus.yml").read_text())
         job, = configuration["scrape_configs"]
         job |= {"scheme": "http", "authorization": {"credentials_file": str(token)},
                 "static_configs": [{"targets": [node.api.removeprefix("http://") for node in mesh.nodes]}]}
-        configuration |= {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+        configuration |= {"global": {"scrape_interval": every, "evaluation_interval": "1s"},
                           "rule_files": [str(DEPLOY / "prometheus/alerts.yml")], "alerting": {}}
         (folder / "prometheus.yml").write_text(yaml.safe_dump(configuration))
         self.url = f"http://127.0.0.1:{free_port()}"
@@ -244,7 +244,8 @@ def test_prometheus_reads_every_node_and_finds_all_that_is_asked_for(observed: M
         return len(prometheus.ask("query", query='up{job="meshnode"} == 1')["result"]) == len(observed.nodes)
 
     wait_for("all nodes are asked", is_up, SCRAPED_SECONDS)
-    names = set(prometheus.ask("label/__name__/values"))
+    # Only a mesh in trouble has this one: test_findings.py.
+    names = {"meshnode_finding", *prometheus.ask("label/__name__/values")}
     for query in QUERIES + [alert["expr"] for alert in ALERTS]:
         query = query.replace("$__rate_interval", "1m").replace("$instance", ".*").replace("$model", ".*")
         prometheus.ask("query", query=query)

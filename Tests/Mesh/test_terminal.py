@@ -70,7 +70,7 @@ def test_what_is_wrong_comes_first(start_mesh):
         first = ask(mesh, alpha, "status").splitlines()[1]
         return first if re.match(r"fail +node +beta/b1 is (unreachable|dead) ", first) else ""
     wait_for("the dead node stands first", said, 60)
-    assert "solo is to be had nowhere" in ask(mesh, alpha, "status")
+    assert "solo is available at no site" in ask(mesh, alpha, "status")
 
 
 # events
@@ -231,7 +231,7 @@ def completed(line: str, folder: pathlib.Path) -> list[str]:
 
 
 @pytest.mark.parametrize(("line", "offered"), [
-    ("meshnode stat", ["status"]), ("meshnode usage rep", ["report"]), ("meshnode status --wi", ["--without"]),
+    ("meshnode stat", ["status"]), ("meshnode usage rep", ["report"]), ("meshnode status --wit", ["--without"]),
     ("meshnode usage report --mo", ["--month"]), ("meshnode usage --sc", ["--scope"]), ("meshnode block pe", ["peer"]),
     ("meshnode events --kind ro", ["route"]), ("meshnode events --kind = ro", ["route"]), ("meshnode check no", ["node.json5"]),
     ("meshnode status --node ", [])])

@@ -1,9 +1,20 @@
 # What operators of MeshNode want to be woken or written to for. Each alert's runbook says what it means and what to do.
+# A finding of /mesh/health becomes one alert if at least half of the scraped nodes have it: a node that is cut off has lost all others.
 groups:
   - name: meshnode
     rules:
+      - alert: MeshNodePeersAway
+        expr: count by (site, node) (meshnode_finding{alert="nodeLost"}) >= scalar(count(meshnode_findings)) / 2
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The mesh has lost {{ $labels.site }}/{{ $labels.node }}"
+          runbook: docs/operators.md#meshnodepeersaway
+
       - alert: MeshNodeDown
-        expr: up{job="meshnode"} == 0
+        expr: |
+          up{job="meshnode"} == 0 unless on (instance)
+            (last_over_time(meshnode_findings[1d]) and on (site, node) ALERTS{alertname="MeshNodePeersAway"})
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -41,28 +52,36 @@ groups:
           runbook: docs/operators.md#meshnodecertificateexpires
 
       - alert: MeshNodeModelAway
-        expr: max by (model) (meshnode_model_up) == 0
+        expr: count by (model) (meshnode_finding{alert="modelLost"}) >= scalar(count(meshnode_findings)) / 2
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.model }} runs at no site"
+          summary: "{{ $labels.model }} is available at no site"
           runbook: docs/operators.md#meshnodemodelaway
 
       - alert: MeshNodeRequestsFail
-        expr: |
-          sum by (instance) (rate(meshnode_requests_total{route=~"chat|completions|embeddings|responses|messages",status="5xx"}[5m]))
-            / sum by (instance) (rate(meshnode_requests_total{route=~"chat|completions|embeddings|responses|messages"}[5m])) > 0.05
+        expr: count by (model) (meshnode_finding{alert="requestsFail"}) >= scalar(count(meshnode_findings)) / 2
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail"
+          summary: "More than one in twenty requests for {{ $labels.model }} fail"
           runbook: docs/operators.md#meshnoderequestsfail
 
+      - alert: MeshNodeSiteFails
+        expr: count by (site) (meshnode_finding{alert="siteFails"}) >= scalar(count(meshnode_findings)) / 2
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.site }} fails much more often than other sites"
+          runbook: docs/operators.md#meshnodesitefails
+
       - alert: MeshNodeStreamsBreak
-        expr: increase(meshnode_interrupted_total[15m]) > 5
+        expr: |
+          sum by (site) (increase(meshnode_inference_requests_total{outcome="interrupted"}[15m])) > 5
+            unless on (site) ALERTS{alertname=~"MeshNodePeersAway|MeshNodeSiteFails"}
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} answers through {{ $labels.instance }} broke off in 15 minutes"
+          summary: "{{ $value | humanize }} answers of {{ $labels.site }} broke off in 15 minutes"
           runbook: docs/operators.md#meshnodestreamsbreak
 
       - alert: MeshNodeQueueLong
@@ -82,14 +101,6 @@ groups:
         annotations:
           summary: "{{ $labels.model }} at {{ $labels.site }} takes {{ $value | humanizeDuration }} to its first token"
           runbook: docs/operators.md#meshnodefirsttokenslow
-
-      - alert: MeshNodePeersAway
-        expr: sum by (instance) (meshnode_gossip_nodes{state=~"suspect|unreachable"}) > 0
-        for: 10m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} does not reach {{ $value }} nodes"
-          runbook: docs/operators.md#meshnodepeersaway
 
       - alert: MeshNodePeerGreylisted
         expr: increase(meshnode_gossip_greylisted_total[15m]) > 0

@@ -65,41 +65,14 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'meshnode_model_up{instance="a1",job="meshnode",model="m",site="a",node="a1"}', values: '0x60' }
-      - { series: 'meshnode_model_up{instance="a1",job="meshnode",model="n",site="a",node="a1"}', values: '0x60' }
-      - { series: 'meshnode_model_up{instance="a1",job="meshnode",model="n",site="b",node="b1"}', values: '1x60' }
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: MeshNodeModelAway
-        exp_alerts:
-          - exp_labels: { model: m, severity: warning }
-            exp_annotations:
-              summary: "m runs at no site"
-              runbook: docs/operators.md#meshnodemodelaway
-
-  - interval: 1m
-    input_series:
-      - { series: 'meshnode_requests_total{instance="a1",job="meshnode",route="chat",status="5xx"}', values: '0+6x60' }
-      - { series: 'meshnode_requests_total{instance="a1",job="meshnode",route="chat",status="2xx"}', values: '0+54x60' }
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: MeshNodeRequestsFail
-        exp_alerts:
-          - exp_labels: { instance: a1, severity: critical }
-            exp_annotations:
-              summary: "10% of the requests to a1 fail"
-              runbook: docs/operators.md#meshnoderequestsfail
-
-  - interval: 1m
-    input_series:
-      - { series: 'meshnode_interrupted_total{instance="a1",job="meshnode"}', values: '0+1x60' }
+      - { series: 'meshnode_inference_requests_total{instance="a1",site="b",outcome="interrupted"}', values: '0+1x60' }
     alert_rule_test:
       - eval_time: 20m
         alertname: MeshNodeStreamsBreak
         exp_alerts:
-          - exp_labels: { instance: a1, job: meshnode, severity: warning }
+          - exp_labels: { site: b, severity: warning }
             exp_annotations:
-              summary: "15 answers through a1 broke off in 15 minutes"
+              summary: "15 answers of b broke off in 15 minutes"
               runbook: docs/operators.md#meshnodestreamsbreak
 
   - interval: 1m
@@ -129,20 +102,6 @@ tests:
             exp_annotations:
               summary: "m at b takes 58.5s to its first token"
               runbook: docs/operators.md#meshnodefirsttokenslow
-
-  - interval: 1m
-    input_series:
-      - { series: 'meshnode_gossip_nodes{instance="a1",job="meshnode",state="suspect"}', values: '1x60' }
-      - { series: 'meshnode_gossip_nodes{instance="a1",job="meshnode",state="unreachable"}', values: '1x60' }
-      - { series: 'meshnode_gossip_nodes{instance="a1",job="meshnode",state="dead"}', values: '7x60' }
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: MeshNodePeersAway
-        exp_alerts:
-          - exp_labels: { instance: a1, severity: warning }
-            exp_annotations:
-              summary: "a1 does not reach 2 nodes"
-              runbook: docs/operators.md#meshnodepeersaway
 
   - interval: 1m
     input_series:
@@ -217,6 +176,54 @@ tests:
               summary: "a1 loses traces"
               runbook: docs/operators.md#meshnodetraceslost
 
+  - name: a bad day, on which c1 is cut off and d1 dies
+    interval: 1m
+    input_series:
+      - { series: 'meshnode_findings{instance="a1",site="a",node="a1"}', values: '1x60' }
+      - { series: 'meshnode_findings{instance="b1",site="b",node="b1"}', values: '1x60' }
+      - { series: 'meshnode_findings{instance="c1",site="c",node="c1"}', values: '1x60' }
+      - { series: 'meshnode_findings{instance="d1",site="d",node="d1"}', values: '0 stale' }
+      - { series: 'up{instance="d1",job="meshnode"}', values: '1 0x60' }
+      - { series: 'meshnode_finding{instance="c1",alert="nodeLost",site="a",node="a1"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="a1",alert="nodeLost",site="d",node="d1"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="b1",alert="nodeLost",site="d",node="d1"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="a1",alert="modelLost",model="m"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="b1",alert="modelLost",model="m"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="a1",alert="requestsFail",model="r"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="b1",alert="requestsFail",model="r"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="a1",alert="siteFails",site="e"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="b1",alert="siteFails",site="e"}', values: '1x60' }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: MeshNodeDown }
+      - eval_time: 20m
+        alertname: MeshNodePeersAway
+        exp_alerts:
+          - exp_labels: { site: d, node: d1, severity: critical }
+            exp_annotations:
+              summary: "The mesh has lost d/d1"
+              runbook: docs/operators.md#meshnodepeersaway
+      - eval_time: 20m
+        alertname: MeshNodeModelAway
+        exp_alerts:
+          - exp_labels: { model: m, severity: warning }
+            exp_annotations:
+              summary: "m is available at no site"
+              runbook: docs/operators.md#meshnodemodelaway
+      - eval_time: 20m
+        alertname: MeshNodeRequestsFail
+        exp_alerts:
+          - exp_labels: { model: r, severity: critical }
+            exp_annotations:
+              summary: "More than one in twenty requests for r fail"
+              runbook: docs/operators.md#meshnoderequestsfail
+      - eval_time: 20m
+        alertname: MeshNodeSiteFails
+        exp_alerts:
+          - exp_labels: { site: e, severity: critical }
+            exp_annotations:
+              summary: "e fails much more often than other sites"
+              runbook: docs/operators.md#meshnodesitefails
+
   - name: all is well
     interval: 1m
     input_series:
@@ -225,16 +232,12 @@ tests:
       - { series: 'meshnode_revoked{instance="a1",job="meshnode"}', values: '0x60' }
       - { series: 'meshnode_certificate_renewal_failures{instance="a1",job="meshnode"}', values: '0x60' }
       - { series: 'meshnode_certificate_expires_timestamp_seconds{instance="a1",job="meshnode"}', values: '200000x60' }
-      - { series: 'meshnode_model_up{instance="a1",job="meshnode",model="m",site="a",node="a1"}', values: '0x60' }
-      - { series: 'meshnode_model_up{instance="a1",job="meshnode",model="m",site="b",node="b1"}', values: '1x60' }
-      - { series: 'meshnode_requests_total{instance="a1",job="meshnode",route="chat",status="5xx"}', values: '0+1x60' }
-      - { series: 'meshnode_requests_total{instance="a1",job="meshnode",route="chat",status="2xx"}', values: '0+99x60' }
-      - { series: 'meshnode_interrupted_total{instance="a1",job="meshnode"}', values: '0x60' }
-      - { series: 'meshnode_gossip_nodes{instance="a1",job="meshnode",state="suspect"}', values: '0x60' }
       - { series: 'meshnode_state_free_bytes{instance="a1",job="meshnode"}', values: '5000000000x60' }
       - { series: 'process_open_fds{instance="a1",job="meshnode"}', values: '100x60' }
       - { series: 'process_max_fds{instance="a1",job="meshnode"}', values: '1000x60' }
+      - { series: 'meshnode_findings{instance="a1",site="a",node="a1"}', values: '0x60' }
     alert_rule_test:
+      - { eval_time: 50m, alertname: MeshNodeSiteFails }
       - { eval_time: 50m, alertname: MeshNodeDown }
       - { eval_time: 50m, alertname: MeshNodeNotReady }
       - { eval_time: 50m, alertname: MeshNodeRevoked }

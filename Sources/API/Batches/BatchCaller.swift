@@ -23,7 +23,8 @@ final class BatchCaller: Sendable {
     ///   - isWanted: called four times a second. When it returns false, the request is cancelled.
     /// - Throws: the error that kept the request from a complete response.
     func answer(
-        _ line: BatchLine, _ text: [UInt8], standsInLine: Bool, on worker: WorkerContext, isWanted: @escaping () -> Bool
+        _ line: BatchLine, _ text: [UInt8], standsInLine: Bool, isLastTry: Bool, on worker: WorkerContext,
+        isWanted: @escaping () -> Bool
     ) async throws(TransportError) -> LineAnswer {
         let cancellation = RequestCancellation(loop: worker.loop)
         let sink = LineSink(cancellation)
@@ -32,6 +33,7 @@ final class BatchCaller: Sendable {
             startedAt: worker.loop.now)
         call.route = Route(rawValue: Int(line.route.rawValue))
         call.batch = standsInLine ? .standsInLine : .comesAgain
+        call.isLastTry = isLastTry
         let ticker = Ticker(loop: worker.loop, every: Self.lookEvery) {
             if isWanted() { return true }
             cancellation.receiverLeft()

@@ -45,7 +45,9 @@ struct BatchLane: Sendable {
             let line = try BatchLine(work.text)
             let customID = work.text[line.customID]
             do throws(TransportError) {
-                let answer = try await caller.answer(line, work.text, standsInLine: standsInLine, on: context) {
+                let answer = try await caller.answer(
+                    line, work.text, standsInLine: standsInLine, isLastTry: !run.mayTryAgain(work), on: context
+                ) {
                     [run] in !run.isStopped
                 }
                 verdict = answer.verdict

@@ -1,3 +1,5 @@
+import Routing
+
 /// What is to be done about a line of a batch that has come back.
 enum LineVerdict: Equatable, Sendable {
     /// It has its answer.
@@ -23,6 +25,21 @@ enum LineVerdict: Equatable, Sendable {
         case (429, _): self = retryAfterSeconds.map { .pause(max($0, 1)) } ?? (isFinal ? .failed : .broken)
         case (408, _), (500..., _): self = .broken
         default: self = .failed
+        }
+    }
+
+    init(_ failure: RoutingFailure) {
+        self.init(
+            status: failure.answer?.status ?? failure.status, code: failure.kind.rawValue,
+            retryAfterSeconds: failure.retryAfterSeconds, isFinal: failure.kind == .quotaSpent)
+    }
+
+    /// Whether the line is sent again.
+    func retries(isLastTry: Bool) -> Bool {
+        switch self {
+        case .answered, .failed: false
+        case .broken: !isLastTry
+        case .notNow, .pause: true
         }
     }
 }

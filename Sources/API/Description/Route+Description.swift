@@ -30,7 +30,10 @@ extension Route {
                 answer: ["id": .text, "object": .text, "created_at": .integer, "output": [.anything], "usage": .anything])
 
         case .models:
-            return Description(.models, "The models you may use", answer: ["object": .text, "data": [.named("Model")]])
+            return Description(
+                .models, "The models you may use",
+                query: [.init(name: "all", text: "also those whose sites are all away", schema: .boolean)],
+                answer: ["object": .text, "data": [.named("Model")]])
         case .model:
             return Description(
                 .models, "One model", text: "By its id or an alias, `@SITE` behind it or not.", answer: .named("Model"))
@@ -165,10 +168,15 @@ extension Route {
         case .load: return Description(.mesh, "How busy each model is, as far as is known here", answer: .load)
         case .meshHealth:
             return Description(
-                .mesh, "How the nodes are: clocks, disks, and what waits for Globus Compute",
+                .mesh, "What is wrong, the most harmful first, and how each node is",
                 text:
                     "This node asks the others that are alive, \(HealthLimits.nodesAsked) at most. `problem`: why one does not tell.",
                 answer: .health)
+        case .history:
+            return Description(
+                .mesh, "State changes of nodes and models in the last week, the oldest first",
+                query: [.init(name: "site", text: "at this site alone"), .init(name: "model", text: "of this model alone")],
+                answer: .history)
         case .quotas:
             return Description(
                 .mesh, "How limits stand, the fullest first",

@@ -102,7 +102,7 @@ extension Schema {
                 "site": .text, "node": .text, "ageSeconds": .maybe(.number),
                 "models": [
                     [
-                        "id": .text, "slots": .integer, "running": .integer, "waiting": .integer,
+                        "id": .text, "state": .text, "slots": .integer, "running": .integer, "waiting": .integer,
                         "tokensPerSecond": .maybe(.number), "queueSeconds": .maybe(.number),
                         "timeToFirstTokenSeconds": .maybe(.number), "walltimeRemainingSeconds": .maybe(.number),
                     ]
@@ -118,9 +118,32 @@ extension Schema {
                 "site": .text, "node": .text, "clockAheadSeconds": .maybe(.number), "stateFreeBytes": .maybe(.integer),
                 "heldEntries": .maybe(.integer), "globusQueueSeconds": .maybe(.number),
                 "isolated": .maybe(.boolean), "requests": .maybe(.integer), "failures": .maybe(.integer),
-                "lastFailure": .maybe(.text), "problem": .maybe(.text),
+                "lastFailure": .maybe(.text), "problem": .maybe(.text), "unreachable": .maybe(.boolean),
+                "wrongClocks": [["node": .text, "aheadSeconds": .maybe(.number)]], "inOutcomes": .boolean,
             ]
         ],
+        "outcomes": [
+            [
+                "model": .text, "site": .maybe(.text), "answered": .integer, "failures": .integer,
+                "failedAttempts": .integer, "users": .integer, "reason": .maybe(.text), "since": .maybe(.integer),
+            ]
+        ],
+        "findings": [
+            [
+                "level": .words(Finding.Level.self), "name": .text, "what": .text, "advice": .maybe(.text),
+                "site": .maybe(.text), "node": .maybe(.text), "model": .maybe(.text), "since": .maybe(.time),
+                "requests": .maybe(.integer), "users": .maybe(.integer), "alert": .maybe(.text),
+            ]
+        ],
+    ]
+
+    static let history: Schema = [
+        "changes": [
+            [
+                "at": .time, "site": .text, "node": .text, "model": .maybe(.text), "state": .text, "was": .maybe(.text),
+                "reason": .maybe(.text),
+            ]
+        ]
     ]
 
     static let requestParts: Schema = [
@@ -192,7 +215,10 @@ extension Schema {
 
     static let wellKnown: Schema = [
         "federation": .text, "site": .text, "node": .text, "version": .text,
-        "authentication": ["methods": [.text], "authorizationServer": .maybe(.text), "scopes": [.anything]],
+        "authentication": [
+            "methods": [.text], "authorizationServer": .maybe(.text), "scopes": [.anything],
+            "session_required_policies": [.text],
+        ],
     ]
 
     static let block: Schema = [

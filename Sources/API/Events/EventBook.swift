@@ -21,7 +21,7 @@ final class EventBook: Sendable {
     struct Limits: Sendable {
         /// Events kept of what changed.
         var changes = 1024
-        /// Of requests, which come by the thousand and would drive out the others.
+        /// Events of requests and batches, which come by the thousand and would drive out the others.
         var requests = 256
         var readers = 64
         /// Events that a reader is handed at once.
@@ -67,7 +67,11 @@ final class EventBook: Sendable {
             state.next += leftOut
             for event in events {
                 let made = MeshEvent(id: state.next, kind: event.kind, data: event.data)
-                if event.kind == .route { state.requests.append(made) } else { state.changes.append(made) }
+                if event.kind == .route || event.kind == .batch {
+                    state.requests.append(made)
+                } else {
+                    state.changes.append(made)
+                }
                 state.next += 1
             }
             state.changes.removeFirst(max(0, state.changes.count - limits.changes))

@@ -1,3 +1,4 @@
+import Gossip
 import Routing
 import Storage
 
@@ -13,13 +14,15 @@ struct EventFeed {
     let router: Router
     let audit: AuditLog?
     let book: EventBook
+    let history: StateHistory
     private var watch = MeshWatch()
     private var view: RoutingView?
     /// The first receipt that was not looked at.
     private var nextReceipt: UInt64
     private var lastEntry: UInt64
 
-    init(router: Router, audit: AuditLog?, book: EventBook) {
+    init(router: Router, audit: AuditLog?, book: EventBook, history: StateHistory) {
+        self.history = history
         self.router = router
         self.audit = audit
         self.book = book
@@ -38,6 +41,9 @@ struct EventFeed {
         guard now !== view else { return }
         view = now
         let changes = watch.changes(in: now)
+        history.add(changes, nowSeconds: NodeAPI.nowSeconds) { model, node in
+            now.routes[model]?.candidates.first { $0.node == node }?.variant.stateReason
+        }
         let told = changes.prefix(Self.changesAtOnce)
         book.add(told.map(\.event), leftOut: UInt64(changes.count - told.count))
     }
@@ -65,9 +71,9 @@ struct EventFeed {
 extension NodeAPI {
     /// Begins to note what happens in the mesh, for `GET /mesh/events`; returns at once.
     public func noteEvents() {
-        let (book, router, audit) = (events, router, facts.audit)
+        let (book, router, audit, history) = (events, router, facts.audit, facts.history)
         Task.detached {
-            var feed = EventFeed(router: router, audit: audit, book: book)
+            var feed = EventFeed(router: router, audit: audit, book: book, history: history)
             while !Task.isCancelled {
                 await feed.look()
                 try? await Task.sleep(for: book.hasReaders ? EventFeed.pause.listened : EventFeed.pause.alone)

@@ -1,4 +1,5 @@
 public import Gossip
+public import Routing
 
 /// What a node tells the others of how it is.
 public struct NodeHealth: Codable, Sendable, Equatable {
@@ -16,6 +17,8 @@ public struct NodeHealth: Codable, Sendable, Equatable {
     public var requests: Int?
     public var failures: Int?
     public var lastFailure: String?
+    /// The same requests by model and site; nil: an earlier version.
+    public var outcomes: [RequestCounts]?
     /// Peers have tried to call it, and none has got through.
     public var isUnreachable: Bool?
     /// Nodes whose clock is too far off for the mesh, with the seconds that it is ahead.
@@ -49,6 +52,8 @@ public struct AskedHealth: Sendable, Equatable {
 /// Asks the nodes that are alive how they are, this one among them.
 public protocol HealthBook: Sendable {
     func ask() async -> [AskedHealth]
+    /// What is wrong according to the answers of these three routes, so that findings and routes cannot disagree.
+    func findings(topology: String, catalog: String, health: String, history: [StateChange]) -> [Finding]
 }
 
 public enum HealthLimits {

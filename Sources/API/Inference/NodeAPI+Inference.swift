@@ -112,6 +112,9 @@ extension NodeAPI {
         request.project = project
         if scan.isFlexible || call.batch != nil { request.priority = .batch }
         request.mayWait = call.batch != .comesAgain
+        if call.batch != nil {
+            request.isRetried = { [isLast = call.isLastTry] in LineVerdict($0).retries(isLastTry: isLast) }
+        }
         request.resumes = resumes
         request.isShared = call.isShared
         request.lengths = lengths

@@ -8,12 +8,14 @@ extension NodeAPI {
         var needs = RequestNeeds(model: "")
         try admit(call.caller, &needs)
         let view = router.view
+        let showsAll = call.exchange.query("all") == "true"
         let text = JSONWriter.object { root in
             root.field("object", "list")
             root.key("data")
             root.array { list in
                 for id in view.models {
-                    guard let routes = view.routes[id], isListed(routes), mayUse(routes, needs, call.caller) else {
+                    guard let routes = view.routes[id], showsAll || isListed(routes), mayUse(routes, needs, call.caller)
+                    else {
                         continue
                     }
                     describe(routes, needs, isOfAnthropic: call.isOfAnthropic, &list)

@@ -99,6 +99,7 @@ extension NodeAPI {
             let told = node.load?.models.first { $0.id == id }
             writer.object {
                 $0.field("id", id)
+                $0.field("state", candidate.state.rawValue)
                 $0.field("slots", sample.slots)
                 $0.field("running", sample.running)
                 $0.field("waiting", sample.waiting)

@@ -15,7 +15,7 @@ extension ModelMetrics {
         }
         page.family(
             .counter, "meshnode_inference_requests_total",
-            "Inference requests that came to this node, by the site that answered and how they ended."
+            "Inference requests that came to this node, by the site that answered or failed, and how they ended."
         ) { series in
             for (name, meter) in meters {
                 for (outcome, count) in zip(RequestRecord.Outcome.allCases, meter.outcomes) where count.value > 0 {

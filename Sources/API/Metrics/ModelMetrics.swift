@@ -9,7 +9,7 @@ public final class ModelMetrics: Sendable {
     /// Whose requests are counted together.
     struct Name: Hashable {
         var model: String
-        /// That answered; `none`: no site did.
+        /// That answered or failed; `none`: no site did.
         var site: String
 
         static let other = Name(model: "other", site: "other")
@@ -40,7 +40,7 @@ public final class ModelMetrics: Sendable {
 
     func take(_ account: RequestRecord) {
         if account.entry == me {
-            let name = Name(model: account.model, site: account.server?.siteName ?? "none")
+            let name = Name(model: account.model, site: account.server?.siteName ?? account.failedSite ?? "none")
             Self.meter(entered, name).add(account)
         }
         if account.server == me { Self.meter(served, Name(model: account.model, site: me.site)).add(account) }

@@ -17,6 +17,7 @@ extension NodeAPI {
         facts.models?.addServed(models, to: &page)
         addQuotas(to: &page)
         addBatches(to: &page)
+        addFindings(to: &page)
         await control.addMetrics(to: &page)
         await call.exchange.respond(status: 200, contentType: page.format.contentType, body: page.document) {
             call.fields($0)
@@ -43,6 +44,9 @@ extension NodeAPI {
         count(
             "meshnode_retries_denied_total", "Attempts not made because the budget for them was used up.",
             router.retries.denied)
+        count(
+            "meshnode_batch_retries_total", "Batch lines sent again, for want of room or after a failure.",
+            counters.batchRetries)
         count("meshnode_hedged_total", "Second attempts beside one whose first byte was late.", router.hedges.made)
         count("meshnode_hedges_won_total", "Second attempts that answered.", router.hedges.won)
         count("meshnode_hedges_denied_total", "Second attempts not made because enough were.", router.hedges.denied)

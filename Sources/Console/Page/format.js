@@ -38,5 +38,4 @@ const isToday = time => time.slice(0, 10) === new Date(now()).toISOString().slic
 /** The time of day, with the day before it where that is not today's. */
 export const clock = time => h("time", { datetime: time, title: utc(time) },
     isToday(time) ? time.slice(11, 19) : `${time.slice(5, 10)} ${time.slice(11, 16)}`);
-export const hoursUntil = time => time ? secondsUntil(time) / 3600 : Infinity;
 export const hoursSince = time => time ? -secondsUntil(time) / 3600 : Infinity;

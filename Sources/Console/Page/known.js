@@ -18,8 +18,8 @@ const SILENCE_SECONDS = 15;
 export const known = {
     /** The latest answer of `/mesh/topology`. */
     mesh: null,
-    /** The latest of `/mesh/health`: one for each node that answers. */
-    health: [],
+    /** The latest of `/mesh/health`, the worst first; null until it has answered. */
+    findings: null,
     /** Requests that came to this node, the latest first. */
     requests: [],
     /** How many went to each site in each second of the last minute: `{ second, site, number }`. */
@@ -82,7 +82,7 @@ async function readMesh() {
         known.mesh = hasToken() ? mesh : null;
         known.problem = null;
         noteLoads(mesh);
-        await readHealth();
+        readHealth();
     } catch (error) {
         known.problem = error;
     }
@@ -92,12 +92,17 @@ async function readMesh() {
 }
 
 let healthReadAt = 0;
+let isReadingHealth = false;
 
 async function readHealth() {
-    if (Date.now() - healthReadAt < HEALTH_SECONDS * 1000) return;
+    if (isReadingHealth || Date.now() - healthReadAt < HEALTH_SECONDS * 1000) return;
     healthReadAt = Date.now();
-    // A node of an earlier version has no such route, which says nothing against it.
-    known.health = await read("/mesh/health").then(answer => answer.nodes, () => []);
+    isReadingHealth = true;
+    // `readMesh` says what is wrong with the node.
+    const answer = await read("/mesh/health").catch(() => null);
+    isReadingHealth = false;
+    known.findings = hasToken() ? answer?.findings ?? null : null;
+    changed();
 }
 
 function noteLoads(mesh) {
@@ -153,14 +158,21 @@ function take({ id, event, data, comment }) {
     } else {
         known.events.unshift(entry);
         known.events.length = Math.min(known.events.length, EVENTS);
-        readSoon(SOONEST_MILLISECONDS);
+        if (event !== "batch") {
+            healthReadAt = 0;
+            readSoon(SOONEST_MILLISECONDS);
+        }
     }
     changed();
 }
 
+/** Requests arrive in the order of their ends, and are shown with the time of their beginnings. */
+export const latestFirst = (a, b) => Date.parse(b.at) - Date.parse(a.at);
+
 function note(request) {
     if (known.requests.some(one => one.requestId === request.requestId)) return;
     known.requests.unshift(request);
+    known.requests.sort(latestFirst);
     known.requests.length = Math.min(known.requests.length, REQUESTS);
 }
 
@@ -202,7 +214,7 @@ function resume() {
 async function begin() {
     resume();
     if (!hasToken()) {
-        Object.assign(known, { mesh: null, health: [], requests: [], sent: [], events: [], isLive: false });
+        Object.assign(known, { mesh: null, findings: null, requests: [], sent: [], events: [], isLive: false });
         healthReadAt = 0;
         known.loads.clear();
         last = "0";
@@ -210,7 +222,6 @@ async function begin() {
     }
     try {
         for (const receipt of (await read("/mesh/receipts?limit=30")).receipts.reverse()) note(receipt);
-        known.requests.sort((a, b) => b.at.localeCompare(a.at));
         changed();
     } catch {
         // As above.

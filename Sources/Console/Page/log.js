@@ -43,20 +43,39 @@ const auditTable = ({ entries }) => table("The audit log, the latest first", [
     { title: "", isWide: true, cell: entry => entry.detail + (entry.count > 1 ? ` (${entry.count} times)` : "") },
 ], entries.toReversed(), { key: entry => String(entry.sequence) });
 
+/** The week's changes of state, or those within five minutes of a `moment`. */
+function history(changes, moment) {
+    const distance = one => Math.abs(Date.parse(one.at) - (moment || Date.parse(changes.at(-1).at)));
+    const nearest = new Set(changes.filter(one => !moment || distance(one) <= 300_000)
+        .sort((a, b) => distance(a) - distance(b)).slice(0, SHOWN));
+    return [
+        h("h1", { tabindex: -1 }, "History"),
+        h("p", { class: "lead" }, moment
+            ? [`What changed within five minutes of ${utc(new Date(moment).toISOString())}. `, link("#/events?history", "The whole week")]
+            : `The latest ${SHOWN} changes of nodes and models; meshnode history prints all of the week.`),
+        nearest.size
+            ? h("ol", { class: "events" }, changes.filter(one => nearest.has(one)).reverse().map(one => h("li", {}, clock(one.at),
+                h("div", {}, told({ ...one, event: one.model ? "model" : "node" }), one.reason && `: ${one.reason}`))))
+            : h("p", { class: "none" }, "No node or model changed its state."),
+    ];
+}
+
 export const log = {
     title: "Events",
-    load: ({ query }) => query.has("audit") ? read("/mesh/audit?limit=200") : null,
-    view(audit, { query }) {
+    load: ({ query }) => query.has("audit") ? read("/mesh/audit?limit=200") : query.has("history") ? read("/mesh/history") : null,
+    view(data, { query }) {
+        if (query.has("history")) return history(data?.changes ?? [], Date.parse(query.get("at")));
         const kind = query.get("kind") ?? "";
         if (query.has("audit")) return [
             h("h1", { tabindex: -1 }, "Audit log"),
             h("p", { class: "lead" }, "Who did what at this node, and who was refused. ", link("#/events", "Back to the events")),
-            audit && auditTable(audit),
+            data?.entries && auditTable(data),
         ];
         const fitting = known.events.filter(event => !kind || event.event === kind);
         return [
             h("h1", { tabindex: -1 }, "Events"),
             h("p", { class: "lead" }, "What changed in the mesh, as this node saw it. ",
+                link("#/events?history", "The history"), " has the states of a week. ",
                 link("#/events?audit", "The audit log"), " says who did what; it is for operators."),
             filter("#/events", choice("Show", "kind", KINDS, kind)),
             fitting.length

@@ -5,7 +5,7 @@ import { many, span } from "./format.js";
 import { known, now, watchRequests } from "./known.js";
 import { isOwn, load, siteState } from "./mesh.js";
 import { places } from "./places.js";
-import { siteLink } from "./troubles.js";
+import { findingsAbout, siteLink, worstLook } from "./troubles.js";
 import { LOOKS, outcomeKind } from "./words.js";
 
 /** Beyond these numbers sites are points, and of models there is a count. */
@@ -38,7 +38,7 @@ function draw() {
     if (!mesh || !width) return;
     const isNarrow = width < 560;
     const number = mesh.sites.length;
-    const isCrowded = number > NAMED;
+    const isCrowded = number > (isNarrow ? DESCRIBED : NAMED);
     const isListed = number <= LISTED && !isNarrow;
     const height = Math.round(isNarrow
         ? width * (number < 4 ? 0.7 : 1.05) : Math.min(Math.max(width * (number < 4 ? 0.39 : 0.56), 300), 600));
@@ -88,11 +88,11 @@ function wire(center, { site, link, x, y }, sent) {
 /** One site: a ring that fills with its load, its state as a shape, its name, and its models. */
 function spot(mesh, { site, link, x, y }, { isCrowded, isListed, isNarrow, isSelf = false }) {
     const word = siteState(site);
-    const look = LOOKS[word] ?? "idle";
+    const look = worstLook("site", site.site) ?? LOOKS[word] ?? "idle";
     const { running, slots, waiting } = load(site.models);
-    const isNamed = !isCrowded || isSelf || look === "bad";
+    const isNamed = !isCrowded || isSelf || look === "bad" || look === "doubt";
     const radius = isCrowded && !isSelf ? 5 : isListed ? 16 : 11;
-    const told = [site.site, word, many(site.models.length, "model"), slots && `${running} of ${slots} slots busy`,
+    const told = [site.site, word, findingsAbout("site", site.site)[0]?.what, many(site.models.length, "model"), slots && `${running} of ${slots} slots busy`,
         link && (link.milliseconds === null ? null : `${span(link.milliseconds / 1000)} away`),
         link?.isOutbound && `reached by way of ${link.via.join(", ") || "nobody"}`].filter(Boolean).join(", ");
     return s("a", {

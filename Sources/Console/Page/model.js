@@ -10,7 +10,7 @@ import { bestState, models } from "./mesh.js";
 import { read } from "./node.js";
 import { bar, link, section, table } from "./parts.js";
 import { requestTable } from "./requests.js";
-import { siteLink } from "./troubles.js";
+import { findingsAbout, siteLink, troubles } from "./troubles.js";
 import { REASONS } from "./words.js";
 
 /** Candidates as the choice sees them: the one it takes first, then by their chance, then those that are out, and why. */
@@ -85,6 +85,7 @@ export const model = {
         const places = models(known.mesh).get(name) ?? [];
         return [
             h("h1", { tabindex: -1 }, name, " ", places.length > 0 && state(bestState(places))),
+            troubles(findingsAbout("model", name)),
             h("p", { class: "buttons" }, link(`#/try?model=${encodeURIComponent(name)}`, "Try it", { class: "button" }),
                 ownPlace(data, name) && pinButton(name, ownPlace(data, name).kept),
                 actionButton("Block it at this node", blockQuestion({ kind: "model", subject: name }))),

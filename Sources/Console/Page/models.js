@@ -5,7 +5,7 @@ import { known } from "./known.js";
 import { state } from "./marks.js";
 import { bestState, load, models as modelsOf } from "./mesh.js";
 import { busy, field, filter, link, table } from "./parts.js";
-import { modelLink, siteLink } from "./troubles.js";
+import { modelLink, siteLink, worstLook } from "./troubles.js";
 
 /** More sites than this are counted by state. */
 const SITES = 8;
@@ -23,11 +23,16 @@ function where(places) {
         }), place.state !== "running" && h("span", { class: "muted" }, ` ${place.state}`))));
 }
 
+export function byTrouble(mesh) {
+    const rank = ([id]) => ["bad", "doubt", undefined].indexOf(worstLook("model", id));
+    return [...modelsOf(mesh)].sort((a, b) => rank(a) - rank(b));
+}
+
 export const modelTable = (mesh, entries) => table("Models and the sites that have them", [
     { title: "Model", cell: ([id]) => link(modelLink(id), id) },
     { title: "State", cell: ([, places]) => state(bestState(places)) },
-    { title: "Sites", isWide: true, cell: ([, places]) => where(places) },
     { title: "Slots busy", cell: ([, places]) => busy(load(places)) },
+    { title: "Sites", isWide: true, cell: ([, places]) => where(places) },
 ], entries, { key: ([id]) => id, empty: "No site offers a model." });
 
 export const models = {
@@ -37,7 +42,7 @@ export const models = {
         return [
             h("h1", { tabindex: -1 }, "Models"),
             filter("#/models", field("Find a model", "find", { type: "search", value: wanted })),
-            modelTable(known.mesh, [...modelsOf(known.mesh)].filter(([id]) => id.toLowerCase().includes(wanted))),
+            modelTable(known.mesh, byTrouble(known.mesh).filter(([id]) => id.toLowerCase().includes(wanted))),
         ];
     },
 };

@@ -4,9 +4,9 @@ import { h } from "./dom.js";
 import { clock, count, many } from "./format.js";
 import { known } from "./known.js";
 import { legend, map, notTold, sentLately } from "./map.js";
-import { mark, state } from "./marks.js";
+import { state } from "./marks.js";
 import { load, models } from "./mesh.js";
-import { modelTable } from "./models.js";
+import { byTrouble, modelTable } from "./models.js";
 import { bar, link, section } from "./parts.js";
 import { requestLink } from "./requests.js";
 import { byImportance, siteTable } from "./sites.js";
@@ -18,7 +18,8 @@ const REQUESTS = 10;
 const TROUBLES = 8;
 
 function health(found) {
-    const wrong = found.filter(trouble => trouble.look !== "idle").length;
+    if (!found) return "Asking the nodes";
+    const wrong = found.length;
     return wrong ? `${many(wrong, "thing")} ${wrong === 1 ? "needs" : "need"} a look` : "Nothing is wrong";
 }
 
@@ -29,15 +30,13 @@ const summary = mesh => {
         + `${count(running)} of ${count(slots)} slots busy`;
 };
 
-const wrong = found => [
-    h("ul", { class: "troubles", "aria-live": "polite" }, found.slice(0, TROUBLES).map(trouble =>
-        h("li", { class: trouble.look, "data-key": trouble.text }, mark(trouble.look),
-            h("div", {}, link(trouble.link, trouble.text), h("p", {}, trouble.advice))))),
-    found.length > TROUBLES && h("p", { class: "muted" }, `and ${found.length - TROUBLES} lesser ones`),
+const wrong = (found, shown) => [
+    troubles(found.slice(0, shown)),
+    found.length > shown && h("p", {}, link("#/?all", `and ${found.length - shown} lesser ones`)),
 ];
 
 function whatRuns(mesh) {
-    const all = [...models(mesh)];
+    const all = byTrouble(mesh);
     return section("What runs where", modelTable(mesh, all.slice(0, SHOWN)),
         all.length > SHOWN && h("p", {}, link("#/models", `All ${all.length} models`)));
 }
@@ -65,14 +64,13 @@ function latest(request) {
 
 export const overview = {
     title: "Overview",
-    view() {
+    view(_, { query }) {
         const { mesh } = known;
-        const found = troubles(mesh);
         const sites = byImportance(mesh);
         return [
-            h("h1", { tabindex: -1 }, health(found)),
+            h("h1", { tabindex: -1 }, health(known.findings)),
             h("p", { class: "lead" }, summary(mesh)),
-            wrong(found),
+            wrong(known.findings ?? [], query.has("all") ? Infinity : TROUBLES),
             h("div", { class: "beside" },
                 h("div", {}, section("The mesh from here", map(), legend()), whatRuns(mesh)),
                 flow()),

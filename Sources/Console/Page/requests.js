@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { DASH, clock, count } from "./format.js";
+import { latestFirst } from "./known.js";
 import { state } from "./marks.js";
 import { read, withQuery } from "./node.js";
 import { choice, field, filter, link, table } from "./parts.js";
@@ -23,7 +24,7 @@ export const requestTable = receipts => table("Requests, the latest first", [
     { title: "Why there", cell: one => BRIEFLY[one.reason] ?? DASH },
     { title: "Tries", isNumber: true, cell: one => count(one.tries) },
     { title: "User", cell: one => one.user ?? DASH },
-], receipts, { key: one => one.requestId, empty: "None." });
+], receipts.toSorted(latestFirst), { key: one => one.requestId, empty: "None." });
 
 const options = words => [["", "any"], ...Object.entries(words)];
 

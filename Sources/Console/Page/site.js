@@ -11,7 +11,7 @@ import { isOwn, linkTo, models, nameOf, siteState } from "./mesh.js";
 import { read } from "./node.js";
 import { busy, facts, link, section, table } from "./parts.js";
 import { requestTable } from "./requests.js";
-import { modelLink } from "./troubles.js";
+import { findingsAbout, modelLink, troubles } from "./troubles.js";
 
 const nodeTable = (mesh, site) => table("Nodes of the site", [
     { title: "Node", cell: node => node.node },
@@ -80,6 +80,7 @@ export const site = {
         const way = linkTo(mesh, found);
         return [
             h("h1", { tabindex: -1 }, name, " ", state(siteState(found))),
+            troubles(findingsAbout("site", name)),
             facts([
                 ["Round trip", isHere ? "this node's own site" : way.state === "down"
                     ? "no link" : span(way.milliseconds && way.milliseconds / 1000)],

@@ -7,13 +7,13 @@ import { sentLately } from "./map.js";
 import { state } from "./marks.js";
 import { isOwn, linkTo, load, siteState } from "./mesh.js";
 import { busy, field, filter, link, section, table } from "./parts.js";
-import { siteLink } from "./troubles.js";
+import { siteLink, worstLook } from "./troubles.js";
 import { LOOKS } from "./words.js";
 
 /** What is wrong first, then this node's own site, then the busiest. */
 export function byImportance(mesh) {
     const rank = site => {
-        const look = LOOKS[siteState(site)];
+        const look = worstLook("site", site.site) ?? LOOKS[siteState(site)];
         return look === "bad" ? 0 : look === "doubt" ? 1 : isOwn(mesh, site) ? 2 : 3;
     };
     return mesh.sites
@@ -32,15 +32,20 @@ function way(mesh, site) {
     return `${milliseconds === null ? DASH : span(milliseconds / 1000)}${isOutbound ? ", outbound only" : ""}`;
 }
 
+function condition(site) {
+    const [word, look] = [siteState(site), worstLook("site", site.site)];
+    return word === "alive" && look ? state(look === "bad" ? "failed" : "suspect", "alive, in trouble") : state(word);
+}
+
 export function siteTable(mesh, sites) {
     const sent = sentLately();
     return table("Sites", [
         { title: "Site", cell: site => link(siteLink(site.site), site.site) },
-        { title: "State", cell: site => state(siteState(site)) },
+        { title: "State", cell: condition },
+        { title: "Slots busy", cell: site => busy(load(site.models)) },
         { title: "Nodes", isNumber: true, cell: site => count(site.nodes.length) },
         { title: "Round trip", isNumber: true, cell: site => way(mesh, site) },
         { title: "Models", isNumber: true, cell: site => count(site.models.length) },
-        { title: "Slots busy", cell: site => busy(load(site.models)) },
         { title: "Sent there, last minute", isNumber: true, cell: site => count(sent.get(site.site) ?? 0) },
         { title: "Version", cell: versions },
         { title: "Certificate ends", cell: site => when(firstEnd(site)) },

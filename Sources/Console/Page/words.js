@@ -22,7 +22,7 @@ export const BRIEFLY = {
 };
 
 export const OUTCOMES = {
-    answered: "answered", failed: "failed", interrupted: "broke off", clientGone: "client left",
+    answered: "answered", failed: "failed", interrupted: "broke off", clientGone: "client left", retried: "sent again",
 };
 
 /** The first word of an outcome. */
@@ -30,7 +30,7 @@ export const outcomeKind = outcome => outcome.split(":", 1)[0];
 
 /** What a state looks like: the shape says what the colour says. */
 export const LOOKS = {
-    alive: "good", running: "good", up: "good", answered: "good", refused: "idle", outrun: "idle",
+    alive: "good", running: "good", up: "good", answered: "good", refused: "idle", outrun: "idle", retried: "idle",
     suspect: "doubt", starting: "begins", queued: "begins", draining: "doubt", maintenance: "idle", stopped: "idle",
     left: "idle", unknown: "idle", clientGone: "idle", interrupted: "bad",
     unreachable: "bad", dead: "bad", failed: "bad", offline: "bad", disconnected: "bad", down: "bad",

@@ -1,6 +1,6 @@
 /// The commands of the program; the raw value is what is typed.
 enum CommandName: String, CaseIterable, Sendable {
-    case demo, up, simulate, serve, status, top, events, models, route, why, receipts, usage
+    case demo, up, simulate, serve, status, top, events, history, models, route, why, receipts, usage
     case usageReport = "usage report"
     case usageDisputes = "usage disputes"
     case usageStatements = "usage statements"
@@ -119,7 +119,7 @@ extension CommandSpecification {
     static let manualCommand = PositionalSpecification(
         name: "COMMAND", summary: "a command, such as status or \"usage report\" (default: the program)")
 
-    private static let asking: [OptionSpecification] = [.node, .tokenFile, .json]
+    private static let asking: [OptionSpecification] = [.node, .tokenFile, .json, .wide]
     private static let needsToken = "Needs the role viewer: by meshnode login, the variable MESHNODE_TOKEN or a file."
     private static let needsOperator = "Needs the role operator."
     private static let isYours = "For whoever is logged in; MESHNODE_TOKEN or a file do as well."
@@ -131,7 +131,8 @@ extension CommandSpecification {
             discussion: "Starts topology/demo.json5 on free ports and says what to try. Ctrl-C ends it all."),
         CommandSpecification(
             name: .up, summary: "run a federation described in a file, a process a node",
-            discussion: "Ready when every node knows every other's models; 60 s at most. When it ends, its nodes end.",
+            discussion:
+                "Ready when every node knows every other's models; gives up after 60 s without progress. When it ends, its nodes end.",
             positionals: [topology], options: [.state, .readyFile, .restart]),
         CommandSpecification(
             name: .simulate, summary: "run scenarios and studies; did what they expect hold?",
@@ -158,6 +159,10 @@ extension CommandSpecification {
             discussion:
                 "What the node remembers: its latest 1024 changes. With --follow it goes on, over restarts of the node. \(needsToken)",
             options: [.follow, .eventsSince, .eventKind, .afterEvent] + asking),
+        CommandSpecification(
+            name: .history, summary: "show when nodes and models changed their state",
+            discussion: "In the last week, as one node saw it. \(needsToken)",
+            options: [.historySite, .historyModel] + asking),
         CommandSpecification(
             name: .models, summary: "list the models and where they are", discussion: needsToken, options: asking),
         CommandSpecification(
@@ -238,7 +243,7 @@ extension CommandSpecification {
         CommandSpecification(
             name: .doctor, summary: "say what keeps a node from working, and what to do about it",
             discussion: "For a node that runs and for one that was not started yet; exit 1 if something fails.",
-            options: [.doctorConfig, .firewall, .json]),
+            options: [.doctorConfig, .firewall, .json, .wide]),
         CommandSpecification(
             name: .login, summary: "log in at a federation, by your browser",
             discussion: "Asks consent for all sites at once; the tokens are kept in ~/.config/meshnode/tokens.json.",
@@ -380,7 +385,7 @@ extension CommandSpecification {
             discussion:
                 "Token, scope, endpoints, every function, and one answer of each model through the running node's callback. "
                 + "It starts a job where none runs. Exit 1 if a step fails.",
-            options: [.config, .taskTimeout, .json]),
+            options: [.config, .taskTimeout, .json, .wide]),
         CommandSpecification(
             name: .completions, summary: "print a shell's completions: bash, zsh or fish",
             discussion:

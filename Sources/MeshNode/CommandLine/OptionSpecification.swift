@@ -49,6 +49,12 @@ extension OptionSpecification {
     static let help = OptionSpecification(name: "--help", value: .flag, summary: "show this text and exit")
     static let version = OptionSpecification(name: "--version", value: .flag, summary: "show the version and exit")
     static let json = OptionSpecification(name: "--json", value: .flag, summary: "print JSON")
+    static let wide = OptionSpecification(
+        name: "--wide", value: .flag, summary: "show everything, however wide the terminal is")
+    static let historySite = OptionSpecification(
+        name: "--site", value: .text, placeholder: "SITE", summary: "at this site alone")
+    static let historyModel = OptionSpecification(
+        name: "--model", value: .text, placeholder: "M", summary: "of this model alone")
     static let restart = OptionSpecification(name: "--restart", value: .flag, summary: "start a node again when it dies")
     static let state = OptionSpecification(
         name: "--state", value: .text, placeholder: "DIR",

@@ -1,3 +1,5 @@
+import API
+
 /// `meshnode doctor`: what keeps a node from working, and what to do about it.
 enum DoctorCommand {
     private struct Answer: Encodable {
@@ -15,13 +17,29 @@ enum DoctorCommand {
         }
         let palette = Palette.output
         var doctor = Doctor(configuration) { finding in
-            if !asJSON { Output.write(finding.text(palette)) }
+            if !asJSON, finding.site == nil { Output.write(finding.text(palette)) }
         }
         doctor.run(fipsIsRequired: configuration.fips == .required || FIPSRequirement.isRequiredByEnvironment)
+        if !asJSON { Output.write(bySite(doctor.findings, isBrief: Width.columns != nil).map { $0.text(palette) }.joined()) }
         let failed = doctor.findings.filter { $0.level == .fail }.count
         if asJSON { Output.write(try encode(Answer(ok: failed == 0, findings: doctor.findings))) }
         guard failed == 0 else {
             throw CommandFailure(exitCode: 1, message: "\(failed) of \(doctor.findings.count) things are wrong")
         }
+    }
+
+    /// The findings about other sites, site by site, those in trouble first.
+    ///
+    /// - Parameter isBrief: sites that are well share one line.
+    static func bySite(_ findings: [Finding], isBrief: Bool) -> [Finding] {
+        let sites = Dictionary(grouping: findings.filter { $0.site != nil }) { $0.site ?? "" }.sorted { $0.key < $1.key }
+        let well = sites.filter { $0.value.allSatisfy { $0.level == .ok } }
+        let trouble = sites.filter { $0.value.contains { $0.level != .ok } }.flatMap { site, found in
+            isBrief
+                ? [Finding(level: found.contains { $0.level == .fail } ? .fail : .warn, name: "site", what: "\(site):")]
+                    + found : found
+        }
+        guard isBrief, !well.isEmpty else { return trouble + well.flatMap(\.value) }
+        return trouble + [.ok("site", "nothing is wrong with \(well.map(\.key).listed)")]
     }
 }

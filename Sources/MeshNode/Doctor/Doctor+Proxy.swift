@@ -1,3 +1,5 @@
+import API
+
 /// Proxies: a node takes them from its configuration alone.
 extension Doctor {
     /// - Parameter value: of an environment variable.

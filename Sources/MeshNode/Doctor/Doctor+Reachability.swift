@@ -1,3 +1,4 @@
+import API
 import CLinux
 import Gossip
 import Routing
@@ -10,14 +11,15 @@ extension Doctor {
     /// More seeds than these are not tried.
     private static let seedsTried = 8
     /// Of the peers that it knows beside them.
-    private static let peersTried = 24
+    private static let peersTried = 64
     /// Clocks further apart than these are worth a word, and too far: identity assertions are taken 30 s early or late.
     static let (fewSeconds, tooManySeconds) = (5.0, 30.0)
 
     mutating func reachability(_ worker: Worker, _ trust: MeshTrust, _ links: MeshLinks, _ ports: Ports) {
         let carriers = configuration.outbound?.carriers ?? []
         let seeds = Array((carriers + configuration.seeds.filter { !carriers.contains($0) }).prefix(Self.seedsTried))
-        let places = seeds + knownPeers.filter { !seeds.contains($0) }.prefix(Self.peersTried)
+        let known = knownPeers
+        let places = seeds + known.map(\.address).filter { !seeds.contains($0) }.prefix(Self.peersTried)
         if seeds.isEmpty {
             add([
                 .warn(
@@ -29,9 +31,12 @@ extension Doctor {
         let standIn = configuration.outbound == nil && !ports.isRunning ? listenInstead(worker, trust) : nil
         let mayBeDialled = configuration.outbound == nil && (ports.isRunning || standIn != nil)
         var isAsked = false
+        var found: [Finding] = []
         var met: Set<NodeID> = []
         for (index, (place, result)) in zip(places, probe(places, worker, links)).enumerated() {
             let name = index < seeds.count ? "seed" : "peer"
+            let site = (try? result.get().peer.siteName) ?? known.first { $0.address == place }?.site
+            func add(_ new: [Finding]) { found += new.map { $0.about(site: site) } }
             switch result {
             case .failure(let error): add([Self.unreached(place, error, name)])
             case .success(let answer) where answer.peer == trust.me: add([.ok(name, "\(place) is this node itself")])
@@ -50,6 +55,7 @@ extension Doctor {
                 }
             }
         }
+        add(found)
         if standIn != nil { _ = Blocking.run { await worker.drain() } }
         if configuration.outbound != nil {
             add([.ok("dial-back", "this node takes no calls: its carriers bring them")])
@@ -63,13 +69,13 @@ extension Doctor {
     }
 
     /// Other nodes as this one knew them when it ran last, or knows them while it runs.
-    private var knownPeers: [HostAndPort] {
+    private var knownPeers: [(address: HostAndPort, site: String)] {
         let path = configuration.stateDirectory + "/" + MeshMemoryKeeper.fileName
         let nodes = (try? MeshMemory.look(at: path, now: Int64(mesh_realtime_ns() / 1_000_000_000))) ?? []
         return nodes.filter {
             $0.state != "dead" && $0.state != "left" && ($0.site, $0.node) != (configuration.site, configuration.node)
         }
-        .compactMap { HostAndPort($0.address) }
+        .compactMap { node in HostAndPort(node.address).map { ($0, node.site) } }
     }
 
     /// Tries them all at once: one that does not answer takes its time.

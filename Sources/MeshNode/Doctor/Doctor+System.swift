@@ -1,3 +1,4 @@
+import API
 import Transport
 import CLinux
 import Glibc

@@ -1,3 +1,4 @@
+import API
 import Routing
 import Transport
 import Trust

@@ -80,6 +80,7 @@ extension Node {
         quotas.end()
         Self.endBooks(accounts, receiptKeeper, provenance?.keeper, traces)
         requestLog.settle()
+        history.save()
         Self.endAudit(audit, syslog)
         StateDirectory.settle(configuration.stateDirectory)
         for loss in control.state.losses { log.error(loss) }

@@ -31,6 +31,7 @@ final class Node: Sendable {
     let accounts: AccountKeeper
     let reconciler: AccountReconciler
     let requestLog: RequestLog
+    let history: HistoryFile
     /// Where traces of requests go; nil: nowhere.
     let traces: TraceExporter?
     /// By what records of requests are signed; nil: none are.
@@ -178,7 +179,9 @@ final class Node: Sendable {
         let health = HealthDesk(
             mesh: mesh, router: router, state: state, globus: globus, reachability: reachability, clocks: trust.clocks)
         let past = RequestDesk(mesh: mesh, router: router, accounts: accounts, receipts: receiptKeeper?.shelf)
-        peerRoutes = [health.route, past.route]
+        peerRoutes = health.routes + [past.route]
+        journal.bring { [recent = router.recent] records, _ in recent.take(records, at: me, now: mesh_monotonic_ns()) }
+        history = HistoryFile(stateDirectory: configuration.stateDirectory, log: log)
         control = NodeState(
             mesh: mesh, router: router, workers: workers, keeper: keeper, log: log,
             serversToHear: backends.servers.count + backends.endpoints.count,
@@ -207,6 +210,7 @@ final class Node: Sendable {
         facts.provenance = provenance
         facts.usage = accounts
         facts.health = health
+        facts.history = history.history
         facts.requests = past
         facts.models = modelMetrics
         facts.takesRefusal = { requestLog.take($0) }
@@ -250,6 +254,7 @@ final class Node: Sendable {
             })
         mesh.start(keeper.describe)
         api.noteEvents()
+        history.start()
         quotas.start(mesh, router, trust)
         FederationLinks(configuration.links, trust: trust, links: links, mesh: mesh, log: log, loop: workers[0].loop).start()
         keeper.start()

@@ -34,26 +34,23 @@ struct ReadyCheck {
         var sites: [Site]
     }
 
-    /// nil when ready; otherwise the first thing that is missing.
-    func missing() -> String? {
-        for node in files.nodes {
-            do throws(CommandFailure) {
-                let client = try NodeClient(
-                    node: node.api, token: files.tokens.viewer, timeoutSeconds: Self.timeoutSeconds)
-                let ready = try client.fetch("/readyz")
-                guard ready.status == 200 else {
-                    return "node \(node.id) is not ready: \(String(decoding: ready.body, as: UTF8.self))"
-                }
-                let catalog = try client.fetch("/mesh/catalog")
-                guard catalog.status == 200, let found = try? JSONDecoder().decode(Catalog.self, from: Data(catalog.body))
-                else {
-                    return "node \(node.id) tells no catalog"
-                }
-                if let missing = missing(in: found) { return "at node \(node.id): \(missing)" }
-                if let missing = try missingCarrier(client) { return "at node \(node.id): \(missing)" }
-            } catch { return "node \(node.id): \(error.message)" }
-        }
-        return nil
+    /// The first thing that is missing at a node; nil if nothing is.
+    ///
+    /// - Parameter isWhole: whether all nodes have been started. Until then it only has to say that it is ready.
+    func missing(at node: FederationFiles.PlannedNode, isWhole: Bool) -> String? {
+        do throws(CommandFailure) {
+            let client = try NodeClient(node: node.api, token: files.tokens.viewer, timeoutSeconds: Self.timeoutSeconds)
+            let ready = try client.fetch("/readyz")
+            guard ready.status == 200 else {
+                return "node \(node.id) is not ready: \(String(decoding: ready.body, as: UTF8.self))"
+            }
+            guard isWhole else { return nil }
+            let catalog = try client.fetch("/mesh/catalog")
+            guard catalog.status == 200, let found = try? JSONDecoder().decode(Catalog.self, from: Data(catalog.body))
+            else { return "node \(node.id) tells no catalog" }
+            if let missing = missing(in: found) { return "at node \(node.id): \(missing)" }
+            return try missingCarrier(client).map { "at node \(node.id): \($0)" }
+        } catch { return "node \(node.id): \(error.message)" }
     }
 
     private func missingCarrier(_ client: NodeClient) throws(CommandFailure) -> String? {

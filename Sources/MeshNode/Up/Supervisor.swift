@@ -32,7 +32,9 @@ final class Supervisor {
     private var children: [pid_t: (child: ChildProcess, role: Role)] = [:]
     private var isEnding = false
 
-    /// Seconds until everything must be ready.
+    /// Nodes that start together: each begins with a TLS handshake with every other.
+    private static let nodesPerStep = 5
+    /// Seconds within which one more node must become ready.
     private static let readySeconds = 60
 
     init(_ topology: Topology, _ options: Options) throws(CommandFailure) {
@@ -69,8 +71,12 @@ final class Supervisor {
     func start() throws(CommandFailure) {
         do throws(CommandFailure) {
             if let globus = files.globus { globusURL = try startGlobus(globus) }
-            for node in files.nodes { try startNode(node) }
-            try awaitReady()
+            for first in stride(from: 0, to: files.nodes.count, by: Self.nodesPerStep) {
+                for node in files.nodes[..<first].suffix(Self.nodesPerStep) { try awaitReady(node, isWhole: false) }
+                if first > 0 { say("\(first) of \(files.nodes.count) nodes run") }
+                for node in files.nodes[first...].prefix(Self.nodesPerStep) { try startNode(node) }
+            }
+            for node in files.nodes { try awaitReady(node, isWhole: true) }
             try writeReadyFile()
         } catch {
             end()
@@ -200,19 +206,20 @@ final class Supervisor {
 
     // MARK: Ready
 
-    private func awaitReady() throws(CommandFailure) {
+    private func awaitReady(_ node: FederationFiles.PlannedNode, isWhole: Bool) throws(CommandFailure) {
         let limit = mesh_monotonic_ns() + UInt64(Self.readySeconds) * 1_000_000_000
         let check = ReadyCheck(files: files)
         var missing = ""
         while mesh_monotonic_ns() < limit {
             try reap()
-            guard let found = check.missing() else { return }
+            guard let found = check.missing(at: node, isWhole: isWhole) else { return }
             missing = found
             if let signal = Signals.wait(milliseconds: 50), signal == SIGINT || signal == SIGTERM {
                 throw CommandFailure(exitCode: 1, message: "interrupted before the mesh was ready")
             }
         }
-        throw CommandFailure(exitCode: 1, message: "the mesh was not ready after \(Self.readySeconds) s: \(missing)")
+        throw CommandFailure(
+            exitCode: 1, message: "the mesh was not ready after \(Self.readySeconds) s without progress: \(missing)")
     }
 
     /// The process of each node that runs.

@@ -52,6 +52,8 @@ public struct RequestRecord: Sendable {
     public var earlierServers: [NodeID] = []
     /// What is known of it where it ran; nil: it did not run at this node.
     public var run: RequestRun?
+    /// The site that failed it before any answer; nil: none is to blame.
+    public var failedSite: String?
 
     public init(
         requestID: String, at: UInt64, user: String, subject: String, key: String? = nil, project: String? = nil,

@@ -88,6 +88,7 @@ extension Router {
             model: routes.id, variant: "", route: request.route, entry: me, server: nil,
             tokens: TokenCount(isEstimated: false),
             milliseconds: milliseconds(request, request.loop.now), outcome: outcome, status: status)
+        if let failure { record.failedSite = receipt.failedSite(failure) }
         guard !request.inFlight.parts.isEmpty else { return journal.put(record, from: request.worker) }
         for (index, part) in request.inFlight.parts.enumerated() {
             record.server = part.server

@@ -44,6 +44,8 @@ public final class InferenceRequest {
     /// It may stand in line where no slot is free. Otherwise it is refused there, and comes again by itself: as lines of batches do, which are
     /// spread over the slots that are free, home or not.
     public var mayWait = true
+    /// Whether this node sends it again after a failure, which its user then does not see. Set for batch lines.
+    public var isRetried: ((RoutingFailure) -> Bool)?
     /// It runs with one of its model's slots, not beside them.
     var hasSlot = true
     /// It found a slot free, and gives it back where people wait. What has stood in line for its slot keeps it: that is its share.

@@ -29,21 +29,8 @@ extension Router {
         if let none = failure, none.kind == .noneRunning {
             failure = await tryOnceStarted(request, routes.id, none, &progress, fields)
         }
-        if let failure {
-            progress.receipt.outcome =
-                failure.kind == .clientGone
-                ? progress.runsOn ? "clientGone: the task runs on at the endpoint" : "clientGone"
-                : "failed: \(failure.message)"
-            if failure.kind == .clientGone { counters.clientsGone.increment() } else { counters.failed.increment() }
-        }
-        if request.mayWait, failure?.kind != .clientGone {
-            let broken = progress.receipt.outcome.hasPrefix("interrupted") ? progress.receipt.outcome : nil
-            recent.note(failure.map { $0.isOurs ? $0.message : nil } ?? broken, now: request.loop.now)
-        }
-        account(for: request, routes, failure, progress.receipt)
-        if let recorder = request.trace?.recorder { progress.receipt.addSpans(to: recorder) }
         let site = progress.receipt.tries > 0 ? progress.receipt.site : nil
-        receipts.add(&progress.receipt)
+        record(request, routes, failure, &progress)
         trails.put(&progress.receipt)
         guard let failure, failure.kind != .clientGone else { return nil }
         guard request.sink.headIsOut else { return failure }
@@ -149,11 +136,11 @@ extension Router {
             case .interrupted(let why):
                 progress.receipt.outcome = "interrupted: \(why)"
                 // What our own operator ended says nothing against the place.
-                if request.inFlight.block == nil { candidate.load.failed(now: loop.now, began: began) }
+                if request.inFlight.block == nil { blame(candidate, why, now: loop.now, began: began) }
                 counters.interrupted.increment()
                 return nil
             case .broken(let broken):
-                if request.inFlight.block == nil { candidate.load.failed(now: loop.now, began: began) }
+                if request.inFlight.block == nil { blame(candidate, broken.message, now: loop.now, began: began) }
                 return await carryOn(request, routes, from: candidate, broken, &progress)
             case .clientGone:
                 if case .local(let model) = routes.targets[index] { progress.runsOn = model.outlivesClients }
@@ -178,7 +165,7 @@ extension Router {
             case .failed(let failure):
                 if loop.now >= request.deadline {
                     if wasSilent(candidate, request, began: began, queues: queues, now: loop.now) {
-                        candidate.load.failed(now: loop.now, began: began)
+                        blame(candidate, failure.message, now: loop.now, began: began)
                     }
                     return .deadline
                 }
@@ -215,7 +202,7 @@ extension Router {
                     progress.turnedAway.append(candidate.node)
                     continue
                 }
-                candidate.load.failed(now: loop.now, began: began)
+                blame(candidate, failure.isUnreached ? nil : failure.message, now: loop.now, began: began)
                 counters.failovers.increment()
                 // Where nothing was reached, going elsewhere is no more work for anyone.
                 if !failure.isUnreached, !retries.take(now: loop.now) { return failure }

@@ -123,6 +123,7 @@ public final class RoutingCounters: Sendable {
     public let probes = Atomic<Int>(0)
     public let refusals = Atomic<Int>(0)
     public let failovers = Atomic<Int>(0)
+    public let batchRetries = Atomic<Int>(0)
     public let ranDirectly = Atomic<Int>(0)
     public let staleRetries = Atomic<Int>(0)
     /// First bytes that were not waited for any longer.

@@ -177,9 +177,9 @@ extension Router {
         let first = hedge.routes.candidates[hedge.step.index]
         // It would have taken so long at least.
         wait.givenUp(now: now)
-        if case .failed = end {
+        if case .failed(let why) = end {
             counters.failovers.increment()
-            if request.inFlight.block == nil { first.load.failed(now: now, began: wait.began) }
+            if request.inFlight.block == nil { blame(first, why, now: now, began: wait.began) }
         }
         hedge.takesOver(flight.index, end, now: now)
         connection.stream.close()
@@ -201,7 +201,7 @@ extension Router {
     ) {
         candidate.load.ended(reported: false)
         switch end {
-        case .failed: candidate.load.failed(now: now, began: began)
+        case .failed(let why): blame(candidate, why, now: now, began: began)
         case .refused: candidate.load.refused(now: now)
         default: break
         }

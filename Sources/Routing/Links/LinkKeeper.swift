@@ -28,10 +28,13 @@ public struct LinkKeeper: Sendable {
     /// What is known of a worker's links while they live.
     private final class State {
         var links: [ObjectIdentifier: Entry] = [:]
+        /// How many links may be dialled at once. Handshakes cost processor time: if all nodes dial all others, all time out.
+        var window = 4
     }
 
     private final class Entry {
         var isBusy = false
+        var isUp = false
         var failures = 0
         var notBefore: UInt64 = 0
     }
@@ -43,9 +46,13 @@ public struct LinkKeeper: Sendable {
             let links = router.view.links
             let known = Set(links.map { ObjectIdentifier($0.upstream) })
             state.links = state.links.filter { known.contains($0.key) || $0.value.isBusy }
-            for link in links {
+            var dialling = state.links.values.count { $0.isBusy && !$0.isUp }
+            // Links that keep failing must not hold up the others.
+            for link in links.sorted(by: { entry(of: $0, state).failures < entry(of: $1, state).failures }) {
                 let entry = entry(of: link, state)
                 guard !entry.isBusy, entry.notBefore <= context.loop.now, !isBlocked(link.node) else { continue }
+                guard entry.isUp || dialling < state.window else { continue }
+                if !entry.isUp { dialling += 1 }
                 entry.isBusy = true
                 worker.spawn { context in await self.tend(link, context) }
             }
@@ -65,7 +72,9 @@ public struct LinkKeeper: Sendable {
     }
 
     private func tend(_ link: MeshLink, _ context: WorkerContext) async {
-        let entry = entry(of: link, context.attachment(State.self) { State() })
+        let state = context.attachment(State.self) { State() }
+        let entry = entry(of: link, state)
+        let began = context.loop.now
         defer { entry.isBusy = false }
         let deadline = context.loop.now &+ Self.tendNanoseconds
         do throws(TransportError) {
@@ -73,11 +82,13 @@ public struct LinkKeeper: Sendable {
                 (connection) throws(TransportError) in
                 try await Self.ping(connection, link.node, deadline: deadline)
             }
-            entry.failures = 0
+            if !entry.isUp, context.loop.now &- began < Self.roundNanoseconds { state.window = min(state.window + 1, 32) }
+            (entry.failures, entry.isUp) = (0, true)
         } catch {
-            entry.failures += 1
+            if error.code == .timedOut || error.code == .handshakeCut { state.window = max(state.window / 2, 2) }
+            (entry.failures, entry.isUp) = (entry.failures + 1, false)
             let pause = UInt64(1_000_000_000) << UInt64(min(entry.failures - 1, 5))
-            entry.notBefore = context.loop.now &+ min(pause, Self.longestPause)
+            entry.notBefore = context.loop.now &+ min(pause, Self.longestPause) / 100 * .random(in: 50...100)
             log("no link to \(link.node): \(error.message)")
         }
     }

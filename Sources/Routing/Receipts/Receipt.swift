@@ -27,5 +27,5 @@ public struct Receipt: Sendable, Equatable {
     /// The first word of an outcome.
     public static func kind(ofOutcome outcome: String) -> String { String(outcome.prefix { $0 != ":" }) }
     /// The first words that an outcome may have.
-    public static let outcomes = ["answered", "failed", "interrupted", "clientGone"]
+    public static let outcomes = ["answered", "failed", "interrupted", "clientGone", "retried"]
 }

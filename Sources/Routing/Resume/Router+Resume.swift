@@ -92,7 +92,7 @@ extension Router {
                 return .ended(nil)
             case .broken(let broken):
                 gone.append(candidate.node)
-                if request.inFlight.block == nil { candidate.load.failed(now: loop.now, began: began) }
+                if request.inFlight.block == nil { blame(candidate, broken.message, now: loop.now, began: began) }
                 return .broke(broken)
             case .interrupted(let why):
                 // The client was told.
@@ -116,7 +116,7 @@ extension Router {
                 {
                     continue
                 }
-                candidate.load.failed(now: loop.now, began: began)
+                blame(candidate, failure.isUnreached ? nil : failure.message, now: loop.now, began: began)
                 counters.failovers.increment()
                 if !failure.isUnreached, !retries.take(now: loop.now) { return nil }
             }

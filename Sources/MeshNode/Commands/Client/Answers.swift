@@ -1,4 +1,6 @@
+import API
 import FoundationEssentials
+import Routing
 
 /// What the commands read of a node's answers; fields that they do not know are passed over.
 struct TopologyAnswer: Decodable {
@@ -79,6 +81,7 @@ struct HealthAnswer: Decodable {
         var requests: Int?
         var failures: Int?
         var lastFailure: String?
+        var inOutcomes: Bool?
         var unreachable: Bool?
         var wrongClocks: [WrongClock]?
         var problem: String?
@@ -86,6 +89,8 @@ struct HealthAnswer: Decodable {
         var name: String { "\(site)/\(node)" }
     }
     var nodes: [Node]
+    var outcomes: [RequestCounts]?
+    var findings: [Finding]?
 }
 
 struct ModelsAnswer: Decodable {

@@ -2,13 +2,16 @@
 enum ModelsCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         Signals.unblock()
-        let body = try NodeClient(invocation).get("/v1/models")
+        let body = try NodeClient(invocation).get(invocation.flag(.json) ? "/v1/models" : "/v1/models?all=true")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         var table = Table(["MODEL", "STATE", "CONTEXT", "SITES", "CAPABILITIES"])
-        for model in try decode(ModelsAnswer.self, body).data {
-            let sites = model.sites.map { $0.state == "running" ? $0.site : "\($0.site) (\($0.state))" }
+        for model in try decode(ModelsAnswer.self, body).data.leading({ Ink(state: $0.state) == .bad }) {
+            let sites = model.sites.leading { Ink(state: $0.state) == .bad }.map {
+                $0.state == "running" ? $0.site : "\($0.site) (\($0.state))"
+            }
             table.add([
-                model.id, model.state, short(model.context_tokens), sites.joined(separator: ", "),
+                model.id, model.state, short(model.context_tokens),
+                Width.columns == nil ? sites.joined(separator: ", ") : sites.listed,
                 model.capabilities.joined(separator: ", "),
             ])
         }

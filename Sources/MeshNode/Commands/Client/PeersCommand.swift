@@ -15,7 +15,7 @@ enum PeersCommand {
         var table = Table([
             "NODE", "STATE", "LINK", "ROUND TRIP", "LAST EXCHANGE", "VERSION", "CERTIFICATE ENDS IN", "MESH",
         ])
-        for site in mesh.sites {
+        for site in mesh.sites.leading({ $0.nodes.contains { $0.state != "alive" || $0.draining } }) {
             for node in site.nodes {
                 let name = "\(site.site)/\(node.node)"
                 let link = mesh.links.first { $0.to == name }

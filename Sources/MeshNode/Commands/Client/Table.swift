@@ -13,30 +13,57 @@ struct Table {
         self.inks.append(inks.compactMapValues { $0 })
     }
 
+    /// Makes these columns the last, and so the first to be left out.
+    mutating func moveToEnd(_ columns: ClosedRange<Int>) {
+        let order = Array(rows[0].indices).leading { !columns.contains($0) }
+        rows = rows.map { row in order.map { row[$0] } }
+        inks = inks.map { row in order.enumerated().reduce(into: [:]) { $0[$1.offset] = row[$1.element] } }
+    }
+
     var isEmpty: Bool { rows.count == 1 }
     var text: String { text(.plain) }
 
-    /// Each column as wide as its widest cell; what a peer sent cannot move the cursor.
-    func text(_ palette: Palette) -> String {
+    /// What a peer sent cannot move the cursor.
+    ///
+    /// - Parameter columns: to fit these, long cells are wrapped, and then the last columns left out.
+    func text(_ palette: Palette, columns: Int? = Width.columns) -> String {
         let clean = rows.map { $0.map(Self.clean) }
-        var widths: [Int] = []
-        for row in clean {
-            for (column, cell) in row.enumerated() {
-                if column == widths.count { widths.append(0) }
-                widths[column] = max(widths[column], cell.count)
-            }
-        }
+        let widths = Self.widths(clean, within: columns ?? .max)
         var out = ""
         for (number, row) in clean.enumerated() {
-            // Nothing stands behind a row's last word.
-            let last = row.lastIndex { !$0.isEmpty } ?? 0
-            for (column, cell) in row[...last].enumerated() {
-                out += palette.paint(cell, number == 0 ? .faint : inks[number][column])
-                if column < last { out += String(repeating: " ", count: widths[column] - cell.count + 2) }
+            let cells = zip(row, widths).map { $0.wrapped(at: $1) }
+            for line in 0..<(cells.map(\.count).max() ?? 1) {
+                let parts = cells.map { line < $0.count ? $0[line] : "" }
+                // Nothing stands behind a row's last word.
+                let last = parts.lastIndex { !$0.isEmpty } ?? 0
+                for (column, cell) in parts.prefix(last + 1).enumerated() {
+                    out += palette.paint(cell, number == 0 ? .faint : inks[number][column])
+                    if column < last { out += "".padded(to: widths[column] - cell.count + 2) }
+                }
+                out += "\n"
             }
-            out += "\n"
         }
-        return out
+        let missing = clean[0].dropFirst(widths.count).joined(separator: ", ")
+        return missing.isEmpty ? out : out + palette.paint("--wide adds \(missing)", .faint) + "\n"
+    }
+
+    /// The widths of as many columns as fit.
+    private static func widths(_ rows: [[String]], within limit: Int) -> [Int] {
+        func total(_ widths: [Int]) -> Int { widths.reduce(-2) { $0 + $1 + 2 } }
+        func longest(_ texts: some Sequence<some StringProtocol>) -> Int { texts.map(\.count).max() ?? 0 }
+        let columns = (0..<(rows.map(\.count).max() ?? 0)).map { column in rows.map { column < $0.count ? $0[column] : "" } }
+        var widths = columns.map(longest)
+        guard total(widths) > limit else { return widths }
+        // Short cells such as `5.0 ms` stay whole.
+        var least = columns.map { max(longest($0.flatMap { $0.split(separator: " ") }), min(longest($0.dropFirst()), 20)) }
+        while least.count > 1, total(least) > limit { least.removeLast() }
+        widths.removeLast(widths.count - least.count)
+        while total(widths) > limit,
+            let widest = widths.indices.filter({ widths[$0] > least[$0] }).max(by: { widths[$0] < widths[$1] })
+        {
+            widths[widest] -= 1
+        }
+        return widths
     }
 
     private static func clean(_ cell: String) -> String {
@@ -54,3 +81,8 @@ func short(_ number: Double?, unit: String = "") -> String {
 }
 
 func short(_ number: Int?) -> String { number.map { String($0) } ?? "-" }
+
+extension Array {
+    /// The same elements in their order, but those first for which `isFirst` holds.
+    func leading(_ isFirst: (Element) -> Bool) -> [Element] { filter(isFirst) + filter { !isFirst($0) } }
+}

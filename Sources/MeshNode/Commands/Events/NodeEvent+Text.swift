@@ -37,7 +37,10 @@ extension NodeEvent {
         guard let fields else { return "\(Quoting.cut(kind)) \(Quoting.cut(data, scalars: 200))" }
         let name = kind + String(repeating: " ", count: max(0, 11 - kind.count))
         let (what, ink) = sentence(fields)
-        return "\(palette.paint(fields.at ?? "-", .faint))  \(Quoting.cut(name)) \(palette.paint(what, ink))"
+        let indent = (fields.at ?? "-").count + name.count + 3
+        let lines = what.wrapped(at: Width.columns.map { $0 - indent }).map { palette.paint($0, ink) }
+        return "\(palette.paint(fields.at ?? "-", .faint))  \(Quoting.cut(name)) "
+            + lines.joined(separator: "\n" + "".padded(to: indent))
     }
 
     private func sentence(_ fields: EventData) -> (String, Ink?) {

@@ -1,4 +1,4 @@
-import CLinux
+import API
 
 /// `meshnode status`: one screen, what is wrong first; with `--without SITE` what would be, if that were gone.
 enum StatusCommand {
@@ -8,50 +8,54 @@ enum StatusCommand {
         let body = try client.get("/mesh/topology")
         let mesh = try decode(TopologyAnswer.self, body)
         if let site = invocation.text(.withoutSite) { return try show(try SiteLoss(mesh, site), invocation) }
-        let findings = MeshFindings(
-            mesh: mesh, catalog: try decode(CatalogAnswer.self, client.get("/mesh/catalog")),
-            health: try health(client),
-            now: Lifetime.seconds(ofMoment: mesh.at) ?? Int64(mesh_realtime_ns() / 1_000_000_000)
-        ).all
+        let findings = try findings(client)
         if invocation.flag(.json) {
             // What the node said, and what is wrong with it as a field more.
             let said = String(decoding: body, as: UTF8.self).drop { $0 != "{" }.dropFirst()
             let wrong = try encode(findings).dropLast()
             return Output.write("{\"findings\":\(wrong),\(said)\n")
         }
-        Output.write(text(mesh, findings, .output))
+        Output.write(text(mesh, findings, .output, isWhole: invocation.flag(.wide)))
     }
 
-    private static func health(_ client: NodeClient) throws(CommandFailure) -> HealthAnswer {
+    /// The node's findings. For an earlier version, which has none, they are computed here.
+    static func findings(_ client: NodeClient) throws(CommandFailure) -> [Finding] {
         let answer = try client.fetch("/mesh/health")
-        // A node of an older version has no such route.
-        if answer.status == 404 { return HealthAnswer(nodes: []) }
-        guard answer.status == 200 else { throw CommandFailure(exitCode: 1, message: client.explain(answer)) }
-        return try decode(HealthAnswer.self, answer.body)
+        guard answer.status == 200 || answer.status == 404 else {
+            throw CommandFailure(exitCode: 1, message: client.explain(answer))
+        }
+        let health = answer.status == 404 ? HealthAnswer(nodes: []) : try decode(HealthAnswer.self, answer.body)
+        if let findings = health.findings { return findings }
+        return MeshFindings(
+            mesh: try decode(TopologyAnswer.self, client.get("/mesh/topology")),
+            catalog: try decode(CatalogAnswer.self, client.get("/mesh/catalog")), health: health
+        ).all
     }
 
     private static func show(_ loss: SiteLoss, _ invocation: Invocation) throws(CommandFailure) {
         Output.write(invocation.flag(.json) ? try encode(loss) : loss.text)
     }
 
-    /// Rows of each part: more would not be one screen.
-    private static let rowsShown = 12
-
-    static func text(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette) -> String {
+    /// - Parameter isWhole: with all rows, instead of a screen of them.
+    static func text(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, isWhole: Bool = false) -> String {
+        let rowsShown = isWhole ? Int.max : 12
         let alive = mesh.sites.flatMap(\.nodes).filter { $0.state == "alive" }.count
         let load = ModelLoads(mesh.sites.flatMap(\.models))
         var out =
             "federation \(Quoting.cut(mesh.federation)), seen from \(mesh.own.site)/\(mesh.own.node): \(counted(mesh.sites.count, "site")), "
-            + "\(counted(alive, "node")) alive, \(load.running) of \(load.slots) slots busy\n"
+            + "\(counted(alive, "node")) alive, \(load.running) of \(load.slots) slots busy"
+        out = out.wrapped(at: Width.columns).joined(separator: "\n") + "\n"
         out += findings.isEmpty ? "\(palette.paint("ok", .good))    nothing is wrong\n" : ""
         out += findings.prefix(rowsShown).map { $0.text(palette) }.joined()
-        if findings.count > rowsShown { out += "      and \(findings.count - rowsShown) more: --json has them all\n" }
-        return out + "\n" + sites(mesh, palette) + "\n" + models(mesh, palette)
+        if findings.count > rowsShown { out += "      and \(findings.count - rowsShown) more: --wide has them all\n" }
+        return out + "\n" + sites(mesh, findings, palette, rowsShown) + "\n" + models(mesh, findings, palette, rowsShown)
     }
 
-    private static func sites(_ mesh: TopologyAnswer, _ palette: Palette) -> String {
+    private static func sites(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ rowsShown: Int) -> String
+    {
         var table = Table(["SITE", "NODES", "VERSION", "ROUND TRIP", "SLOTS BUSY", "WAITING"])
-        for site in mesh.sites.prefix(rowsShown) {
+        let troubled = Set(findings.map(\.site))
+        for site in mesh.sites.leading({ troubled.contains($0.site) }).prefix(rowsShown) {
             let names = Set(site.nodes.map { "\(site.site)/\($0.node)" })
             let trip = mesh.links.filter { names.contains($0.to) && $0.state == "up" }.compactMap(\.rttMilliseconds).min()
             let load = ModelLoads(site.models)
@@ -64,15 +68,17 @@ enum StatusCommand {
                     "\(load.waiting)",
                 ], [1: worst])
         }
-        return table.text(palette) + more(mesh.sites.count, "meshnode peers")
+        return table.text(palette) + more(mesh.sites.count - rowsShown, "meshnode peers")
     }
 
-    private static func models(_ mesh: TopologyAnswer, _ palette: Palette) -> String {
+    private static func models(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ rowsShown: Int) -> String
+    {
         let places = mesh.sites.flatMap { site in site.models.map { (site: site.site, model: $0) } }
         let byModel = Dictionary(grouping: places) { $0.model.id }.sorted { $0.key < $1.key }
         var table = Table(["MODEL", "SITES"])
-        for (id, places) in byModel.prefix(rowsShown) {
-            let sites = places.map { place in
+        let troubled = Set(findings.map(\.model))
+        for (id, places) in byModel.leading({ troubled.contains($0.key) }).prefix(rowsShown) {
+            let sites = places.leading { $0.model.state != "running" }.map { place in
                 place.model.state == "running"
                     ? "\(place.site) \(short(place.model.running))/\(short(place.model.slots))"
                     : "\(place.site) \(place.model.state)"
@@ -81,11 +87,11 @@ enum StatusCommand {
             table.add([id, sites.listed], [0: isRunning ? nil : places.first.flatMap { Ink(state: $0.model.state) }])
         }
         return table.isEmpty
-            ? "no site offers a model just now\n" : table.text(palette) + more(byModel.count, "meshnode models")
+            ? "no site offers a model just now\n" : table.text(palette) + more(byModel.count - rowsShown, "meshnode models")
     }
 
     private static func more(_ count: Int, _ command: String) -> String {
-        count > rowsShown ? "and \(count - rowsShown) more: \(command)\n" : ""
+        count > 0 ? "and \(count) more: \(command)\n" : ""
     }
 }
 

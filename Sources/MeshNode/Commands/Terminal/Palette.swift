@@ -1,3 +1,4 @@
+import API
 import Glibc
 
 /// What a text means, for its colour: never the only sign of it. The raw value is the terminal's (ECMA-48 §8.3.117).

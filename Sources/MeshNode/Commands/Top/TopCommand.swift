@@ -26,7 +26,9 @@ enum TopCommand {
             if let problem = picture.problem {
                 lines.insert(palette.paint("what stands here is old: \(Quoting.cut(problem, scalars: 300))", .bad), at: 1)
             }
-            screen.draw(lines + [""] + picture.latest.reversed().map { $0.text(palette) })
+            screen.draw(
+                lines + [""] + picture.latest.reversed().flatMap { $0.text(palette).split(separator: "\n").map(String.init) }
+            )
         }
     }
 

@@ -1,6 +1,9 @@
+import API
+
 struct LoadAnswer: Decodable, Sendable {
     struct Model: Decodable, Sendable {
         var id: String
+        var state: String?
         var slots: Int
         var running: Int
         var waiting: Int
@@ -54,8 +57,9 @@ struct TopFrame: Encodable, Equatable, Sendable {
         var answerTokensPerSecond: Double?
     }
 
-    /// The busiest first.
+    /// Failing ones first, then the busiest.
     var rows: [Row]
+    var findings: [Finding] = []
 
     /// - Parameters:
     ///   - before: an earlier sample of the same node.
@@ -71,7 +75,7 @@ struct TopFrame: Encodable, Equatable, Sendable {
                 failuresPerSecond: rate(\.failures))
         }
         for site in now.load.sites {
-            for model in site.models {
+            for model in site.models where model.state ?? "running" == "running" {
                 let place = TopSample.Place(model: model.id, site: site.site)
                 // Several nodes of a site are one row.
                 var sum = rows[place] ?? row(place)
@@ -89,8 +93,8 @@ struct TopFrame: Encodable, Equatable, Sendable {
             if ended.requestsPerSecond > 0 { rows[place] = ended }
         }
         self.rows = rows.values.sorted {
-            ($1.running + $1.waiting, $1.requestsPerSecond, $0.model, $0.site)
-                < ($0.running + $0.waiting, $0.requestsPerSecond, $1.model, $1.site)
+            ($1.failuresPerSecond, $1.running + $1.waiting, $1.requestsPerSecond, $0.model, $0.site)
+                < ($0.failuresPerSecond, $0.running + $0.waiting, $0.requestsPerSecond, $1.model, $1.site)
         }
     }
 
@@ -115,8 +119,16 @@ struct TopFrame: Encodable, Equatable, Sendable {
                 ],
                 [4: row.failuresPerSecond > 0 ? .bad : nil, 7: row.waiting > 0 ? .doubt : nil])
         }
-        return [palette.paint(head, .strong), ""] + table.text(palette).split(separator: "\n").map(String.init)
+        if Width.columns != nil { table.moveToEnd(5...6) }
+        var worst = findings.prefix(Self.findingsShown).map { $0.text(palette) }.joined()
+        if findings.count > Self.findingsShown {
+            worst += "      and \(findings.count - Self.findingsShown) more: meshnode status\n"
+        }
+        func lines(_ text: String) -> [String] { text.split(separator: "\n").map(String.init) }
+        return head.wrapped(at: Width.columns).map { palette.paint($0, .strong) } + lines(worst) + [""]
+            + lines(table.text(palette))
     }
 
-    private static let barWidth = 16
+    private static let findingsShown = 3
+    private static let barWidth = 8
 }

@@ -1,3 +1,4 @@
+import API
 import Base
 import CLinux
 import Glibc
@@ -20,6 +21,7 @@ final class TopWatch: Sendable {
     private struct State {
         var samples: [TopSample]
         var picture = Picture()
+        var findings: (all: [Finding], at: Double) = ([], -.infinity)
     }
 
     private let client: NodeClient
@@ -31,6 +33,8 @@ final class TopWatch: Sendable {
     /// Rates are of the time between this many samples.
     private static let samplesKept = 6
     private static let eventsKept = 10
+    /// All nodes are asked for them.
+    private static let findingsSeconds = 15.0
     /// Requests that began earlier count as none when they end.
     private static let longestRequestSeconds: Int64 = 3600
 
@@ -70,8 +74,13 @@ final class TopWatch: Sendable {
     func look() {
         do throws(CommandFailure) {
             let sample = try Self.sample(client, since: since)
+            if sample.at - state.withLock({ $0.findings.at }) > Self.findingsSeconds {
+                let findings = try StatusCommand.findings(client)
+                state.withLock { $0.findings = (findings, sample.at) }
+            }
             state.withLock { state in
                 state.picture.frame = TopFrame(state.samples[0], sample)
+                state.picture.frame?.findings = state.findings.all
                 state.samples = Array((state.samples + [sample]).suffix(Self.samplesKept))
                 state.picture.problem = nil
                 state.picture.number += 1

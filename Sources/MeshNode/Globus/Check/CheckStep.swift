@@ -16,12 +16,15 @@ struct CheckStep: Encodable, Equatable, Sendable {
         let milliseconds = Int((seconds * 1000).rounded())
         let digits = String(milliseconds % 1000)
         let time = "\(milliseconds / 1000).\(String(repeating: "0", count: 3 - digits.count))\(digits) s"
-        func padded(_ text: String, _ width: Int) -> String {
-            text + String(repeating: " ", count: max(0, width - text.count))
+        func fitted(_ text: String, behind head: String) -> String {
+            head
+                + text.wrapped(at: Width.columns.map { $0 - head.count }).joined(separator: "\n" + "".padded(to: head.count))
+                + "\n"
         }
-        let line =
-            "\(ok ? "ok    " : "FAILED") \(padded(step, 10)) \(padded(time, 8)) \(Quoting.cut(of)): \(Quoting.cut(says, scalars: 1800))\n"
-        return line + (advice.map { "       → \(Quoting.cut($0, scalars: 500))\n" } ?? "")
+        let line = fitted(
+            "\(Quoting.cut(of)): \(Quoting.cut(says, scalars: 1800))",
+            behind: "\(ok ? "ok    " : "FAILED") \(step.padded(to: 10)) \(time.padded(to: 8)) ")
+        return line + (advice.map { fitted(Quoting.cut($0, scalars: 500), behind: "       → ") } ?? "")
     }
 }
 

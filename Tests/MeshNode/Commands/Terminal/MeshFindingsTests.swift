@@ -1,4 +1,6 @@
+import API
 import FoundationEssentials
+import Routing
 import Testing
 
 @testable import MeshNode
@@ -29,8 +31,7 @@ private func findings(replacing old: String = "", with new: String = "") throws 
     func changed(_ text: String) -> String { old.isEmpty ? text : text.replacing(old, with: new) }
     let mesh: TopologyAnswer = try read(changed(mesh))
     return MeshFindings(
-        mesh: mesh, catalog: try read(changed(catalog)), health: try read(changed(health)),
-        now: try #require(Lifetime.seconds(ofMoment: mesh.at))
+        mesh: mesh, catalog: try read(changed(catalog)), health: try read(changed(health))
     ).all
 }
 
@@ -53,14 +54,14 @@ private func findings(replacing old: String = "", with new: String = "") throws 
                 #""clockAheadSeconds":0.2"#, #""problem":"no answer""#, .warn, "link",
                 "b/b1 does not say how it is: no answer"
             ),
-            ("2026-12-23T12", "2026-12-21T11", .warn, "certificate", "that of a/a1 ends in 47 h 0 min"),
-            ("2026-12-23T12", "2026-12-19T23", .fail, "certificate", "that of a/a1 ends in 11 h 0 min"),
+            ("2026-12-23T12", "2026-12-21T11", .warn, "certificate", "of a/a1 ends in 47 h 0 min"),
+            ("2026-12-23T12", "2026-12-19T23", .fail, "certificate", "of a/a1 ends in 11 h 0 min"),
             ("2026-12-23T12", "2026-12-19T11", .fail, "certificate", "has ended"),
             (
-                #""b1","state":"running""#, #""b1","state":"offline","stateReason":"refused""#, .fail, "backend",
+                #""b1","state":"running""#, #""b1","state":"offline","stateReason":"refused""#, .warn, "backend",
                 "n is offline at b/b1: refused"
             ),
-            (#""b1","state":"running""#, #""b1","state":"maintenance""#, .fail, "model", "n is to be had nowhere"),
+            (#""b1","state":"running""#, #""b1","state":"maintenance""#, .fail, "model", "n is available at no site"),
             (#""running":2,"waiting":0"#, #""running":2,"waiting":5"#, .warn, "model", "n is full: 5 in line"),
             (#""clockAheadSeconds":0.2"#, #""clockAheadSeconds":-6"#, .warn, "clock", "b/b1 is 6.0 s behind"),
             (#""clockAheadSeconds":0.2"#, #""clockAheadSeconds":31"#, .fail, "clock", "b/b1 is 31.0 s ahead of"),
@@ -86,11 +87,50 @@ private func findings(replacing old: String = "", with new: String = "") throws 
         #expect(finding.level == level && finding.name == name && finding.advice?.isEmpty == false)
     }
 
-    @Test func theWorstComesFirst() throws {
-        let found = try findings(
-            replacing: #""b1","state":"alive","draining":false"#, with: #""b1","state":"dead","draining":true"#)
-        #expect(found.map(\.level) == found.map(\.level).sorted { $0 == .fail && $1 != .fail })
-        #expect(found.first?.level == .fail && found.last?.level == .warn)
+    /// With `m` at both sites, where each has answered 50 requests.
+    private func judge(failedAttempts: [Int], seen: Int = 0, mesh text: String = mesh) throws -> [Finding] {
+        var health: HealthAnswer = try read(health)
+        var catalog: CatalogAnswer = try read(catalog)
+        catalog.models = [.init(id: "m", sites: catalog.models.flatMap(\.sites))]
+        var total = RequestCounts(model: "m")
+        (total.answered, total.failures, total.users, total.reason) = (100, seen, 2, "it is full")
+        health.outcomes =
+            [total]
+            + zip(["a", "b"], failedAttempts).map { site, failed in
+                var counts = RequestCounts(model: "m", site: site)
+                (counts.answered, counts.failedAttempts) = (50, failed)
+                return counts
+            }
+        return MeshFindings(mesh: try read(text), catalog: catalog, health: health).all
+    }
+
+    @Test(arguments: [([0, 50], ["b"]), ([50, 6], ["a"]), ([0, 4], []), ([50, 50], [])] as [([Int], [String])])
+    func aSiteIsNamedIfItFailsMuchMoreThanOthers(failed: [Int], named: [String]) throws {
+        #expect(try judge(failedAttempts: failed).compactMap(\.site) == named)
+    }
+
+    @Test func whatHarmsUsersComesFirst() throws {
+        let dead = mesh.replacing(#""b1","state":"alive""#, with: #""b1","state":"dead""#)
+        #expect(try judge(failedAttempts: [], seen: 100, mesh: dead).map(\.alert) == ["requestsFail", "nodeLost"])
+        #expect(try judge(failedAttempts: [], seen: 1, mesh: dead).map(\.alert) == ["nodeLost", nil])
+    }
+
+    @Test func aDrainedSiteIsNoReserve() throws {
+        let drained = mesh.replacing(
+            #""b1","state":"alive","draining":false"#, with: #""b1","state":"alive","draining":true"#)
+        #expect(
+            try judge(failedAttempts: [], mesh: drained).map(\.what) == [
+                "b/b1 is draining", "m is down to its last site, a",
+            ])
+    }
+
+    @Test func tablesWrapAndThenLeaveColumnsOut() {
+        var table = Table(["ID", "WHY", "ADDRESS"])
+        table.add(["req_1", "the server refused the connection twice", "mesh.example.org:8201"])
+        #expect(table.text(.plain, columns: nil).split(separator: "\n").count == 2)
+        let wrapped = table.text(.plain, columns: 52).split(separator: "\n")
+        #expect(wrapped.count == 3 && wrapped.allSatisfy { $0.count <= 52 } && wrapped[1].hasSuffix(":8201"))
+        #expect(table.text(.plain, columns: 40).hasSuffix("twice\n--wide adds ADDRESS\n"))
     }
 
     /// What a node sends must not draw on the terminal.

@@ -1,10 +1,22 @@
+import API
+
 /// What is wrong in a federation, as one node sees it: the worst first.
 struct MeshFindings {
     let mesh: TopologyAnswer
     let catalog: CatalogAnswer
     let health: HealthAnswer
+    /// The changes of each node and model, by site, node and model.
+    private let history: [[String?]: [StateChange]]
     /// Seconds since 1970, by the clock of the node that was asked.
-    let now: Int64
+    private let now: Int64
+
+    init(mesh: TopologyAnswer, catalog: CatalogAnswer, health: HealthAnswer, history: [StateChange] = []) {
+        self.mesh = mesh
+        self.catalog = catalog
+        self.health = health
+        self.history = Dictionary(grouping: history) { [$0.site, $0.node, $0.model] }
+        now = Lifetime.seconds(ofMoment: mesh.at) ?? 0
+    }
 
     /// Certificates renew themselves at half of their life, which is days: one that ends so soon did not.
     private static let certificateSeconds: (few: Int64, tooFew: Int64) = (48 * 3600, 12 * 3600)
@@ -17,34 +29,42 @@ struct MeshFindings {
 
     var all: [Finding] {
         let found = nodes + links + certificates + models + machines + lostClocks + versions
-        return found.filter { $0.level == .fail } + found.filter { $0.level != .fail }
+        func harm(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
+        return found.sorted { harm($0) > harm($1) }
     }
 
-    private struct Place {
+    /// When a node, or a model there, was last seen to go from working to not working.
+    func since(_ site: String, _ node: String, _ model: String? = nil) -> String? {
+        history[[site, node, model]]?.reversed().prefix { !["alive", "running", "stopped"].contains($0.state) }.last?.at
+    }
+
+    struct Place {
         let site: TopologyAnswer.Site
         let node: TopologyAnswer.Node
         var name: String { "\(site.site)/\(node.node)" }
         var isThere: Bool { node.state == "alive" || node.state == "suspect" }
     }
 
-    private var places: [Place] { mesh.sites.flatMap { site in site.nodes.map { Place(site: site, node: $0) } } }
+    var places: [Place] { mesh.sites.flatMap { site in site.nodes.map { Place(site: site, node: $0) } } }
 
     // MARK: Nodes and links
 
     private var nodes: [Finding] {
-        func about(_ level: Finding.Level, _ what: String, _ advice: String, where fits: (Place) -> Bool) -> [Finding] {
-            let names = places.filter(fits).map(\.name)
-            return names.isEmpty
-                ? [] : [Finding(level: level, name: "node", what: "\(names.listed) \(names.are) \(what)", advice: advice)]
-        }
-        return about(.fail, "dead", "requests go elsewhere; see whether the machine and meshnode run there") {
-            $0.node.state == "dead"
-        }
-            + about(.fail, "unreachable", "requests go elsewhere; look at the network between: meshnode doctor") {
-                $0.node.state == "unreachable"
+        places.compactMap { place in
+            let (site, node) = (place.site.site, place.node.node)
+            func finding(_ level: Finding.Level, _ what: String, _ advice: String) -> Finding {
+                Finding(level: level, name: "node", what: "\(place.name) is \(what)", advice: advice)
+                    .about(site: site, node: node, since: since(site, node), alert: level == .fail ? .nodeLost : nil)
             }
-            + about(.warn, "late to answer", "within seconds it is back, or out") { $0.node.state == "suspect" }
-            + about(.warn, "draining", "no requests are sent there until: meshnode undrain") { $0.node.draining }
+            switch place.node.state {
+            case "dead": return finding(.fail, "dead", "see whether the machine and meshnode run there")
+            case "unreachable": return finding(.fail, "unreachable", "look at the machine and the network: meshnode doctor")
+            case "suspect": return finding(.warn, "late to answer", "within seconds it is back, or out")
+            case "alive" where place.node.draining:
+                return finding(.warn, "draining", "no requests are sent there until: meshnode undrain")
+            default: return nil
+            }
+        }
     }
 
     private var links: [Finding] {
@@ -83,46 +103,10 @@ struct MeshFindings {
             let left = end > now ? "ends in \(Lifetime.text(seconds: end - now))" : "has ended"
             return Finding(
                 level: end - now < Self.certificateSeconds.tooFew ? .fail : .warn, name: "certificate",
-                what: "that of \(place.name) \(left)",
-                advice: "see that a registration authority is up, then: meshnode federation renew")
+                what: "the certificate of \(place.name) \(left)",
+                advice: "see that a registration authority is up, then: meshnode federation renew"
+            ).about(site: place.site.site, node: place.node.node)
         }
-    }
-
-    // MARK: Models
-
-    private var models: [Finding] {
-        let there = Set(places.filter(\.isThere).map(\.name))
-        return catalog.models.flatMap { model -> [Finding] in
-            let states = Set(model.sites.map(\.state))
-            let isHad = !states.isDisjoint(with: ["running", "starting", "queued", "stopped"])
-            // What a dead node had is not broken by itself.
-            let broken = model.sites.filter {
-                ["failed", "offline", "disconnected"].contains($0.state) && there.contains("\($0.site)/\($0.node)")
-            }
-            var found = broken.map { site in
-                let why = site.stateReason.map { ": \($0)" } ?? ""
-                return Finding(
-                    level: isHad ? .warn : .fail, name: "backend",
-                    what: "\(model.id) is \(site.state) at \(site.site)/\(site.node)\(why)",
-                    advice: "look at its server: meshnode doctor on that machine")
-            }
-            if !isHad {
-                found.append(
-                    .fail("model", "\(model.id) is to be had nowhere", "requests for it are refused until a site has it"))
-            } else if let line = line(for: model.id) {
-                found.append(.warn("model", line, "more sites, or more slots at one, would take them"))
-            }
-            return found
-        }
-    }
-
-    /// Of a model whose every slot is taken.
-    private func line(for id: String) -> String? {
-        let running = mesh.sites.flatMap(\.models).filter { $0.id == id && $0.state == "running" }
-        func sum(_ number: (TopologyAnswer.Model) -> Int?) -> Int { running.reduce(0) { $0 + (number($1) ?? 0) } }
-        let waiting = sum(\.waiting)
-        guard waiting > 0, sum(\.running) >= sum(\.slots) else { return nil }
-        return "\(id) is full: \(waiting) in line"
     }
 
     // MARK: Machines
@@ -142,7 +126,7 @@ struct MeshFindings {
                         "node", "\(node.name) is isolated: it serves its own users by its own models alone",
                         "when that is over: meshnode isolate --off, at that node"))
             }
-            if let requests = node.requests, let failures = node.failures, failures > 0 {
+            if node.inOutcomes != true, let requests = node.requests, let failures = node.failures, failures > 0 {
                 let last = node.lastFailure.map { ": \($0)" } ?? ""
                 found.append(
                     Finding(
@@ -156,7 +140,7 @@ struct MeshFindings {
                     Finding(
                         level: ahead.magnitude > Doctor.tooManySeconds ? .fail : .warn, name: "clock",
                         what:
-                            "that of \(node.name) is \(short(ahead.magnitude)) s \(ahead < 0 ? "behind" : "ahead of") this node's",
+                            "the clock of \(node.name) is \(short(ahead.magnitude)) s \(ahead < 0 ? "behind" : "ahead of") this node's",
                         advice: "set the wrong one right: meshnode doctor"))
             }
             if let free = node.stateFreeBytes, free < Doctor.fewBytes {
@@ -176,7 +160,7 @@ struct MeshFindings {
                         "tasks of \(node.name) wait \(short(seconds)) s until they are submitted to Globus Compute",
                         "see docs/globus-compute.md on its budget"))
             }
-            return found
+            return found.map { $0.about(site: node.site, node: node.node) }
         }
     }
 
@@ -189,7 +173,7 @@ struct MeshFindings {
         return Dictionary(reported.map { ($0.node, $0.aheadSeconds) }) { $1 }.sorted(by: <).map { node, seconds in
             let offset = Lifetime.text(seconds: Int64(min(seconds.magnitude, 1e12)))
             return .fail(
-                "clock", "that of \(node) is \(offset) \(seconds < 0 ? "behind" : "ahead"), too far for the mesh",
+                "clock", "the clock of \(node) is \(offset) \(seconds < 0 ? "behind" : "ahead"), too far for the mesh",
                 "set the wrong one right: timedatectl")
         }
     }
@@ -208,5 +192,4 @@ extension [String] {
     var listed: String {
         count <= 4 ? joined(separator: ", ") : "\(prefix(3).joined(separator: ", ")) and \(count - 3) more"
     }
-    var are: String { count == 1 ? "is" : "are" }
 }

@@ -1,0 +1,150 @@
+import Base
+public import Gossip
+
+/// How the requests for one model ended, at one site or in all.
+public struct RequestCounts: Codable, Sendable, Equatable {
+    public struct Key: Hashable, Sendable {
+        var model: String
+        var site: String?
+    }
+
+    public var model: String
+    /// nil: all requests for the model, including those that reached no site.
+    public var site: String?
+    public var answered = 0
+    /// Requests whose user got an error or a broken answer through no fault of their own.
+    public var failures = 0
+    /// Attempts that the site failed, even if another site then answered.
+    public var failedAttempts = 0
+    /// Users who saw a failure. A user counts once for each entry node.
+    public var users = 0
+    /// The message of the latest failure.
+    public var reason: String?
+    /// Seconds since 1970 of the first failure after a quarter of an hour without any.
+    public var since: UInt64?
+
+    static let reasonScalars = 200
+
+    public init(model: String, site: String? = nil) {
+        self.model = model
+        self.site = site
+    }
+
+    public var key: Key { Key(model: model, site: site) }
+
+    /// Adds the counts of another node, which may be nonsense.
+    public mutating func add(_ other: RequestCounts) {
+        for count in [\Self.answered, \.failures, \.failedAttempts, \.users] {
+            self[keyPath: count] += min(max(other[keyPath: count], 0), 1 << 40)
+        }
+        reason = reason ?? other.reason.map { String($0.unicodeScalars.prefix(Self.reasonScalars)) }
+        since = [since, other.since].compactMap(\.self).filter { $0 <= UInt32.max }.min()
+    }
+}
+
+/// Counts the requests that came to this node in the last quarter of an hour, by model and site.
+///
+/// Answers are counted from the journal, so only a failure takes the lock on an event loop. `now` is in monotonic nanoseconds.
+public final class RecentRequests: Sendable {
+    private struct Minute {
+        var answered = 0
+        var failures = 0
+        var failedAttempts = 0
+        var users: Set<Int> = []
+    }
+
+    private struct Series {
+        var minutes: [UInt64: Minute] = [:]
+        var trouble: (reason: String, since: UInt64)?
+
+        mutating func expire(at minute: UInt64) {
+            minutes = minutes.filter { $0.key + RecentRequests.minutes > minute }
+            if minutes.values.allSatisfy({ $0.failures + $0.failedAttempts == 0 }) { trouble = nil }
+        }
+    }
+
+    private struct State {
+        var minute: UInt64 = 0
+        var series: [RequestCounts.Key: Series] = [:]
+
+        mutating func advance(to now: UInt64) {
+            guard now / 60_000_000_000 > minute else { return }
+            minute = now / 60_000_000_000
+            for key in series.keys { series[key]?.expire(at: minute) }
+            series = series.filter { !$0.value.minutes.isEmpty }
+        }
+    }
+
+    /// Pairs of model and site. Further ones are not counted until others expire.
+    public static let seriesLimit = 1024
+    static let usersPerMinute = 256
+    private static let minutes: UInt64 = 15
+    private let state = Locked(State())
+
+    init() {}
+
+    /// Counts the answered requests among `records` that came to `entry`.
+    public func take(_ records: [RequestRecord], at entry: NodeID, now: UInt64) {
+        var run: (model: String, server: NodeID?, count: Int) = ("", nil, 0)
+        func flush() { if run.count > 0 { answered(run.model, at: run.server?.siteName, count: run.count, now: now) } }
+        for index in records.indices where records[index].outcome == .answered && records[index].entry == entry {
+            if records[index].model != run.model || records[index].server != run.server {
+                flush()
+                run = (records[index].model, records[index].server, 0)
+            }
+            run.count += 1
+        }
+        flush()
+    }
+
+    func answered(_ model: String, at site: String?, count: Int = 1, now: UInt64) {
+        update(model, nil, now: now) { $0.answered += count }
+        if site != nil { update(model, site, now: now) { $0.answered += count } }
+    }
+
+    /// - Parameter site: the site that is to blame, if any.
+    func failed(_ model: String, at site: String?, user: String, _ reason: String, now: UInt64) {
+        for place in Set([nil, site]) {
+            update(model, place, reason, now: now) {
+                $0.failures += 1
+                if $0.users.count < Self.usersPerMinute { $0.users.insert(user.hashValue) }
+            }
+        }
+    }
+
+    func attemptFailed(_ model: String, at site: String, _ reason: String, now: UInt64) {
+        update(model, site, reason, now: now) { $0.failedAttempts += 1 }
+    }
+
+    private func update(
+        _ model: String, _ site: String?, _ reason: String? = nil, now: UInt64, _ change: (inout Minute) -> Void
+    ) {
+        let key = RequestCounts.Key(model: model, site: site)
+        state.withLock { state in
+            state.advance(to: now)
+            guard state.series.count < Self.seriesLimit || state.series[key] != nil else { return }
+            change(&state.series[key, default: Series()].minutes[state.minute, default: Minute()])
+            guard let reason else { return }
+            let since = state.series[key]?.trouble?.since ?? Router.nowSeconds
+            state.series[key]?.trouble = (String(reason.unicodeScalars.prefix(RequestCounts.reasonScalars)), since)
+        }
+    }
+
+    public func counts(now: UInt64) -> [RequestCounts] {
+        let all = state.withLock { state in
+            state.advance(to: now)
+            return state.series
+        }
+        return all.map { key, series in
+            var counts = RequestCounts(model: key.model, site: key.site)
+            for minute in series.minutes.values {
+                counts.answered += minute.answered
+                counts.failures += minute.failures
+                counts.failedAttempts += minute.failedAttempts
+            }
+            counts.users = Set(series.minutes.values.flatMap(\.users)).count
+            (counts.reason, counts.since) = (series.trouble?.reason, series.trouble?.since)
+            return counts
+        }
+    }
+}
