@@ -255,7 +255,7 @@ public final class NodeAPI: HTTPHandler {
         case .openAPI: await call.json(OpenAPIDocument.text)
         case .console: await answerConsole(call)
         case .consoleFile: try await answerConsoleFile(call)
-        case .wellKnown: await call.json(wellKnown())
+        case .wellKnown: await call.json(wellKnown(call))
         case .protectedResource: await call.json(try protectedResource())
         case .keys: try await keys(call)
         case .projects: try await listProjects(call)

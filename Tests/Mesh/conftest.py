@@ -27,7 +27,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 # Files whose tests take longest. The last file to begin decides when all workers are done, so these begin first.
-LONGEST = ["test_console.py", "test_joining.py", "test_continue.py", "test_terminal.py", "test_cold.py", "test_gossip_hosts.py",
+LONGEST = ["test_connect.py", "test_findings.py", "test_returning.py", "test_bad_days.py",
+           "test_console.py", "test_joining.py", "test_continue.py", "test_terminal.py", "test_cold.py", "test_gossip_hosts.py",
            "test_rotation.py", "test_globus_faults.py", "test_batches.py", "test_openapi.py", "test_guides.py", "test_first.py",
            "test_blocks.py", "test_receipts.py", "test_anthropic.py"]
 

@@ -65,19 +65,32 @@ def test_idle_connections_lock_nobody_out(place: Place):
     assert place.log().count("descriptors are scarce") == 1 and "Too many open files" not in place.log()
 
 
+@pytest.mark.timeout(600)
 def test_a_log_that_nobody_reads_costs_lines(place: Place):
+    def read_up(process: subprocess.Popen) -> bytes:
+        """Until two new requests are in the log: the count follows the first line that finds room."""
+        text, requests = b"", []
+        while sum(request.encode() in text for request in requests) < 2:
+            requests.append(place.chat())
+            text += process.stderr.read() or b""
+        return text
+
     with subprocess.Popen([PROGRAM, "serve", "--config", place.configuration], stderr=subprocess.PIPE) as process:
         try:
             wait_for("the node", place.chat, SECONDS)
             # Each reload logs each of these mistakes.
             change(place, **{f"{'x' * 50}{number}": 1 for number in range(100)})
-            with httpx.Client(base_url=place.api, timeout=SECONDS) as client:
-                for _ in range(1500):
-                    process.send_signal(signal.SIGHUP)
-                    assert client.post("/v1/chat/completions", json={"model": "n" * 200},
-                                       headers=place.headers("user")).is_client_error
             os.set_blocking(process.stderr.fileno(), False)
-            wait_for("the count", lambda: place.chat() and b"lines were dropped" in process.stderr.read(), SECONDS)
+            with httpx.Client(base_url=place.api, timeout=SECONDS) as client:
+                # Signals that come close together count as one, so nobody knows how many fill the log.
+                for reloads in (1000, 4000, 16000):
+                    for _ in range(reloads):
+                        process.send_signal(signal.SIGHUP)
+                        assert client.post("/v1/chat/completions", json={"model": "n" * 200},
+                                           headers=place.headers("user")).is_client_error
+                    if b"lines were dropped" in read_up(process):
+                        return
+            pytest.fail("no line was dropped")
         finally:
             process.kill()
 

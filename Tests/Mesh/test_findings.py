@@ -9,23 +9,42 @@ import os
 import pathlib
 import re
 import signal
+import subprocess
+import termios
 import time
 from collections.abc import Iterator
 
 import httpx
 import pytest
 from browser import Browser, Page
-from harness import ROOT, Mesh, run
+from harness import PROGRAM, ROOT, Mesh
 from nodes import serving
 from processes import wait_for, wait_until_gone
 from test_batches import ended, line, submit
 from test_console import log_in, show
 from test_observability import Prometheus
 
+pytestmark = pytest.mark.timeout(900)
+
 SECONDS = 180
 BATCHES, LINES = 20, 10
 ALERTS = {("nodeLost", "cscs", None), ("nodeLost", "juelich", None), ("modelLost", None, "apertus-70b"),
           ("requestsFail", None, "deepseek-r1"), ("siteFails", "nersc", "qwen3-32b")}
+
+
+def on_terminal(*words: object, token: str = "") -> tuple[int, str]:
+    """A command's exit code and what it prints on 100 columns."""
+    ours, theirs = os.openpty()
+    termios.tcsetwinsize(theirs, (50, 100))
+    text = b""
+    with subprocess.Popen([PROGRAM, *words], stdout=theirs,
+                          env={**os.environ, "MESHNODE_TOKEN": token, "NO_COLOR": "1"}) as process:
+        os.close(theirs)
+        with contextlib.suppress(OSError):
+            while part := os.read(ours, 65536):
+                text += part
+    os.close(ours)
+    return process.returncode, text.decode().replace("\r", "")
 
 
 @dataclasses.dataclass
@@ -47,10 +66,9 @@ class Day:
         return {(one["alert"], one["site"], one["model"]): one for one in self.findings(site) if one["alert"]}
 
     def command(self, *words: str) -> str:
-        result = run(*words, "--node", self.mesh.node("argonne").api, token=self.mesh.tokens["operator"],
-                     environment={"COLUMNS": "100"})
-        assert result.returncode == 0, result
-        return result.stdout
+        code, text = on_terminal(*words, "--node", self.mesh.node("argonne").api, token=self.mesh.tokens["operator"])
+        assert code == 0, text
+        return text
 
     def configuration(self, site: str) -> pathlib.Path:
         return pathlib.Path(pathlib.Path(f"/proc/{self.mesh.node(site).pid}/cmdline").read_text().split("\0")[3])
@@ -119,8 +137,7 @@ def test_commands_agree_and_fit_100_columns(day: Day):
     commands = ["status", "top --once", "models", "history", "peers", "events --kind model", "route qwen3-32b",
                 "receipts --limit 5", "usage --by model,site", "batch list", "audit list", "federation members"]
     said = {command: day.command(*command.split()) for command in commands}
-    said["doctor"] = run("doctor", "--config", day.configuration("argonne"), environment={"COLUMNS": "100"},
-                         seconds=SECONDS).stdout
+    _, said["doctor"] = on_terminal("doctor", "--config", day.configuration("argonne"))
     for command in [*commands[:4], "doctor"]:
         print(f"\n$ meshnode {command}\n{said[command]}")
     # A path is never broken.

@@ -3,7 +3,7 @@ public import Transport
 
 /// Asks in turn who knows a token: the configuration, the API keys, Globus Auth.
 public final class AuthenticationChain: Authenticator {
-    private let tokens: Snapshot<StaticTokens>
+    let tokens: Snapshot<StaticTokens>
     private let keys: KeyStore?
     private let globus: GlobusUsers?
 

@@ -1,5 +1,7 @@
 import Gossip
 import Routing
+import Storage
+import Transport
 
 /// How people log in at this node.
 public struct LoginFacts: Sendable, Equatable {
@@ -29,13 +31,28 @@ public struct LoginFacts: Sendable, Equatable {
 extension NodeAPI {
     /// `GET /.well-known/meshnode`: what a client needs to know before it has a token. The scopes of the other sites are as
     /// their nodes tell in their signed records.
-    func wellKnown() -> String {
+    func wellKnown(_ call: HTTPCall) -> String {
+        let mesh = router.view.mesh
         let scopes = scopesBySite()
         return JSONWriter.object {
             $0.field("federation", facts.federation)
             $0.field("site", router.me.site)
             $0.field("node", router.me.node)
             $0.field("version", facts.software)
+            $0.field("draining", mesh[router.me]?.identity?.draining ?? false)
+            $0.field("dataRules", !facts.data.residency.isEmpty || !facts.data.assumed.isEmpty)
+            $0.field("proof", call.exchange.query("challenge").flatMap { proof(for: $0, call) })
+            $0.key("nodes")
+            $0.array { list in
+                for node in mesh.nodes {
+                    guard let api = node.identity?.api else { continue }
+                    list.object {
+                        $0.field("site", node.id.site)
+                        $0.field("node", node.id.node)
+                        $0.field("api", api)
+                    }
+                }
+            }
             $0.key("authentication")
             $0.object {
                 $0.field("methods", facts.login == nil ? ["bearer"] : ["bearer", "globus"])
@@ -54,6 +71,17 @@ extension NodeAPI {
                 }
             }
         }
+    }
+
+    /// A wrong challenge is a guess of a token, and is audited like one.
+    private func proof(for question: String, _ call: HTTPCall) -> String? {
+        let proof = (authenticator as? AuthenticationChain)?.tokens.current.proof(for: question, api: facts.apiURL)
+        if proof == nil {
+            facts.audit?.record(
+                .refusal, actor: clientAddress(call.exchange)?.host ?? "unknown", subject: "API: invalid_challenge",
+                detail: "a client asked about a token that is not known here")
+        }
+        return proof
     }
 
     private func scopesBySite() -> [SiteScope] {

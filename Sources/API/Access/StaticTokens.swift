@@ -11,6 +11,14 @@ public struct StaticTokens: Authenticator {
 
     func caller(_ token: UnsafeRawBufferPointer) -> Caller? { callers[Digest.sha256(token)] }
 
+    /// The answer to a `TokenChallenge`; nil if it is about none of these tokens.
+    func proof(for question: String, api: String) -> String? {
+        callers.keys.lazy.map {
+            TokenChallenge(digest: $0.bytes, api: api, nonce: String(decoding: question.utf8.prefix(32), as: UTF8.self))
+        }
+        .first { constantTimeEqual(Array($0.question.utf8), Array(question.utf8.prefix(97))) }?.proof
+    }
+
     public func identify(
         _ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?
     ) async -> Authentication {

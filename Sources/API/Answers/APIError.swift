@@ -1,5 +1,5 @@
-import Routing
-import Transport
+public import Routing
+public import Transport
 
 /// An error as a client is told of it, in OpenAI's shape.
 public struct APIError: Error, Sendable {
@@ -56,7 +56,7 @@ public struct APIError: Error, Sendable {
         if failure.kind.isQuota { isOfQuota(failure) }
     }
 
-    init(_ error: HTTPSyntaxError) {
+    public init(_ error: HTTPSyntaxError) {
         switch error.status {
         case 413: self.init(413, code: "request_too_large", error.reason)
         case 503: self.init(503, type: "server_error", code: "mesh_overloaded", error.reason, retryAfterSeconds: 2)
@@ -93,7 +93,7 @@ public struct APIError: Error, Sendable {
     }
 
     /// Answers with this error.
-    func send(_ sink: any ResponseSink, _ dialect: Dialect, fields: (any ResponseSink) -> Void) async {
+    public func send(_ sink: any ResponseSink, _ dialect: Dialect, fields: (any ResponseSink) -> Void) async {
         await sink.respond(status: status, contentType: "application/json", body: body(dialect)) {
             if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
             if let retryAfterMilliseconds { $0.field("Retry-After-Ms", retryAfterMilliseconds) }

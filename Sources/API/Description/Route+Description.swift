@@ -36,7 +36,11 @@ extension Route {
                 answer: ["object": .text, "data": [.named("Model")]])
         case .model:
             return Description(
-                .models, "One model", text: "By its id or an alias, `@SITE` behind it or not.", answer: .named("Model"))
+                .models, "One model", text: "By its id or an alias, `@SITE` behind it or not.",
+                query: [
+                    .init(name: "continues", text: "a site; `continuation` says how each site can go on with its answers")
+                ],
+                answer: .named("Model"))
 
         case .keys where method == .post:
             return Description(
@@ -340,7 +344,13 @@ extension Route {
             return Description(
                 .node, "What the console's page is made of", pathName: "file",
                 answers: ["text/css", "text/javascript", "image/svg+xml"].map { .init(type: $0, schema: .text) })
-        case .wellKnown: return Description(.node, "What a client needs to know before it has a token", answer: .wellKnown)
+        case .wellKnown:
+            return Description(
+                .node, "What a client needs to know before it has a token",
+                query: [
+                    .init(name: "challenge", text: "by `meshnode connect`: `proof` shows that the node knows a static token")
+                ],
+                answer: .wellKnown)
         case .protectedResource:
             return Description(
                 .node, "Who gives tokens for this node (RFC 9728)", text: "404 where nobody logs in.",

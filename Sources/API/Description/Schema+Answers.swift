@@ -214,7 +214,8 @@ extension Schema {
     ]
 
     static let wellKnown: Schema = [
-        "federation": .text, "site": .text, "node": .text, "version": .text,
+        "federation": .text, "site": .text, "node": .text, "version": .text, "draining": .boolean,
+        "dataRules": .boolean, "proof": .maybe(.text), "nodes": [["site": .text, "node": .text, "api": .text]],
         "authentication": [
             "methods": [.text], "authorizationServer": .maybe(.text), "scopes": [.anything],
             "session_required_policies": [.text],

@@ -8,7 +8,9 @@ extension NodeAPI {
         var needs = RequestNeeds(model: "")
         try admit(call.caller, &needs)
         let view = router.view
-        let showsAll = call.exchange.query("all") == "true"
+        guard let showsAll = Bool(call.exchange.query("all") ?? "false") else {
+            throw APIError(400, code: "invalid_parameter", parameter: "all", "all takes true or false")
+        }
         let text = JSONWriter.object { root in
             root.field("object", "list")
             root.key("data")
@@ -48,7 +50,7 @@ extension NodeAPI {
                 404, code: "model_not_found", parameter: "model", "no site that has \(routes.id) can be reached just now")
         }
         var writer = JSONWriter()
-        describe(routes, needs, isOfAnthropic: call.isOfAnthropic, &writer)
+        describe(routes, needs, isOfAnthropic: call.isOfAnthropic, continuing: call.exchange.query("continues"), &writer)
         await call.json(writer.text)
     }
 
@@ -57,7 +59,8 @@ extension NodeAPI {
     }
 
     private func describe(
-        _ routes: ModelRoutes, _ needs: RequestNeeds, isOfAnthropic: Bool, _ writer: inout JSONWriter
+        _ routes: ModelRoutes, _ needs: RequestNeeds, isOfAnthropic: Bool, continuing origin: String? = nil,
+        _ writer: inout JSONWriter
     ) {
         let usable = routes.candidates.filter {
             router.choice.policyExclusion(of: $0, for: needs) == nil && router.choice.block(on: $0, for: needs) == nil
@@ -82,6 +85,9 @@ extension NodeAPI {
                     list.object {
                         $0.field("site", site)
                         $0.field("state", places.bestState.rawValue)
+                        guard let origin else { return }
+                        $0.field(
+                            "continuation", places.continuation(of: routes.candidates.filter { $0.node.siteName == origin }))
                     }
                 }
             }

@@ -13,7 +13,9 @@ enum CommandName: String, CaseIterable, Sendable {
     case batchExport = "batch export"
     case batchImport = "batch import"
     case provenance, verify, peers, check, doctor
-    case login, token, logout, setup
+    case login, token, logout, setup, connect
+    case connectStatus = "connect status"
+    case connectStop = "connect stop"
     case keysCreate = "keys create"
     case keysList = "keys list"
     case keysRevoke = "keys revoke"
@@ -254,6 +256,14 @@ extension CommandSpecification {
             options: [.node, .federation, .json, .force]),
         CommandSpecification(
             name: .logout, summary: "revoke and delete the tokens of your logins", options: [.federation]),
+        CommandSpecification(
+            name: .connect, summary: "one local address for your tools, through the nearest node",
+            discussion:
+                "Holds your login and changes nodes when one fails. While it runs, setup configures clients for it. \(isYours)",
+            options: [.node, .tokenFile, .readyFile, .background]),
+        CommandSpecification(
+            name: .connectStatus, summary: "show its node, the login and recent requests", options: [.json, .wide]),
+        CommandSpecification(name: .connectStop, summary: "end it, and remove its service"),
         CommandSpecification(
             name: .setup, summary: "configure a coding agent or another client for a model",
             discussion:

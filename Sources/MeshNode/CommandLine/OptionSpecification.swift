@@ -55,6 +55,8 @@ extension OptionSpecification {
         name: "--site", value: .text, placeholder: "SITE", summary: "at this site alone")
     static let historyModel = OptionSpecification(
         name: "--model", value: .text, placeholder: "M", summary: "of this model alone")
+    static let background = OptionSpecification(
+        name: "--background", value: .flag, summary: "run as a systemd user service, or else detached")
     static let restart = OptionSpecification(name: "--restart", value: .flag, summary: "start a node again when it dies")
     static let state = OptionSpecification(
         name: "--state", value: .text, placeholder: "DIR",

@@ -22,15 +22,7 @@ struct CallerCredential: Sendable {
     /// The node to ask, and the token for it: from the file of `--token-file`, from MESHNODE_TOKEN, or of the stored login.
     static func find(_ invocation: Invocation) throws(CommandFailure) -> (node: String, CallerCredential) {
         let node = invocation.text(.node)
-        if let file = invocation.text(.tokenFile) {
-            do throws(TrustError) {
-                let token = SecretText.token(in: try SecretFile.read(file))
-                return (node ?? ownNode, CallerCredential(token: token, source: .given))
-            } catch { throw CommandFailure(exitCode: 1, message: error.message) }
-        }
-        if let token = Environment.value("MESHNODE_TOKEN") {
-            return (node ?? ownNode, CallerCredential(token: SecretText.token(in: Array(token.utf8)), source: .given))
-        }
+        if let token = try given(invocation) { return (node ?? ownNode, CallerCredential(token: token, source: .given)) }
         let store = try TokenStore.own()
         guard !(try store.read()).federations.isEmpty else {
             if let own = ofOperator(for: node) { return own }
@@ -42,6 +34,16 @@ struct CallerCredential: Sendable {
         if let warning = issued.warning { Output.note(warning) }
         let credential = CallerCredential(token: issued.token.accessToken, source: .login(issued.choice.federation))
         return (node ?? issued.choice.login.node, credential)
+    }
+
+    /// The token of `--token-file` or MESHNODE_TOKEN.
+    static func given(_ invocation: Invocation) throws(CommandFailure) -> String? {
+        guard let file = invocation.text(.tokenFile) else {
+            return Environment.value("MESHNODE_TOKEN").map { SecretText.token(in: Array($0.utf8)) }
+        }
+        do { return SecretText.token(in: try SecretFile.read(file)) } catch {
+            throw CommandFailure(exitCode: 1, message: error.message)
+        }
     }
 
     /// The operator's token of a node that was set up here, an authority first. It goes to that node's own address only.

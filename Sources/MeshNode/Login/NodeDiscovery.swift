@@ -14,10 +14,21 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
         }
     }
 
+    struct Node: Codable, Equatable, Sendable {
+        var site: String
+        var node: String
+        var api: String
+    }
+
     var federation: String
     var site: String
     var node: String
     var authentication: Authentication
+    // Earlier versions have none of these.
+    var nodes: [Node]?
+    var draining: Bool?
+    var dataRules: Bool?
+    var proof: String?
 
     static let path = "/.well-known/meshnode"
     /// Bytes of an answer, and sites and addresses that one may name.

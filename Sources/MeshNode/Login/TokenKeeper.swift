@@ -11,6 +11,8 @@ struct TokenKeeper {
         try AuthorizationServer(origin: login.authorizationServer, clientID: login.clientID).refresh(token, now: now)
     }
     var discover: (String) throws(CommandFailure) -> NodeDiscovery = NodeDiscovery.fetch
+    /// Gets a renewed token before it is stored, which may fail.
+    var onRenewal: (StoredToken) -> Void = { _ in }
 
     /// A token to be used now.
     struct Issued: Equatable {
@@ -37,6 +39,7 @@ struct TokenKeeper {
             choice.login = login
             if current != token && !current.needsRenewal(now: now()) { return Issued(choice: choice, token: current) }
             let (renewed, warning) = try renew(current, resource, choice)
+            onRenewal(renewed)
             choice.login.tokens[resource] = renewed
             logins.federations[choice.federation] = choice.login
             return Issued(choice: choice, token: renewed, warning: warning)

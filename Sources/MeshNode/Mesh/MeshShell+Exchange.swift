@@ -53,15 +53,45 @@ extension MeshShell {
         }
     }
 
-    func send(_ id: ExchangeID, _ contact: Contact, _ message: Message, timeoutSeconds: Double) async {
+    /// An exchange that times out has failed, but runs on for `lateSeconds` so that its connection is kept. If it were cut, nodes that are short of processor
+    /// time would spend all of it on handshakes that never finish.
+    func send(_ id: ExchangeID, _ contact: Contact, _ message: Message, timeoutSeconds: Double, lateSeconds: Double = 4)
+        async
+    {
+        let nanoseconds = UInt64(timeoutSeconds * 1e9)
+        guard lateExchanges[contact.address, default: 0] < Self.lateLimit else {
+            await Alarm(loop: pool.loop).sleep(nanoseconds: nanoseconds)
+            return fail(id, contact, TransportError(.timedOut, "earlier messages are still unanswered"))
+        }
+        var isLate = false
+        let timer = Ticker(loop: pool.loop, every: nanoseconds) {
+            isLate = true
+            self.lateExchanges[contact.address, default: 0] += 1
+            self.fail(id, contact, TransportError(.timedOut, "no answer in time"))
+            return false
+        }
+        defer {
+            timer.stop()
+            if isLate, let count = lateExchanges[contact.address] {
+                lateExchanges[contact.address] = count > 1 ? count - 1 : nil
+            }
+        }
         do throws(TransportError) {
-            let (peer, reply) = try await ask(contact, message, timeoutSeconds: timeoutSeconds)
+            let (peer, reply) = try await ask(contact, message, timeoutSeconds: timeoutSeconds + lateSeconds)
+            guard !isLate else { return }
             perform(
                 machine.onReply(exchange: id, reply, from: peer, now: now, wallSeconds: wallSeconds, authority: authority))
-        } catch {
-            gossipLog.failed(contact, error.message, isRefusal: error.isRefusal)
-            perform(machine.onExchangeFailed(id, now: now, wallSeconds: wallSeconds))
-        }
+            refreshView()
+            wakeForWork()
+        } catch { if !isLate { fail(id, contact, error) } }
+    }
+
+    /// Late exchanges with one address beyond which no further one is begun.
+    private static let lateLimit = 2
+
+    private func fail(_ id: ExchangeID, _ contact: Contact, _ error: TransportError) {
+        gossipLog.failed(contact, error.message, isRefusal: error.isRefusal)
+        perform(machine.onExchangeFailed(id, now: now, wallSeconds: wallSeconds))
         refreshView()
         wakeForWork()
     }

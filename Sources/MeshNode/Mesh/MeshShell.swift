@@ -42,6 +42,8 @@ actor MeshShell {
     let memory: MeshMemoryKeeper?
     let log: Logger
     let gossipLog: GossipLog
+    /// The number of exchanges that run on after their time, by address.
+    var lateExchanges: [String: Int] = [:]
     let audit: AuditLog
     let vouches: @Sendable (String) -> [String]?
     let narrowing: [String: [String]]
@@ -152,7 +154,7 @@ actor MeshShell {
         await memory?.keepNow(router.view, me: machine.me, nowSeconds: wallSeconds)
         let directives = machine.leave(now: now, wallSeconds: wallSeconds, authority: authority)
         for case .exchange(let id, let contact, let message, _) in directives {
-            await send(id, contact, message, timeoutSeconds: 1)
+            await send(id, contact, message, timeoutSeconds: 1, lateSeconds: 0)
         }
     }
 }

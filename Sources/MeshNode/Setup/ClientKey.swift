@@ -11,7 +11,8 @@ struct ClientKey {
     /// Beside the tokens of `meshnode login`.
     let path: String
 
-    init(directory: String) { path = "\(directory)/clients.env" }
+    /// - Parameter isLocal: the key of `meshnode connect`. It has its own file, so that clients set up for a node keep working.
+    init(directory: String, isLocal: Bool = false) { path = "\(directory)/\(isLocal ? "connect" : "clients").env" }
 
     /// The stored key where the node still takes it, or a new one.
     ///
@@ -28,13 +29,18 @@ struct ClientKey {
         let wanted = KeysCommand.Wanted(name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
         let answer = try user.get(KeysCommand.path, method: "POST", json: Array(try encode(wanted).utf8))
         let (made, key) = try KeysCommand.secret(answer)
+        try store(key)
+        return (key, "made, \(Self.words(made))")
+    }
+
+    func store(_ key: String) throws(CommandFailure) {
+        let text = try read()
         let start = text.isEmpty ? Array("# The key of your clients for MeshNode. In a shell: . \(path)\n".utf8) : text
         do throws(TrustError) {
             try SecretFile.makeDirectory(String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
             try SecretFile.write(
                 path, VariableSettings.merge([Setting(Self.variable, .text(key))], into: start, exported: true))
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
-        return (key, "made, \(Self.words(made))")
     }
 
     private func read() throws(CommandFailure) -> [UInt8] {

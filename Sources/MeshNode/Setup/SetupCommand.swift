@@ -11,16 +11,27 @@ enum SetupCommand {
         guard let home = Environment.value("HOME"), home.hasPrefix("/") else {
             throw CommandFailure(exitCode: 1, message: "HOME does not say where the client's configuration is")
         }
-        let user = try NodeClient(invocation)
+        let files = try ConnectFiles()
+        let local = invocation.text(.node) == nil ? files.running : nil
+        let user = if let local { try NodeClient(node: local.url, token: local.key) } else { try NodeClient(invocation) }
         let model = try decode(ModelsAnswer.Model.self, user.get("/v1/models/\(NodeClient.encoded(name))"))
-        let keys = ClientKey(directory: try TokenStore.own().directory)
+        let keys = ClientKey(directory: files.directory, isLocal: local != nil)
         var target = ClientTarget(
             node: user.node, model: name, contextTokens: model.context_tokens, capabilities: model.capabilities,
             variable: { Environment.value($0) }, home: home, keyFile: keys.path)
         for warning in client.warnings(target) { Output.note(warning) }
         if invocation.flag(.show) { return show(client, target) }
 
-        let (key, about) = try keys.ready(for: user, now: Int64(time(nil)))
+        let (key, about) =
+            if let local { (local.key, "that of meshnode connect") } else {
+                try keys.ready(for: user, now: Int64(time(nil)))
+            }
+        if var local {
+            try keys.store(key)
+            local.clientFiles = Set(local.clientFiles + [keys.path] + client.files(with: target, key: key).map(\.path))
+                .sorted()
+            try files.write(encode(local), to: files.addressFile)
+        }
         Output.write("key: \(about); kept in \(keys.path)\n")
         target.key = key
         // First the proof: a client that works is not pointed at a model that does not answer.

@@ -16,8 +16,10 @@ struct ChildProcess {
     /// - Parameters:
     ///   - output: file that takes its standard output and error; nil: ours.
     ///   - passing: variables that it gets although they hold secrets.
+    ///   - isDetached: it has a session of its own, and outlives this process.
     static func start(
-        _ name: String, _ program: String, _ arguments: [String], passing: [String] = [], output: String? = nil
+        _ name: String, _ program: String, _ arguments: [String], passing: [String] = [], output: String? = nil,
+        isDetached: Bool = false
     ) throws(CommandFailure) -> ChildProcess {
         var actions = posix_spawn_file_actions_t()
         posix_spawn_file_actions_init(&actions)
@@ -35,9 +37,12 @@ struct ChildProcess {
         sigemptyset(&none)
         posix_spawnattr_setsigmask(&attributes, &none)
         posix_spawnattr_setpgroup(&attributes, 0)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETPGROUP))
+        // POSIX_SPAWN_SETSID, which Glibc does not export.
+        let newSession: Int32 = 0x80
+        posix_spawnattr_setflags(
+            &attributes, Int16(POSIX_SPAWN_SETSIGMASK | (isDetached ? newSession : POSIX_SPAWN_SETPGROUP)))
         var variables = ProgramEnvironment.variables(passing: passing)
-        variables[parentVariable] = String(getpid())
+        variables[parentVariable] = isDetached ? nil : String(getpid())
         let argv = ([program] + arguments).map { strdup($0) } + [nil]
         let envp = variables.map { strdup("\($0.key)=\($0.value)") } + [nil]
         defer {

@@ -1,7 +1,7 @@
 import Gossip
 
 /// How a server is asked to go on with the text of an assistant.
-enum PrefixStyle: Sendable, Equatable {
+enum PrefixStyle: String, Sendable, Equatable {
     /// It goes on with a last message of role assistant by itself.
     case lastMessage
     /// It does so where `continue_final_message` asks for it.

@@ -29,6 +29,7 @@ enum PeersCommand {
                     ], [1: Ink(state: node.draining ? "draining" : node.state), 2: link.flatMap { Ink(state: $0.state) }])
             }
         }
+        table.mayOmitColumns = true
         return table.text(palette)
     }
 }

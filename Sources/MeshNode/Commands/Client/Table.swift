@@ -6,6 +6,9 @@ struct Table {
     /// Of each row, the inks of its cells by their column.
     private var inks: [[Int: Ink]] = [[:]]
 
+    /// Whether columns that do not fit are left out. Otherwise they follow below their row.
+    var mayOmitColumns = false
+
     init(_ header: [String]) { rows = [header] }
 
     mutating func add(_ row: [String], _ inks: [Int: Ink?] = [:]) {
@@ -25,7 +28,7 @@ struct Table {
 
     /// What a peer sent cannot move the cursor.
     ///
-    /// - Parameter columns: to fit these, long cells are wrapped, and then the last columns left out.
+    /// - Parameter columns: to fit these, long cells are wrapped, and then the last columns moved or left out.
     func text(_ palette: Palette, columns: Int? = Width.columns) -> String {
         let clean = rows.map { $0.map(Self.clean) }
         let widths = Self.widths(clean, within: columns ?? .max)
@@ -42,9 +45,12 @@ struct Table {
                 }
                 out += "\n"
             }
+            guard number > 0, !mayOmitColumns, row.count > widths.count else { continue }
+            let rest = zip(clean[0], row).dropFirst(widths.count).map { "\($0.lowercased()): \($1)" }.joined(separator: "; ")
+            out += rest.wrapped(at: columns.map { $0 - 4 }).map { "    \($0)\n" }.joined()
         }
         let missing = clean[0].dropFirst(widths.count).joined(separator: ", ")
-        return missing.isEmpty ? out : out + palette.paint("--wide adds \(missing)", .faint) + "\n"
+        return missing.isEmpty || !mayOmitColumns ? out : out + palette.paint("--wide adds \(missing)", .faint) + "\n"
     }
 
     /// The widths of as many columns as fit.

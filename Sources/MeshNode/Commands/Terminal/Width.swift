@@ -8,14 +8,14 @@ enum Width {
     /// nil: a line for each row, however long, as programs at the end of a pipe expect.
     static var columns: Int? { limit.withLock { $0 } }
 
-    /// Fits a command that has `--wide`, and was run without it, to `COLUMNS` or to the terminal.
+    /// Fits a command that has `--wide`, and was run without it, to the terminal. `COLUMNS` is not read: scripts inherit it.
     static func choose(for invocation: Invocation) {
         let command = CommandSpecification.all.first { $0.name == invocation.command }
         guard command?.options.contains(where: { $0.name == OptionSpecification.wide.name }) == true, !invocation.flag(.wide)
         else { return }
         var size = winsize()
         _ = ioctl(1, UInt(TIOCGWINSZ), &size)
-        let columns = Environment.value("COLUMNS").flatMap { Int($0) } ?? Int(size.ws_col)
+        let columns = Int(size.ws_col)
         if columns > 0 { limit.withLock { $0 = max(columns, 40) } }
     }
 }

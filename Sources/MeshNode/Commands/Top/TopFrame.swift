@@ -119,6 +119,7 @@ struct TopFrame: Encodable, Equatable, Sendable {
                 ],
                 [4: row.failuresPerSecond > 0 ? .bad : nil, 7: row.waiting > 0 ? .doubt : nil])
         }
+        table.mayOmitColumns = true
         if Width.columns != nil { table.moveToEnd(5...6) }
         var worst = findings.prefix(Self.findingsShown).map { $0.text(palette) }.joined()
         if findings.count > Self.findingsShown {

@@ -130,6 +130,8 @@ private func findings(replacing old: String = "", with new: String = "") throws 
         #expect(table.text(.plain, columns: nil).split(separator: "\n").count == 2)
         let wrapped = table.text(.plain, columns: 52).split(separator: "\n")
         #expect(wrapped.count == 3 && wrapped.allSatisfy { $0.count <= 52 } && wrapped[1].hasSuffix(":8201"))
+        #expect(table.text(.plain, columns: 40).hasSuffix("twice\n    address: mesh.example.org:8201\n"))
+        table.mayOmitColumns = true
         #expect(table.text(.plain, columns: 40).hasSuffix("twice\n--wide adds ADDRESS\n"))
     }
 

@@ -1,0 +1,119 @@
+import Glibc
+import Transport
+
+/// `meshnode connect`: one local address for the whole federation.
+enum ConnectCommand {
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let files = try ConnectFiles()
+        try files.prepare()
+        let given = try CallerCredential.given(invocation)
+        if invocation.flag(.background) {
+            Signals.unblock()
+            if !files.isLocked {
+                try ConnectService(files: files).start(node: federation(invocation, given, files).homeURL, token: given)
+            }
+            let (address, status) = try ask(files)
+            return try announce(address, status, invocation, files)
+        }
+        // Login nodes limit the size of files: a write then fails, as on a full disk.
+        signal(SIGXFSZ, SIG_IGN)
+        let lock = try FileLock.take(
+            files.ofThisMachine("lock"), seconds: 1, held: "meshnode connect runs already; see: meshnode connect status")
+        let federation = try federation(invocation, given, files)
+        let (address, socket) = try files.listen()
+        guard let worker = try? Worker(index: 0), worker.start() else {
+            throw CommandFailure(exitCode: 1, message: "no event loop can be started: look at ulimit -u and -n")
+        }
+        let tokens = ConnectTokens(given: given, store: try TokenStore.own(), federation: federation.name)
+        let connector = Connector(address, federation, tokens, files, on: worker)
+        let status = Blocking.run {
+            await worker.serve(socket, HTTPService(handler: connector))
+            return await worker.run { await connector.status(on: $0) }
+        }
+        try announce(address, status, invocation, files)
+        withExtendedLifetime(lock) { while Signals.wait() == SIGCHLD {} }
+    }
+
+    /// The federation as it is remembered. Only the first time must the first node answer, and accept the user.
+    private static func federation(_ invocation: Invocation, _ given: String?, _ files: ConnectFiles) throws(CommandFailure)
+        -> KnownFederation
+    {
+        let known = files.federation
+        let login = given == nil ? try? TokenStore.own().read().choose(node: nil, federation: nil) : nil
+        guard let named = invocation.text(.node) ?? login?.login.node ?? known?.homeURL else {
+            throw CommandFailure(exitCode: 2, message: "connect: name a first node with --node URL, or run meshnode login")
+        }
+        let url = try NodeClient(node: named, token: given).node
+        if let known, known.homeURL == url { return known }
+        let found = try NodeDiscovery.fetch(url)
+        var token = given
+        if token == nil { token = try TokenKeeper(store: .own()).token(node: url, federation: nil).token.accessToken }
+        let client = try NodeClient(node: url, token: token)
+        let answer = try client.fetch("/v1/models")
+        guard answer.status != 401 else { throw CommandFailure(exitCode: 1, message: client.explain(answer)) }
+        let federation = KnownFederation(
+            name: found.federation, homeURL: url, homeSite: found.site, hasDataRules: found.dataRules ?? true,
+            nodes: [NodeDiscovery.Node(site: found.site, node: found.node, api: url)]
+                + (found.nodes ?? []).prefix(NodeChooser.nodesLimit))
+        try files.write(encode(federation), to: files.federationFile)
+        return federation
+    }
+
+    private static func announce(
+        _ address: LocalAddress, _ status: ConnectStatus, _ invocation: Invocation, _ files: ConnectFiles
+    ) throws(CommandFailure) {
+        Output.note(
+            "\(status.headline)\nConfigure a tool: meshnode setup CLIENT --model MODEL. The key is in \(files.addressFile).")
+        guard let path = invocation.text(.readyFile) else { return }
+        try files.write(encode(["url": address.url, "key": address.key, "node": status.node]), to: path)
+    }
+
+    static func ask(_ files: ConnectFiles) throws(CommandFailure) -> (LocalAddress, ConnectStatus) {
+        guard let address = files.running else {
+            throw CommandFailure(
+                exitCode: 1, message: "meshnode connect does not run; start it: meshnode connect --background")
+        }
+        let client = try NodeClient(node: address.url, token: address.key, timeoutSeconds: 60)
+        return (address, try decode(ConnectStatus.self, client.get(ConnectStatus.path)))
+    }
+
+    static func status(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let (_, status) = try ask(ConnectFiles())
+        if invocation.flag(.json) { return Output.write(try encode(status)) }
+        var nodes = Table(["NODE", "ROUND TRIP", "STATE", "ADDRESS"])
+        for node in status.nodes {
+            nodes.add([node.node, short(node.roundTripMilliseconds, unit: " ms"), node.state, node.url])
+        }
+        var requests = Table(["TIME", "REQUEST", "NODE", "STATUS", "TRIES", "TOOK"])
+        for one in status.requests {
+            requests.add([
+                Lifetime.moment(one.at), one.model ?? one.path, one.node ?? "-", "\(one.status)", "\(one.tries)",
+                "\(one.milliseconds) ms",
+            ])
+        }
+        Output.write(
+            "\(status.headline)\nlogin: \(Quoting.cut(status.login, scalars: 500))\n\n\(nodes.text(.output))"
+                + (requests.isEmpty ? "" : "\n" + requests.text(.output)))
+    }
+
+    static func stop() throws(CommandFailure) {
+        Signals.unblock()
+        let files = try ConnectFiles()
+        let wasRunning = files.isLocked
+        ConnectService(files: files).remove()
+        if files.isLocked {
+            kill(try ask(files).1.pid, SIGTERM)
+            _ = try FileLock.take(
+                files.ofThisMachine("lock"), seconds: 10, held: "meshnode connect has not ended within 10 s")
+        }
+        Output.write(wasRunning ? "stopped\n" : "meshnode connect was not running\n")
+    }
+}
+
+extension ConnectStatus {
+    fileprivate var headline: String {
+        "\(url) speaks for \(Quoting.cut(federation))"
+            + (node.map { ", through \(Quoting.cut($0))" } ?? "; no node answers just now")
+    }
+}

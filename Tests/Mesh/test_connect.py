@@ -1,0 +1,258 @@
+"""`meshnode connect`: one local address, whatever becomes of nodes, the network and the login."""
+
+import concurrent.futures
+import contextlib
+import functools
+import http.server
+import json
+import os
+import pathlib
+import signal
+import socket
+import subprocess
+import threading
+from collections.abc import Iterator
+
+import anthropic
+import httpx
+import openai
+import pytest
+from globus import settings
+from globus_emulation import emulation
+from harness import Mesh, Node, write_topology
+from processes import wait_for, wait_until_gone
+from sites import DAY, Clock
+from test_batches import line
+from test_login_commands import User, page_of
+
+pytestmark = pytest.mark.timeout(400)
+
+SECONDS = 60
+MESSAGES = [{"role": "user", "content": "Hello."}]
+
+
+class Local:
+    """A running `meshnode connect`, as its ready file describes it."""
+
+    def __init__(self, user: User):
+        self.user = user
+        ready = json.loads((user.home / "local.json").read_text())
+        self.url, self.key, self.first = ready["url"], ready["key"], ready["node"]
+        self.http = httpx.Client(base_url=self.url, headers={"Authorization": f"Bearer {self.key}"}, timeout=SECONDS)
+        self.openai = openai.OpenAI(base_url=f"{self.url}/v1", api_key=self.key, max_retries=0, timeout=SECONDS)
+        self.anthropic = anthropic.Anthropic(base_url=self.url, api_key=self.key, max_retries=0)
+
+    def chat(self, model: str = "quick", **fields: object) -> httpx.Response:
+        return self.http.post("/v1/chat/completions",
+                              json={"model": model, "messages": MESSAGES, "max_tokens": 4, **fields})
+
+    def entry(self, model: str = "quick") -> str:
+        answer = self.chat(model)
+        assert answer.is_success, answer.text
+        return answer.headers["x-mesh-entry"].partition("/")[0]
+
+    def status(self) -> dict:
+        return json.loads(self.user.succeed("connect", "status", "--json").stdout)
+
+    def states(self) -> dict[str, str]:
+        return {node["node"].partition("/")[0]: node["state"] for node in self.status()["nodes"]}
+
+
+@contextlib.contextmanager
+def connected(user: User, *options: str) -> Iterator[Local]:
+    user.succeed("connect", "--background", "--ready-file", user.home / "local.json", *options)
+    try:
+        yield Local(user)
+    finally:
+        assert user.succeed("connect", "stop").stdout == "stopped\n"
+
+
+@pytest.fixture
+def user(tmp_path: pathlib.Path) -> User:
+    one = User(tmp_path)
+    # Out of reach of the developer's own systemd.
+    one.environment |= {"XDG_RUNTIME_DIR": str(tmp_path), "DBUS_SESSION_BUS_ADDRESS": f"unix:path={tmp_path}/none"}
+    return one
+
+
+@pytest.fixture
+def sites(tmp_path: pathlib.Path, user: User) -> Iterator[Mesh]:
+    with Mesh(write_topology("connect.json5", tmp_path), tmp_path) as mesh:
+        user.environment["MESHNODE_TOKEN"] = mesh.tokens["user"]
+        yield mesh
+
+
+@pytest.fixture
+def local(sites: Mesh, user: User) -> Iterator[Local]:
+    with connected(user, "--node", sites.node("alpha").api) as one:
+        yield one
+
+
+def test_both_dialects_and_files(local: Local):
+    assert local.first
+    assert local.openai.chat.completions.create(model="quick", messages=MESSAGES, max_tokens=4).choices
+    with local.anthropic.messages.stream(model="quick", messages=MESSAGES, max_tokens=4) as stream:
+        assert stream.get_final_text()
+    assert list(local.openai.responses.create(model="quick", input="Hi.", stream=True))[-1].response.output
+    content = "\n".join(line(number, user="x" * 100_000) for number in range(30)).encode()
+    file = local.openai.files.create(file=("large.jsonl", content), purpose="batch")
+    assert local.openai.files.content(file.id).content == content
+    assert local.chat("nothing").json()["error"]["code"] == "model_not_found"
+    assert local.status()["requests"][0]["status"] == 404
+    assert "quick" in local.user.succeed("connect", "status").stdout
+
+
+def test_the_key_is_good_for_its_user_on_this_machine(sites: Mesh, local: Local):
+    assert httpx.get(f"{local.url}/v1/models").status_code == 401
+    assert local.http.get(f"{sites.nodes[0].api}/v1/models").status_code == 401
+    assert local.http.post("/v1/keys", json={"name": "out"}).status_code == 404
+    assert local.http.get("/mesh/topology").status_code == 404
+    assert "runs already" in local.user.fail("connect")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+def test_another_user_is_refused_even_with_the_key(local: Local):
+    said = subprocess.check_output(["curl", "-s", "-H", "@-", f"{local.url}/v1/models"], user=65534,
+                                   input=f"Authorization: Bearer {local.key}", text=True)
+    assert json.loads(said)["error"]["code"] == "other_user"
+
+
+def test_a_thousand_requests_while_each_node_is_killed(tmp_path: pathlib.Path, user: User):
+    def pid(node: Node) -> int:
+        return int(subprocess.check_output(["pgrep", "-f", f"serve --config {mesh.state}/.*{node.site}"]))
+
+    def is_whole() -> bool:
+        return all(list(mesh.states(node, "quick").values()) == ["running"] * 3 for node in mesh.nodes)
+
+    with Mesh(write_topology("connect.json5", tmp_path), tmp_path, restarts=True) as mesh:
+        user.environment["MESHNODE_TOKEN"] = mesh.tokens["user"]
+        with connected(user, "--node", mesh.nodes[0].api) as local, concurrent.futures.ThreadPoolExecutor(4) as pool:
+            for victim in [mesh.node(local.entry()), *mesh.nodes]:
+                answers = [pool.submit(local.chat) for _ in range(250)]
+                answers[100].result()
+                os.kill(pid(victim), signal.SIGKILL)
+                assert [answer.result().text for answer in answers if answer.result().is_error] == []
+                wait_for("it is back", is_whole, SECONDS)
+
+
+def test_it_leaves_a_node_that_drains_or_refuses_the_user(sites: Mesh, local: Local):
+    drained = local.entry()
+    sites.post(sites.node(drained), "/mesh/drain", "operator").raise_for_status()
+    wait_for("another node", lambda: local.entry() != drained, SECONDS)
+    strict = local.entry()
+    block = {"kind": "key", "subject": "user", "reason": "a test"}
+    httpx.post(f"{sites.node(strict).api}/mesh/blocks", headers=sites.headers("operator"), json=block).raise_for_status()
+    assert local.entry() != strict
+    assert local.states()[strict] == "refuses this user"
+
+
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["node dies", "network is silent"])
+def test_a_stream_goes_on_at_another_node(sites: Mesh, local: Local, how: signal.Signals):
+    request = {"model": "slow", "messages": MESSAGES, "max_tokens": 40, "temperature": 0}
+    whole = local.openai.chat.completions.create(**request).choices[0].message.content
+    stream = local.openai.chat.completions.create(**request, stream=True, extra_headers={"Mesh-Resume": "continue"})
+    victim = sites.node(stream.response.headers["x-mesh-entry"].partition("/")[0])
+    chunks = [next(stream) for _ in range(5)]
+    os.kill(victim.pid, how)
+    chunks += stream
+    assert "".join(chunk.choices[0].delta.content or "" for chunk in chunks) == whole
+    assert len({chunk.id for chunk in chunks}) == 1 and local.status()["requests"][0]["tries"] > 1
+
+
+def test_any_other_stream_says_that_it_broke(sites: Mesh, local: Local):
+    stream = local.anthropic.messages.create(model="slow", messages=MESSAGES, max_tokens=200, stream=True)
+    next(stream)
+    sites.kill(sites.node(stream.response.headers["x-mesh-entry"].partition("/")[0]))
+    with pytest.raises(anthropic.APIStatusError, match="mesh_stream_interrupted"):
+        list(stream)
+
+
+def test_a_captive_portal_gets_no_token(tmp_path: pathlib.Path, sites: Mesh, user: User):
+    seen = []
+
+    class Portal(http.server.SimpleHTTPRequestHandler):
+        def send_head(self):
+            seen.append(self.path + str(self.headers))
+            return self.list_directory(self.directory)
+
+    with connected(user, "--node", sites.node("alpha").api):
+        sites.kill(sites.node("alpha"))
+    wait_until_gone([sites.node("alpha").pid], SECONDS)
+    place = "127.0.0.1", httpx.URL(sites.node("alpha").api).port
+    with http.server.ThreadingHTTPServer(place, functools.partial(Portal, directory=tmp_path)) as portal:
+        threading.Thread(target=portal.serve_forever, daemon=True).start()
+        with connected(user) as local:
+            assert local.entry() != "alpha"
+            for site in ("beta", "gamma"):
+                sites.kill(sites.node(site))
+            answer = local.chat()
+            assert answer.status_code == 503 and "login in a browser" in answer.text
+        portal.shutdown()
+    assert seen and sites.tokens["user"] not in "".join(seen)
+
+
+def test_a_token_and_data_stay_where_they_belong(sites: Mesh, user: User):
+    with connected(user, "--node", sites.node("gamma").api) as local:
+        assert "data rules of gamma" in local.states()["alpha"]
+        sites.kill(sites.node("gamma"))
+        assert local.chat().status_code == 503
+    alpha = sites.node("alpha").api
+    user.environment["MESHNODE_TOKEN"] = user.succeed("keys", "create", "mine", "--node", alpha).stdout.strip()
+    with connected(user, "--node", alpha) as local:
+        assert local.states()["beta"] == "it does not know this token" and local.entry() == "alpha"
+    assert "does not know this token" in user.fail("connect", "--node", sites.node("beta").api)
+
+
+def test_the_port_is_kept_unless_somebody_has_taken_it(sites: Mesh, user: User):
+    def configured() -> str:
+        return "".join(path.read_text() for path in user.home.glob(".config/*/*")
+                       if path.suffix in (".yaml", ".json", ".env") and path.name != "connect.json")
+
+    with connected(user, "--node", sites.nodes[0].api) as first:
+        user.succeed("setup", "llm", "--model", "quick")
+    with connected(user) as second:
+        assert (second.url, second.key) == (first.url, first.key) and first.url in configured()
+    with socket.create_server(("127.0.0.1", httpx.URL(first.url).port)), connected(user) as third:
+        assert third.chat().is_success and third.url in configured() and third.key in configured()
+        assert first.url not in configured() and first.key not in configured()
+
+
+def test_the_login_is_renewed_until_it_ends(tmp_path: pathlib.Path, user: User, monkeypatch: pytest.MonkeyPatch):
+    world, laptop = Clock(tmp_path, name="world"), Clock(tmp_path, name="laptop")
+    user.environment |= laptop.environment
+    for name, value in world.environment.items():
+        monkeypatch.setenv(name, value)
+    people = settings([])
+    (tmp_path / "secret").touch(0o600)
+    (tmp_path / "secret").write_text(people["clients"][0]["secret"])
+    with emulation(tmp_path, endpoints=[], **people) as globus, Mesh(
+            write_topology("globus-login.json5", tmp_path, GLOBUS=globus.url, SECRET=tmp_path / "secret"),
+            tmp_path) as mesh:
+
+        def log_in(site: str) -> None:
+            process = user.start("login", "--node", mesh.node(site).api)
+            code = httpx.get(page_of(process), headers={"Accept": "application/json"}).json()["code"]
+            process.communicate(f"{code}\n", timeout=SECONDS)
+
+        log_in("alpha")
+        with connected(user) as local:
+            mesh.post(mesh.node("alpha"), "/mesh/drain", "operator").raise_for_status()
+            wait_for("beta, with its own token", lambda: local.entry("guarded") == "beta", SECONDS)
+            mesh.kill(mesh.node("beta"))
+            assert local.http.get("/v1/models").is_success
+            # First by a laptop's clock that has stood still.
+            for clock in (world, laptop):
+                before = user.stored()
+                clock.set(3 * DAY)
+                assert local.http.get("/v1/models").is_success and user.stored() != before
+            # No file can be written, as on a full disk.
+            subprocess.run(["prlimit", "--fsize=0:", "--pid", str(local.status()["pid"])], check=True)
+            before = user.stored()
+            laptop.set(6 * DAY)
+            assert local.http.get("/v1/models").is_success and user.stored() == before
+            user.succeed("logout")
+            laptop.set(9 * DAY)
+            with pytest.raises(anthropic.AuthenticationError, match="meshnode login --node"):
+                local.anthropic.messages.create(model="open", messages=MESSAGES, max_tokens=4)
+            log_in("alpha")
+            wait_for("the new login", lambda: local.http.get("/v1/models").is_success, SECONDS)
