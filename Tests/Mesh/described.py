@@ -14,6 +14,8 @@ EXAMPLES = 4  # of each operation, right ones and wrong ones each
 # What else operators change would take the node, or what it keeps, from the tests that share it.
 HARMLESS = {"invites", "federationStatements", "unblock"}
 ENDLESS = {"events"}
+# Any text is a valid filter, so there is no wrong request.
+FILTERS_ONLY = {"history"}
 VALUES = {"model": ["common", "stub-chat", "stub-embeddings", "stub-media"], "Mesh-Site": ["alpha, beta, gamma"],
           "Mesh-Require": ["variant=any"], "Mesh-Deadline": [20]}
 
@@ -44,7 +46,7 @@ def ask_all(url: str, headers: dict, document: dict) -> tuple[collections.Counte
         if entry["x-role"] == "operator" and operation.method != "get" and entry["operationId"] not in HARMLESS:
             continue
         problems += ask(url, headers, operation, GenerationMode.POSITIVE, statuses)
-        if "parameters" in entry or "requestBody" in entry:
+        if ("parameters" in entry or "requestBody" in entry) and entry["operationId"] not in FILTERS_ONLY:
             problems += ask(url, headers, operation, GenerationMode.NEGATIVE, statuses)
     return statuses, problems
 

@@ -245,7 +245,7 @@ def test_a_token_file_is_read_again(site: Pair):
     assert "token\"" not in site.log.read_text() and "the-second-token" not in site.log.read_text()
 
 
-def test_a_file_that_others_can_read_ends_the_start(tmp_path: pathlib.Path, gateway: FirstGateway):
+def test_a_file_that_others_can_read_is_not_used(tmp_path: pathlib.Path, gateway: FirstGateway):
     token = write_secret(tmp_path / "token", "t" * 20)
     token.chmod(0o644)
     authority = Authority(FEDERATION, tmp_path / "trust")
@@ -254,8 +254,8 @@ def test_a_file_that_others_can_read_ends_the_start(tmp_path: pathlib.Path, gate
             "id": "m", "backend": {"kind": "first", "url": gateway.url, "cluster": CLUSTER, "framework": FRAMEWORK,
                                    "tokenFile": str(token)}}])
     with serving(configuration) as (process, log):
-        assert process.wait(SECONDS) == 1
-        assert "chmod 600" in log.read_text()
+        wait_for("the advice", lambda: "chmod 600" in log.read_text(), SECONDS)
+        assert process.poll() is None
 
 
 def test_a_program_tells_the_token(tmp_path: pathlib.Path):
