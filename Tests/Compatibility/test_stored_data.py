@@ -7,18 +7,16 @@ names and values to look for.
 import dataclasses
 import json
 import pathlib
-import shutil
-import subprocess
 import tarfile
 import time
 from collections.abc import Iterator
 
 import httpx
 import pytest
-from sites import COMPILER, Clock
 from harness import run
 from nodes import serving
 from processes import free_port, wait_for
+from sites import COMPILER, Clock
 
 HERE = pathlib.Path(__file__).parent
 READY_SECONDS = 60

@@ -50,7 +50,8 @@ class Site:
             self.run("federation", "create", "lab", "--directory", parent / "lab", "--site", name,
                      "--node-directory", self.folder, *self.options)
         self.token = (self.folder / "operator.token").read_text().strip()
-        self.client = httpx.Client(base_url=self.api, headers={"Authorization": f"Bearer {self.token}"}, timeout=SECONDS)
+        self.client = httpx.Client(base_url=self.api, headers={"Authorization": f"Bearer {self.token}"},
+                                   timeout=SECONDS)
 
     def __enter__(self) -> "Site":
         return self
@@ -82,7 +83,8 @@ class Site:
             self.process = subprocess.Popen(
                 [PROGRAM, "serve", "--config", self.configuration], stdin=subprocess.DEVNULL, stdout=output,
                 stderr=output, env={**os.environ, **self.clock.environment})
-        wait_for(f"{self.name} listens", lambda: self.process.poll() is not None or self.client.get("/healthz"), SECONDS)
+        wait_for(f"{self.name} listens", lambda: self.process.poll() is not None or self.client.get("/healthz"),
+                 SECONDS)
         assert self.process.poll() is None, self.log.read_text()[-2000:]
         return self
 

@@ -141,7 +141,8 @@ def test_it_leaves_a_node_that_drains_or_refuses_the_user(sites: Mesh, local: Lo
     wait_for("another node", lambda: local.entry() != drained, SECONDS)
     strict = local.entry()
     block = {"kind": "key", "subject": "user", "reason": "a test"}
-    httpx.post(f"{sites.node(strict).api}/mesh/blocks", headers=sites.headers("operator"), json=block).raise_for_status()
+    httpx.post(f"{sites.node(strict).api}/mesh/blocks", headers=sites.headers("operator"),
+               json=block).raise_for_status()
     assert local.entry() != strict
     assert local.states()[strict] == "refuses this user"
 
@@ -229,12 +230,12 @@ def test_the_login_is_renewed_until_it_ends(tmp_path: pathlib.Path, user: User, 
             write_topology("globus-login.json5", tmp_path, GLOBUS=globus.url, SECRET=tmp_path / "secret"),
             tmp_path) as mesh:
 
-        def log_in(site: str) -> None:
-            process = user.start("login", "--node", mesh.node(site).api)
+        def log_in() -> None:
+            process = user.start("login", "--node", mesh.node("alpha").api)
             code = httpx.get(page_of(process), headers={"Accept": "application/json"}).json()["code"]
             process.communicate(f"{code}\n", timeout=SECONDS)
 
-        log_in("alpha")
+        log_in()
         with connected(user) as local:
             mesh.post(mesh.node("alpha"), "/mesh/drain", "operator").raise_for_status()
             wait_for("beta, with its own token", lambda: local.entry("guarded") == "beta", SECONDS)
@@ -254,5 +255,5 @@ def test_the_login_is_renewed_until_it_ends(tmp_path: pathlib.Path, user: User, 
             laptop.set(9 * DAY)
             with pytest.raises(anthropic.AuthenticationError, match="meshnode login --node"):
                 local.anthropic.messages.create(model="open", messages=MESSAGES, max_tokens=4)
-            log_in("alpha")
+            log_in()
             wait_for("the new login", lambda: local.http.get("/v1/models").is_success, SECONDS)

@@ -152,9 +152,7 @@ def test_commands_agree_and_fit_100_columns(day: Day):
 def test_one_alert_for_each_cause(day: Day):
     def active() -> list[tuple[str, str]]:
         labels = [alert["labels"] for alert in day.prometheus.ask("alerts")["alerts"]]
-        # The certificates of `up` are short-lived.
-        return sorted((one["alertname"], one.get("site") or one.get("model") or one["instance"]) for one in labels
-                      if "Certificate" not in one["alertname"])
+        return sorted((one["alertname"], one.get("site") or one.get("model") or one["instance"]) for one in labels)
 
     expected = [("MeshNodeModelAway", "apertus-70b"), ("MeshNodePeersAway", "cscs"), ("MeshNodePeersAway", "juelich"),
                 ("MeshNodeRequestsFail", "deepseek-r1"), ("MeshNodeSiteFails", "nersc")]

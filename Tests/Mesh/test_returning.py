@@ -73,7 +73,8 @@ def test_past_the_limit_the_command_in_the_log_helps(home: Site, member: Site):
 
 
 @pytest.mark.parametrize("ahead", [600, 400 * DAY])
-def test_a_wrong_clock_is_named_at_every_node(tmp_path: pathlib.Path, server: str, home: Site, member: Site, ahead: int):
+def test_a_wrong_clock_is_named_at_every_node(tmp_path: pathlib.Path, server: str, home: Site, member: Site,
+                                              ahead: int):
     with Site(tmp_path, "third", server, home) as third:
         third.start().await_model("m@home")
         member.clock.set(ahead)

@@ -46,9 +46,13 @@ extension RoutingFailure {
                 message: told.message)
             self.answer = (400, "application/json", Array(text.utf8))
         case .busy, .broken:
+            // Operators read a node's own reason, as the user does. A server's text could quote the prompt.
+            let general = "the server at site \(site) answered \(status)"
+            let told = FirstError(status: status, body: body, otherwise: general)
+            let isOfNode = told.code == Kind.overloaded.rawValue || told.code == Kind.noneRunning.rawValue
             self.init(
                 fault == .busy ? .overloaded : .unreachable, status: status,
-                "the server at site \(site) answered \(status)", retryAfterSeconds: retryAfterSeconds)
+                isOfNode ? String(told.message.prefix(300)) : general, retryAfterSeconds: retryAfterSeconds)
             self.answer = (status, contentType, body)
         }
     }
