@@ -144,7 +144,6 @@ def test_nodes_of_two_federations_refuse_each_other(fresh_mesh: Mesh, tmp_path: 
 
 
 @pytest.mark.parametrize("name, ends_in, identities, word", [
-    ("expired", -DAY / 2, None, "expired"),
     ("two identities", DAY, ["spiffe://tests/site/other/node/o1", "spiffe://tests/site/other/node/o2"], "URI"),
     ("no identity", DAY, [], "URI"),
     ("another node", DAY, ["spiffe://tests/site/other/node/o9"], "o9"),

@@ -59,31 +59,27 @@ extension MeshShell {
         async
     {
         let nanoseconds = UInt64(timeoutSeconds * 1e9)
-        guard lateExchanges[contact.address, default: 0] < Self.lateLimit else {
+        guard lateExchanges.values.count(where: { $0 == contact.address }) < Self.lateLimit else {
             await Alarm(loop: pool.loop).sleep(nanoseconds: nanoseconds)
             return fail(id, contact, TransportError(.timedOut, "earlier messages are still unanswered"))
         }
-        var isLate = false
         let timer = Ticker(loop: pool.loop, every: nanoseconds) {
-            isLate = true
-            self.lateExchanges[contact.address, default: 0] += 1
+            self.lateExchanges[id] = contact.address
             self.fail(id, contact, TransportError(.timedOut, "no answer in time"))
             return false
         }
         defer {
             timer.stop()
-            if isLate, let count = lateExchanges[contact.address] {
-                lateExchanges[contact.address] = count > 1 ? count - 1 : nil
-            }
+            lateExchanges[id] = nil
         }
         do throws(TransportError) {
             let (peer, reply) = try await ask(contact, message, timeoutSeconds: timeoutSeconds + lateSeconds)
-            guard !isLate else { return }
+            guard lateExchanges[id] == nil else { return }
             perform(
                 machine.onReply(exchange: id, reply, from: peer, now: now, wallSeconds: wallSeconds, authority: authority))
             refreshView()
             wakeForWork()
-        } catch { if !isLate { fail(id, contact, error) } }
+        } catch { if lateExchanges[id] == nil { fail(id, contact, error) } }
     }
 
     /// Late exchanges with one address beyond which no further one is begun.

@@ -42,8 +42,8 @@ actor MeshShell {
     let memory: MeshMemoryKeeper?
     let log: Logger
     let gossipLog: GossipLog
-    /// The number of exchanges that run on after their time, by address.
-    var lateExchanges: [String: Int] = [:]
+    /// The exchanges that run on after their time, with their addresses.
+    var lateExchanges: [ExchangeID: String] = [:]
     let audit: AuditLog
     let vouches: @Sendable (String) -> [String]?
     let narrowing: [String: [String]]
