@@ -15,12 +15,12 @@ private func withClient<Result: Sendable>(
     let socket = try ListeningSocket.bind(SocketAddress(bytes: [127, 0, 0, 1], port: 0), count: 1)
     let result = await worker.run { context in
         let accepted = Accepted()
-        let acceptor = Acceptor(descriptor: socket.descriptors[0], loop: context.loop) { descriptor in
+        let acceptor = Acceptor(descriptor: socket.descriptors[0], isShared: false, loop: context.loop) { descriptor in
             accepted.stream = Stream(descriptor: descriptor, loop: context.loop)
             accepted.alarm?.ring()
         }
         acceptor.start()
-        defer { acceptor.close() }
+        defer { _ = acceptor.close() }
         guard let dialled = try? await connect(context.loop, to: socket.address, deadline: .max) else {
             return nil as Result?
         }

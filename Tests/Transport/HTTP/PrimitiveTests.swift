@@ -139,9 +139,11 @@ import Testing
         Task { try? await site.serve(dialling: socket.address, deadline: .max, service) }
         let answer = await worker.run { context -> String in
             let box = Box()
-            let acceptor = Acceptor(descriptor: socket.descriptors[0], loop: context.loop) { box.descriptor = $0 }
+            let acceptor = Acceptor(descriptor: socket.descriptors[0], isShared: false, loop: context.loop) {
+                box.descriptor = $0
+            }
             acceptor.start()
-            defer { acceptor.close() }
+            defer { _ = acceptor.close() }
             let alarm = Alarm(loop: context.loop)
             while box.descriptor < 0 { await alarm.sleep(nanoseconds: 1_000_000) }
             guard let stream = Stream(descriptor: box.descriptor, loop: context.loop) else { return "no stream" }
