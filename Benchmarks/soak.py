@@ -177,7 +177,7 @@ def main() -> int:
     problems = [f"{site}: {problem}" for site, measured in rows.items() for problem in growth(measured)]
     if outcomes["as expected"] + outcomes[WRONG_CLOCK] < 0.98 * outcomes.total():
         problems.append("more than 2 % of the requests failed")
-    print("\n".join(problems) or "Nothing keeps growing.")
+    print("\n".join(problems) or "Nothing grew beyond its margin.")
     return 1 if problems else 0
 
 
