@@ -28,8 +28,8 @@ import Testing
         let site = try site()
         defer { site.stop() }
         let order = site.status([
-            ("first \"model\"", globus("http://127.0.0.1:8000/v1") { $0.serverKeyEnvironment = "KEY" }),
-            ("second", globus("unix:/run/vllm.sock")),
+            ("first", "first \"model\"", globus("http://127.0.0.1:8000/v1") { $0.serverKeyEnvironment = "KEY" }),
+            ("second", "second", globus("unix:/run/vllm.sock")),
         ])
         let value = try WireJSON.parse(try #require(order?.orderJSON))
         #expect(value["version"]?.integer == 1)
@@ -47,10 +47,10 @@ import Testing
             $0.status.endpoint = "22222222-2222-4222-8222-222222222222"
             $0.status.intervalSeconds = 30
         }
-        let order = try #require(site.status([("m", own)]))
+        let order = try #require(site.status([("m", "m", own)]))
         #expect(order.orderJSON == #"{"version": 1, "scheduler": "pbs"}"#)
         #expect(order.endpoint == "22222222-2222-4222-8222-222222222222")
         #expect(order.intervalSeconds == 30)
-        #expect(site.status([("m", globus("http://h") { $0.status.isOn = false })]) == nil)
+        #expect(site.status([("m", "m", globus("http://h") { $0.status.isOn = false })]) == nil)
     }
 }
