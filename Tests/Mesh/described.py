@@ -1,6 +1,7 @@
 """Requests that schemathesis makes of `/openapi.json`, right ones and wrong ones. Importing it takes seconds."""
 
 import collections
+import re
 import contextlib
 
 import hypothesis
@@ -14,6 +15,8 @@ EXAMPLES = 4  # of each operation, right ones and wrong ones each
 # What else operators change would take the node, or what it keeps, from the tests that share it.
 HARMLESS = {"invites", "federationStatements", "unblock"}
 ENDLESS = {"events"}
+# A request that breaks only a bound which `narrowed` has added is a valid one.
+NARROWED = re.compile(r"violates `maximum` at /properties/(max_\w+|n|limit)\b|query: violates `enum` at /properties/model")
 # Any text is a valid filter, so there is no wrong request.
 FILTERS_ONLY = {"history"}
 VALUES = {"model": ["common", "stub-chat", "stub-embeddings", "stub-media"], "Mesh-Site": ["alpha, beta, gamma"],
@@ -68,7 +71,7 @@ def ask(url: str, headers: dict, operation, mode: GenerationMode, statuses: coll
             case.validate_response(answer, excluded_checks=excluded)
         except FailureGroup as group:
             problems.extend(f"{operation.label} ({mode.value}): {failure}\n{case.as_curl_command()}"[:2000]
-                            for failure in group.exceptions)
+                            for failure in group.exceptions if not NARROWED.search(str(failure)))
 
     # Of some operations no request can be wrong.
     with contextlib.suppress(hypothesis.errors.Unsatisfiable):

@@ -80,7 +80,7 @@ def test_a_wrong_clock_is_named_at_every_node(tmp_path: pathlib.Path, server: st
         member.clock.set(ahead)
         member.start()
         for site in (home, third):
-            wait_for(f"{site.name} names it", lambda: "that of member/n1 is" in site.ask("status"), SECONDS)
+            wait_for(f"{site.name} names it", lambda: "clock of member/n1 is" in site.ask("status"), SECONDS)
         wait_for("it knows itself", lambda: "clock" in member.ask("status"), SECONDS)
 
 
