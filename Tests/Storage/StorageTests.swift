@@ -58,7 +58,7 @@ private func names(_ database: borrowing Database) throws(StorageError) -> [Stri
 
 @Test func onlyItsOwnerMayReadIt() throws {
     let folder = try Folder()
-    try Data().write(to: URL(fileURLWithPath: folder.file))
+    do { _ = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1) }
     try FileManager.default.setAttributes([.posixPermissions: 0o644], ofItemAtPath: folder.file)
     let database = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1)
     try insert("pear", 1, database)

@@ -13,9 +13,10 @@ enum CommandName: String, CaseIterable, Sendable {
     case batchExport = "batch export"
     case batchImport = "batch import"
     case provenance, verify, peers, check, doctor
-    case login, token, logout, setup, connect
+    case login, token, logout, connect
     case connectStatus = "connect status"
     case connectStop = "connect stop"
+    case setup
     case keysCreate = "keys create"
     case keysList = "keys list"
     case keysRevoke = "keys revoke"

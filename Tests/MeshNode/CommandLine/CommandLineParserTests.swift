@@ -88,7 +88,7 @@ private func invocation(_ line: String) throws -> Invocation {
         arguments: [
             (
                 "",
-                "a command is missing; allowed: demo, up, simulate, serve, status, top, events, models, route, why, receipts, usage, "
+                "a command is missing; allowed: demo, up, simulate, serve, status, top, events, history, models, route, why, "
             ),
             ("upp", "unknown command \"upp\"; did you mean up?"),
             ("stauts", "unknown command \"stauts\"; did you mean status?"),
