@@ -100,7 +100,7 @@ import Testing
         #expect(
             await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: chunks, isEnded: false) == "left"
         )
-        #expect(await answer == "200 abc<protocolViolation>")
+        #expect(await answer == "200 abc<connectionLost>")
     }
 
     @Test func anErrorBeforeTheHeadIsAnAnswerOfItsOwn() async throws {
