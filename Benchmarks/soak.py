@@ -24,8 +24,8 @@ from sites import DAY, Site
 ROUND_SECONDS = 30
 # Retention so small that it is reached within minutes.
 LIMITS = {"receipts": {"keptCount": 200, "recordCount": 1000}, "accounts": {"requestCount": 1000}}
-# By how much the last quarter of a run may exceed the second one.
-SLACK = {"memory MB": 4, "descriptors": 12, "threads": 4, "databases MB": 1, "log B/request": 200}
+# By how much the last quarter of a run may exceed the second one. A checkpoint adds 1 MB to a file at once.
+SLACK = {"memory MB": 4, "descriptors": 12, "threads": 4, "databases MB": 2, "log B/request": 200}
 # SQLite reuses a write-ahead log once it has 1000 pages.
 WAL_MB = 6
 # Sites refuse each other's users while their clocks differ by more than 30 s.

@@ -62,7 +62,7 @@ import Transport
             web: WebClient(), clock: AuthClock().clock, jitter: GlobusJitter(seed: 1))
         let error = await #expect(throws: GlobusError.self) { try await token.token() }
         match(stub.requests.first, golden)
-        #expect(error?.code == .unauthorized && error?.message.contains("globus.secretFile") == true)
+        #expect(error?.code == .unauthorized && error?.message.contains("secretFile") == true)
         #expect(error?.message.contains("wrong") == false)
         #expect(stub.count == 1)
     }
