@@ -33,7 +33,7 @@ class Call {
     var isLastTry = false
     /// What limits it, as far as it has come.
     var quotas: MetQuotas?
-    /// In whose words the client is told of errors.
+    /// The API whose error format the client gets.
     /// Anthropic's clients read their own errors alone, also where both dialects have a route.
     var dialect: Dialect {
         let known = route?.dialect ?? .openAI
@@ -94,7 +94,7 @@ final class HTTPCall: Call {
     let exchange: HTTPExchange
     /// Without the query, and without slips.
     lazy var path = exchange.path
-    /// What the page that calls from a browser is told of its origin; nil: there is none, or it may not call.
+    /// The value of `Access-Control-Allow-Origin`; nil if the request has no origin, or one that is not allowed.
     var allowedOrigin: String?
 
     init(_ exchange: HTTPExchange, requestID: String, entry: String) {

@@ -9,7 +9,7 @@ public final class ModelMetrics: Sendable {
     /// Whose requests are counted together.
     struct Name: Hashable {
         var model: String
-        /// That answered or failed; `none`: no site did.
+        /// The site that answered or failed, or `none`.
         var site: String
 
         static let other = Name(model: "other", site: "other")
