@@ -55,6 +55,10 @@ have_need() {
     chromium) have chromium || have chromium-browser ;;
     nginx) have nginx || [ -x /usr/sbin/nginx ] ;;
     ip | nft | rabbitmq-server) have "$1" || [ -x "/usr/sbin/$1" ] ;;
+    lemonldap-ng)
+        have plackup && [ -d /usr/share/lemonldap-ng/portal/templates ] &&
+            perl -MCrypt::OpenSSL::Bignum -MIO::String -MString::Random -e 1 2>/dev/null
+        ;;
     *) have "$1" ;;
     esac
 }
@@ -92,6 +96,13 @@ package_name() { # need packager
     softhsm2-util:*) echo softhsm openssl-pkcs11 ;;
     pgrep:apt | pgrep:zypper) echo procps ;;
     pgrep:*) echo procps-ng ;;
+    # The second package of each is the lightest choice among alternative dependencies.
+    glewlwyd:apt) echo glewlwyd dbconfig-sqlite3 ;;
+    lemonldap-ng:apt)
+        echo liblemonldap-ng-portal-perl lemonldap-ng-uwsgi-app
+        # Only recommended, but the portal needs them.
+        echo libcrypt-openssl-bignum-perl libio-string-perl libstring-random-perl
+        ;;
     *) echo "$1" ;;
     esac
 }
@@ -150,9 +161,15 @@ try_install() {
         fi
     fi
     # These packages start a server whatever RUNLEVEL says; the tests start their own.
-    for service in prometheus rabbitmq-server; do
+    for service in glewlwyd prometheus rabbitmq-server; do
         case " $* " in *" $service "*) $as_root systemctl disable --now "$service" >>"$log" 2>&1 || : ;; esac
     done
+    case " $* " in *" lemonldap-ng "*)
+        for unit in handler-perl.service handler-perl.timer portal-perl.service portal-perl.timer; do
+            $as_root systemctl disable --now "liblemonldap-ng-$unit" >>"$log" 2>&1 || :
+        done
+        ;;
+    esac
     [ -z "$(missing_needs "$@")" ]
 }
 
