@@ -68,14 +68,14 @@ class Authority:
         return f"{text}.{base64url(r.to_bytes(32, 'big') + s.to_bytes(32, 'big'))}"
 
     def issue(self, site: str, node: str, begins_in: datetime.timedelta = -DAY, ends_in: datetime.timedelta = DAY,
-              identities: list[str] | None = None) -> Identity:
+              identities: list[str] | None = None, address: str = "127.0.0.1") -> Identity:
         """A node's certificate and key; `identities` replaces the one URI that it should have."""
         key = ec.generate_private_key(ec.SECP256R1())
         now = datetime.datetime.now(datetime.timezone.utc)
         if identities is None:
             identities = [f"spiffe://{self.federation}/site/{site}/node/{node}"]
         alternative: list[x509.GeneralName] = [x509.UniformResourceIdentifier(uri) for uri in identities]
-        alternative += [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
+        alternative += [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address(address))]
         certificate = (
             x509.CertificateBuilder()
             .subject_name(name(f"{site}/{node}")).issuer_name(self.certificate.subject)

@@ -76,6 +76,8 @@ class Handler(JSONHandler):
 
     def do_POST(self):
         raw = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.path != "/v1/chat/completions":  # A node's probes for other routes must not use up a fault.
+            return self.answer(404, {})
         body = json.loads(raw)
         with self.script.lock:
             self.script.bodies.append(body)
