@@ -8,7 +8,7 @@ import httpx
 import jsonschema
 import openapi_spec_validator
 import pytest
-
+import requests
 from harness import ROOT, Mesh
 
 
@@ -56,9 +56,28 @@ def test_roles_are_as_described(mesh: Mesh, document: dict):
 def test_the_page_is_up_to_date(tmp_path, mesh: Mesh):
     """If not: `scripts/api-docs URL/openapi.json >docs/api.md`."""
     made = subprocess.run(
-        [sys.executable, ROOT / "scripts/api-docs", f"{mesh.nodes[0].api}/openapi.json"], capture_output=True, text=True,
-        timeout=30, check=True)
+        [sys.executable, ROOT / "scripts/api-docs", f"{mesh.nodes[0].api}/openapi.json"], capture_output=True,
+        text=True, timeout=30, check=True)
     assert made.stdout == (ROOT / "docs/api.md").read_text()
+
+
+@pytest.mark.parametrize(("path", "parts", "expected"), [
+    ("/mesh/history", {"query": {"model": "any"}}, True),
+    ("/mesh/route", {}, False),
+    ("/mesh/receipts", {"query": {"limit": 9}}, True),
+    ("/mesh/receipts", {"query": {"limit": 10**9}}, False),
+    ("/v1/completions", {"body": {"model": "any", "prompt": "Hi.", "max_tokens": 9}}, True),
+    ("/v1/completions", {"body": {"model": "any", "prompt": "Hi.", "max_tokens": 10**20}}, False),
+    ("/v1/completions", {"body": {"model": "any", "prompt": "Hi.", "max_tokens": 9, "stream": 1}}, False),
+    ("/v1/completions", {"body": {"model": "any", "prompt": "Hi."}, "headers": {"Mesh-Deadline": "soon"}}, False),
+])
+def test_only_the_published_bounds_make_a_request_invalid(document: dict, path: str, parts: dict, expected: bool):
+    import schemathesis
+    from described import is_valid
+
+    case = schemathesis.openapi.from_dict(document)[path]["POST" if "body" in parts else "GET"].Case(**parts)
+    request = requests.Request(**case.as_transport_kwargs("http://localhost")).prepare()
+    assert is_valid(case, request, document) == expected
 
 
 @pytest.mark.timeout(600)
