@@ -9,6 +9,7 @@ import pathlib
 import random
 import signal
 import socket
+import sqlite3
 import statistics
 import subprocess
 import sys
@@ -22,10 +23,16 @@ from processes import private_bytes
 from sites import DAY, Site
 
 ROUND_SECONDS = 30
-# Retention so small that it is reached within minutes.
-LIMITS = {"receipts": {"keptCount": 200, "recordCount": 1000}, "accounts": {"requestCount": 1000}}
-# By how much the last quarter of a run may exceed the second one. A checkpoint adds 1 MB to a file at once.
-SLACK = {"memory MB": 4, "descriptors": 12, "threads": 4, "databases MB": 2, "log B/request": 200}
+DISK_MB = 128
+# Retention so small that it is reached within minutes. With fewer accounts, rows would be summed before the sites
+# have compared them.
+LIMITS = {"receipts": {"recentCount": 64, "keptCount": 20, "recordCount": 100},
+          "accounts": {"requestCount": 1000, "totalDays": 4}}
+# A node keeps this many signed usage statements, of about this size. No setting lowers the number.
+STATEMENT_COUNT = 100_000
+STATEMENT_BYTES = 550
+# By how much the last quarter of a run may exceed the second one.
+SLACK = {"memory MB": 4, "descriptors": 12, "threads": 4, "databases MB": 0.5, "statements": 1, "log B/request": 200}
 # SQLite reuses a write-ahead log once it has 1000 pages.
 WAL_MB = 6
 # Sites refuse each other's users while their clocks differ by more than 30 s.
@@ -52,6 +59,28 @@ class NameServer:
                 self.socket.sendto(query[:2] + b"\x81\x80\0\1\0%c\0\0\0\0" % count + query[12:] + record, asker)
 
 
+def fill_statements(site: Site) -> None:
+    """Brings the table to its limit, and so SQLite's page cache too. The load would need days for that."""
+    site.start().stop()
+    with contextlib.closing(sqlite3.connect(site.folder / "state/usage.db")) as database:
+        # A write-ahead log would hold a second copy. The node turns it on again.
+        database.execute("PRAGMA journal_mode=DELETE")
+        with database:
+            database.executemany("INSERT INTO statements VALUES(NULL, 'earlier/n1', 0, 0, 0, 0, 0, ?)",
+                                 itertools.repeat(["x" * STATEMENT_BYTES], STATEMENT_COUNT))
+
+
+def read_number(path: pathlib.Path, query: str) -> int:
+    with contextlib.closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True, timeout=60)) as database:
+        return database.execute(query).fetchone()[0]
+
+
+def used_bytes(path: pathlib.Path) -> int:
+    """Size of the pages in use, whether they are in the file or still in its write-ahead log."""
+    return read_number(path, "SELECT (page_count - freelist_count) * page_size "
+                             "FROM pragma_page_count, pragma_freelist_count, pragma_page_size")
+
+
 class Soak:
     """`home` and `member` run from beginning to end and are measured; `victim` is killed."""
 
@@ -62,11 +91,14 @@ class Soak:
         self.sites: list[Site] = []
         for name, model in [("home", "near"), ("member", "far"), ("victim", "far")]:
             (folder / name).mkdir()
-            subprocess.run(["mount", "-t", "tmpfs", "-o", "size=96m,mode=700", "disk", folder / name], check=True)
+            options = f"size={DISK_MB}m,mode=700"
+            subprocess.run(["mount", "-t", "tmpfs", "-o", options, "disk", folder / name], check=True)
             stack.callback(subprocess.run, ["umount", "--lazy", folder / name])
             server = stack.enter_context(inference(folder / name, model)).replace("127.0.0.1", f"{name}.test")
             site = stack.enter_context(Site(folder, name, server, *self.sites[:1]))
             site.configure(loops=2, **LIMITS)
+            if name != "victim":
+                fill_statements(site)
             self.sites.append(site.start())
         self.await_mesh()
 
@@ -109,7 +141,7 @@ class Soak:
         self.names.is_silent = number % 2 == 1
         filler = self.sites[number % 2].folder / "filler"
         with contextlib.suppress(OSError):
-            filler.write_bytes(bytes(96 << 20))
+            filler.write_bytes(bytes(DISK_MB << 20))
         time.sleep(4)
         filler.unlink()
         member.clock.set(self.days * DAY + random.choice([-120, 120]))
@@ -126,7 +158,8 @@ class Soak:
         return {
             "memory MB": private_bytes(site.process.pid) / 1e6, "descriptors": len(os.listdir(process / "fd")),
             "threads": len(os.listdir(process / "task")),
-            "databases MB": sum(path.stat().st_size for path in state.glob("*.db")) / 1e6,
+            "databases MB": sum(used_bytes(path) for path in state.glob("*.db")) / 1e6,
+            "statements": read_number(state / "usage.db", "SELECT count(*) FROM statements"),
             "largest WAL MB": max(path.stat().st_size for path in state.glob("*-wal")) / 1e6,
             "log MB": site.log.stat().st_size / 1e6, "log B/request": site.log.stat().st_size / self.outcomes.total()}
 
@@ -138,7 +171,7 @@ def growth(rows: list[dict[str, float]]) -> list[str]:
         early = max(row[name] for row in rows[quarter:len(rows) // 2 + 1])
         late = statistics.median(row[name] for row in rows[-quarter:])
         if late > early + slack:
-            found.append(f"{name} grew from {early:.1f} to {late:.1f}")
+            found.append(f"{name} grew from {round(early, 2)} to {round(late, 2)}")
     return found
 
 
@@ -168,7 +201,7 @@ def main() -> int:
                     print(f"{'minute':>6} {'site':<7}", *(f"{name:>14}" for name in row))
                 rows[site.name].append(row)
                 if number % max(rounds // 12, 1) == 0:
-                    cells = (f"{value:14.1f}" for value in row.values())
+                    cells = (f"{value:14.{2 if 'MB' in name else 0}f}" for name, value in row.items())
                     print(f"{number * ROUND_SECONDS / 60:6.1f} {site.name:<7}", *cells, flush=True)
         soak.await_mesh()
         outcomes = soak.outcomes.copy()
