@@ -90,12 +90,15 @@ public actor Worker {
         Task(executorPreference: loop) { await self.converse(descriptor, place, service) }
     }
 
-    /// Where descriptors are scarce, closes the client that has been idle longest. Without one, only this machine's own are let in.
+    /// Where descriptors are scarce, closes the clients that have been idle longest. Without any, only this machine's own are let in.
+    ///
+    /// One for one would not do: the next client gets the low number that became free, and so every second one would add to the total.
     private func makeRoom(for descriptor: Int32, from address: SocketAddress?, _ service: HTTPService) -> Bool {
         guard Descriptors.isScarce(descriptor) else { return true }
         service.onShortage()
-        let oldest = connections.values.min { $0.idleSince < $1.idleSince }
-        return (oldest?.closeIfIdle() == true || address?.isLoopback == true) && Descriptors.allowsIncoming(descriptor)
+        let idle = connections.values.filter { $0.idleSince != .max }.sorted { $0.idleSince < $1.idleSince }
+        let closed = idle.prefix(min(max(Descriptors.limit / 32, 2), (idle.count + 1) / 2)).count { $0.closeIfIdle() }
+        return (closed > 0 || address?.isLoopback == true) && Descriptors.allowsIncoming(descriptor)
     }
 
     private func converse(_ descriptor: Int32, _ place: HTTPService.Place, _ service: HTTPService) async {

@@ -27,6 +27,8 @@ final class Acceptor: Source {
             let connection = mesh_accept4(descriptor)
             if connection >= 0 {
                 accepted(connection)
+                // The connections that make room for it close in the loop's next turn.
+                if Descriptors.isScarce(connection) { return }
                 continue
             }
             switch mesh_errno() {
