@@ -206,8 +206,8 @@ def test_a_stream_past_the_certificates_end_is_ended(tmp_path: pathlib.Path):
         entry = made.node("long", is_first=True)
         headers = {"Authorization": f"Bearer {TOKENS['user']}"}
         with serving(entry), serving(serving_node):
-            wait_for("the entry knows the model", lambda: any(
-                found["id"] == "m" for found in httpx.get(f"{api(entry)}/v1/models", headers=headers).json()["data"]), 12)
+            wait_for("the entry knows that the model runs",
+                     lambda: httpx.get(f"{api(entry)}/v1/models/m", headers=headers).json().get("state") == "running", 12)
             wait_for("both know each other's admission",
                      lambda: all(len(seen(node)["admissions"]) == 2 for node in (entry, serving_node)), SEEN_SECONDS)
             body = {"model": "m", "stream": True, "max_tokens": 500, "messages": [{"role": "user", "content": "Hello."}]}
