@@ -74,7 +74,13 @@ extension InferenceBody {
             }
             model = value
         } else {
-            stream = String(decoding: bytes[value], as: UTF8.self).lowercased() == "true"
+            // The words that vLLM takes: the node must expect a stream exactly when the server sends one.
+            let text = String(decoding: bytes[value], as: UTF8.self).lowercased()
+            stream = ["true", "1", "yes", "on", "t", "y"].contains(text)
+            guard stream || ["false", "0", "no", "off", "f", "n", ""].contains(text) else {
+                throw JSONSyntaxError(
+                    offset: value.lowerBound, reason: "the field `stream` must be true or false", field: name)
+            }
         }
     }
 

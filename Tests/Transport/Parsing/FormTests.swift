@@ -51,6 +51,7 @@ private func part(_ name: String, _ value: String, _ more: String = "") -> Strin
         (part("file", "a\r\n--bX") + "--b--", "followed by text"),
         (part("model", "a") + part("model", "a") + "--b--", "`model` stands twice"),
         (part("stream", "true") + part("stream", "true") + "--b--", "`stream` stands twice"),
+        (part("stream", "2") + "--b--", "true or false"), (part("stream", "{}") + "--b--", "true or false"),
         (part("model", "a") + "--b--\r\n" + part("model", "b") + "--b--", "behind its end"),
         (part("Model", "a") + "--b--", "`model`"), (part("mo\\del", "a") + "--b--", "`model`"),
         (part("m%6Fdel", "a") + "--b--", "`model`"), (part("model ", "a") + "--b--", "`model`"),
