@@ -78,9 +78,11 @@ struct HealthDesk: HealthBook {
         guard let address = node.identity?.mesh else {
             return AskedHealth(node: node.id, problem: "nothing is known of where it is")
         }
-        let began = mesh_realtime_ns()
+        let began: UInt64
         let answer: HTTPAnswer
         do throws(TransportError) {
+            try await mesh.awaitTurn(for: Contact(node: node.id, address: address), seconds: Self.askSeconds / 2)
+            began = mesh_realtime_ns()
             answer = try await mesh.post(
                 isFull ? Self.fullPath : Self.path, to: node.id, at: address, body: [], limit: Self.answerBytes,
                 seconds: Self.askSeconds)

@@ -100,11 +100,14 @@ extension MeshShell {
         guard let upstream = upstreams.upstream(for: contact, in: router.view) else {
             throw TransportError(.unknownHost, "\(contact.address) is no address")
         }
+        let deadline = mesh_monotonic_ns() &+ UInt64(timeoutSeconds * 1e9)
+        // A handshake that begins just before the deadline would be wasted.
+        try await pool.awaitTurn(for: upstream, deadline: deadline &- UInt64(timeoutSeconds / 2 * 1e9))
         var peer: NodeID?
         let path = message.speaksShortly ? MeshPort.shortGossipPath : MeshPort.gossipPath
         let answer = try await pool.request(
             upstream, method: "POST", target: path.description, body: message.encode(), host: MeshPort.gossipHost,
-            limit: WireLimits.messageBytes, deadline: mesh_monotonic_ns() &+ UInt64(timeoutSeconds * 1e9)
+            limit: WireLimits.messageBytes, deadline: deadline
         ) { (stream) throws(TransportError) in
             peer = stream.peerIdentity as? NodeID
             guard peer?.federation == nil else {
@@ -143,6 +146,12 @@ extension MeshShell {
                 throw TransportError(.tls, "another node answers at \(address) than \(node)")
             }
         }
+    }
+
+    /// For messages to all nodes at once: returns when a connection to this one is there, or may be made.
+    func awaitTurn(for contact: Contact, seconds: Double) async throws(TransportError) {
+        guard let upstream = upstreams.upstream(for: contact, in: router.view) else { return }
+        try await pool.awaitTurn(for: upstream, deadline: mesh_monotonic_ns() &+ UInt64(seconds * 1e9))
     }
 
     /// Nothing goes to a node that our operator has blocked.

@@ -27,6 +27,7 @@ extension ConnectionPool {
             } catch { connection.stream.close() }
         }
         guard !hasReady(upstream, warmth) else { return }
+        try await awaitTurn(for: upstream, deadline: deadline)
         let connection = try await acquire(upstream, fresh: true, deadline: deadline)
         do throws(TransportError) {
             try await ping(connection)

@@ -19,6 +19,7 @@ public final class ConnectionPool {
     private var shelves: [ObjectIdentifier: ConnectionShelf] = [:]
     private lazy var sweeper = Sweeper(pool: self)
     private var isSweeping = false
+    var pace = HandshakePace()
     /// Connections made, ever.
     public private(set) var dialled = 0
 
@@ -46,6 +47,7 @@ public final class ConnectionPool {
         dialled += 1
         let limit = min(deadline, loop.now &+ upstream.settings.connectTimeout)
         let stream = try await dialler.open(upstream, tls: security.tls, for: client, deadline: limit)
+        if let session = stream.tls { pace.onHandshake(nanoseconds: session.handshakeNanoseconds) }
         let connection = HTTPClientConnection(
             stream: stream, upstream: upstream, generation: security.generation, retireAt: loop.now &+ upstream.settings.life
         )

@@ -8,6 +8,8 @@ final class TLSSession {
     let context: TLSContext
     let outcome = HandshakeOutcome()
     var sentCloseNotify = false
+    /// How long the loop computed for the handshake, by the clock.
+    var handshakeNanoseconds: UInt64 = 0
 
     init?(context: TLSContext, descriptor: Int32) {
         guard let ssl = SSL_new(context.context) else { return nil }
@@ -66,7 +68,9 @@ extension Stream {
         defer { readDeadline = .max }
         while true {
             ERR_clear_error()
+            let began = mesh_monotonic_ns()
             let result = SSL_do_handshake(session.ssl)
+            session.handshakeNanoseconds &+= mesh_monotonic_ns() &- began
             if result == 1 {
                 guard !context.requiresApplicationProtocol || !applicationProtocol.isEmpty else {
                     throw TransportError(.tls, "the peer offers no application protocol of ours (ALPN)")
