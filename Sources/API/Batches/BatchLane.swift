@@ -48,7 +48,7 @@ struct BatchLane: Sendable {
                 let answer = try await caller.answer(
                     line, work.text, standsInLine: standsInLine, isLastTry: !run.mayTryAgain(work), on: context
                 ) {
-                    [run] in !run.isStopped
+                    [run] in run.isWanted(work)
                 }
                 verdict = answer.verdict
                 if verdict == .broken, !run.mayTryAgain(work) { verdict = .failed }

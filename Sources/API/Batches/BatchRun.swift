@@ -228,6 +228,9 @@ final class BatchRun: Sendable {
         }
     }
 
+    /// False once the line has its result: a slow line that was sent twice then stops at the slower site, and counts as answered once.
+    func isWanted(_ work: Work) -> Bool { state.withLock { !$0.isStopped && !$0.done.contains(work.place.line) } }
+
     /// Whether a line that broke is to be tried once more.
     func mayTryAgain(_ work: Work) -> Bool { state.withLock { $0.broken[work.place.line, default: 0] + 1 < Self.tries } }
 
