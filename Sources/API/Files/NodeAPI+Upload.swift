@@ -85,10 +85,10 @@ extension NodeAPI {
         let loop = call.exchange.worker.loop
         let alarm = Alarm(loop: loop)
         let limit = loop.now &+ Self.roomNanoseconds
-        while true {
+        for seconds in 0... {
             do throws(StorageError) { return try await desk.files.append(file.id, of: file.owner, piece) } catch {
                 guard error.mayPass, loop.now < limit, !call.exchange.clientIsGone else { throw APIError(error) }
-                control.log(.warning, "an upload waits: \(error.message)")
+                if seconds % 60 == 0 { control.log(.warning, "an upload waits: \(error.message)") }
                 await alarm.sleep(nanoseconds: 1_000_000_000)
             }
         }

@@ -48,7 +48,7 @@ function flow() {
         sent.length
             ? h("ul", { class: "sent" }, sent.slice(0, 6).map(([site, number]) => h("li", { "data-key": site },
                 link(siteLink(site), site), bar(number / most), h("span", {}, count(number)))))
-            : h("p", { class: "none" }, "None came to this node in the last minute."),
+            : known.requests.length === 0 && h("p", { class: "none" }, "None came to this node in the last minute."),
         notTold() > 0 && h("p", { class: "muted" }, `and ${count(notTold())} more, too many to tell of each`),
         known.requests.length > 0 && h("ol", { class: "latest" }, known.requests.slice(0, REQUESTS).map(latest)),
         h("p", {}, link("#/requests", "All requests")));

@@ -1,6 +1,7 @@
 import Globus
 import Base
 import API
+import CCurl
 import CLinux
 import FoundationEssentials
 import Gossip
@@ -114,7 +115,7 @@ final class TraceExporter: Sendable {
             failed("it answered \(answer.status)")
             // Those that may come right, after the OTLP specification.
             guard [429, 502, 503, 504].contains(answer.status), let pause else { break }
-            let told = answer.field("retry-after").flatMap(Double.init) ?? pause
+            let told = answer.field("retry-after").map { Double($0) ?? Double(curl_getdate($0, nil) - time(nil)) } ?? pause
             let wanted = told.isFinite ? told : pause
             try? await Task.sleep(for: .seconds(min(max(wanted, pause), Self.longestPause)))
         }

@@ -58,7 +58,8 @@ struct BatchAnswer: Decodable {
     /// Why it was not begun, a line each: `line 3: …`.
     var faults: [String] {
         (errors?.data ?? []).prefix(20).map { fault in
-            (fault.line.map { "line \($0): " } ?? "") + Quoting.cut(fault.message ?? "no reason is given", scalars: 500)
+            (fault.line.map { "line \($0): " } ?? "")
+                + Quoting.cut(fault.message ?? "no reason is given", scalars: 500).replacing(#"\""#, with: "\"")
         }
     }
 }
