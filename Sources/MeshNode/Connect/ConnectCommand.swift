@@ -7,9 +7,12 @@ enum ConnectCommand {
         let files = try ConnectFiles()
         try files.prepare()
         let given = try CallerCredential.given(invocation)
+        try checkAuthorities()
         if invocation.flag(.background) {
             Signals.unblock()
-            if !files.isLocked {
+            if files.isLocked {
+                try reportRunning(invocation, files)
+            } else {
                 try ConnectService(files: files).start(node: federation(invocation, given, files).homeURL, token: given)
             }
             let (address, status) = try ask(files)
@@ -32,6 +35,24 @@ enum ConnectCommand {
         }
         try announce(address, status, invocation, files)
         withExtendedLifetime(lock) { while Signals.wait() == SIGCHLD {} }
+    }
+
+    /// Without its roots it would start, and could use no HTTPS node.
+    private static func checkAuthorities() throws(CommandFailure) {
+        guard let path = Environment.value("MESHNODE_CA") else { return }
+        do throws(CommandFailure) { _ = try Backends.context(caFile: path) } catch {
+            throw CommandFailure(exitCode: 1, message: "MESHNODE_CA: \(error.message)")
+        }
+    }
+
+    /// A running process keeps its token and its first node, whose site's data rules it follows.
+    private static func reportRunning(_ invocation: Invocation, _ files: ConnectFiles) throws(CommandFailure) {
+        let message = "meshnode connect runs already; to change its first node or token, first run: meshnode connect stop"
+        if let named = invocation.text(.node) {
+            let url = try NodeClient(node: named, token: nil).node
+            guard url == files.federation?.homeURL else { throw CommandFailure(exitCode: 1, message: message) }
+        }
+        Output.note(message)
     }
 
     /// The federation as it is remembered. Only the first time must the first node answer, and accept the user.

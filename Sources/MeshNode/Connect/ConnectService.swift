@@ -56,7 +56,12 @@ struct ConnectService {
                 + word.replacing("\\", with: "\\\\").replacing("\"", with: "\\\"").replacing("%", with: "%%").replacing(
                     "\n", with: "\\n") + "\""
         }
-        let environment = Self.variables.compactMap { name in Environment.value(name).map { quoted("\(name)=\($0)") } }
+        let environment = Self.variables.compactMap { name -> String? in
+            guard let given = Environment.value(name) else { return nil }
+            // The service starts in the home directory.
+            let value = name == "MESHNODE_CA" ? ConfigurationFile.absolute(given) : given
+            return quoted("\(name)=\(value)")
+        }
         let text = """
             [Unit]
             Description=MeshNode: one local address for the federation
