@@ -33,6 +33,10 @@ class Call {
     var isLastTry = false
     /// What limits it, as far as it has come.
     var quotas: MetQuotas?
+    /// The end of the model that it asks for.
+    var retirement: Retirement?
+    /// The caller, for audit entries.
+    var actor: String { caller?.user.identity.auditName ?? "unknown" }
     /// The API whose error format the client gets.
     /// Anthropic's clients read their own errors alone, also where both dialects have a route.
     var dialect: Dialect {
@@ -77,6 +81,7 @@ class Call {
         echoRequestID(sink)
         sink.field("X-Mesh-Entry", entry)
         quotas?.write(to: sink, dialect)
+        retirement?.write(to: sink)
     }
 
     /// The client's own name of its request.

@@ -304,7 +304,8 @@ public final class NodeAPI: HTTPHandler {
         }
         guard caller.role >= role else {
             facts.audit?.record(
-                .refusal, actor: caller.name, subject: "API: role_too_low", detail: "\(path) needs the role \(role.name)")
+                .refusal, actor: caller.user.identity.auditName, subject: "API: role_too_low",
+                detail: "\(path) needs the role \(role.name)")
             throw APIError(
                 403, type: "permission_error", code: "role_too_low",
                 "\(path) needs the role \(role.name); this token has \(caller.role.name)")
@@ -320,8 +321,8 @@ public final class NodeAPI: HTTPHandler {
     private func setDraining(_ call: HTTPCall, _ draining: Bool) async {
         await control.setDraining(draining)
         facts.audit?.record(
-            .operator, actor: call.caller?.name ?? "unknown", subject: "node", detail: draining ? "drain" : "undrain")
-        control.log(.warning, "\(draining ? "drain" : "undrain") by \(call.caller?.name ?? "unknown")")
+            .operator, actor: call.actor, subject: "node", detail: draining ? "drain" : "undrain")
+        control.log(.warning, "\(draining ? "drain" : "undrain") by \(call.actor)")
         await tell(call, draining: draining)
     }
 

@@ -56,7 +56,8 @@ public struct NodeFacts: Sendable {
     public var blocks: BlockStore?
     /// Where limits are counted; nil: nowhere.
     public var quotaLedger: QuotaLedger?
-    /// The flow behind `/login`; nil: there is no such page.
+    public var issuers: [OfferedIssuer] = []
+    /// The login with Globus at `/login`; nil: it is not offered there.
     public var webLogin: (any WebLoginFlow)?
     /// Who makes invitations to the federation; nil: this node is no registration authority.
     public var inviting: (any Inviting)?

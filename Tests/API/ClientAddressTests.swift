@@ -52,11 +52,11 @@ import Trust
         ] as [([String], String)])
     func clientsAreToldApart(_ forwarded: [String], _ name: String) async throws {
         let seen = Locked<[String]>([])
-        let users = GlobusUsers(roles: RoleRules()) { _, client in
+        let users = LoggedInUsers(roles: RoleRules()) { _, client in
             seen.withLock { $0.append(client ?? "nobody") }
             return .unavailable(retryAfterSeconds: 1, "too many")
         }
-        let chain = AuthenticationChain(tokens: StaticTokens([:]), globus: users)
+        let chain = AuthenticationChain(tokens: StaticTokens([:]), users: users)
         let node = try await CallbackNode(authenticator: chain) { $0.isProxy = { $0.isLoopback } }
         defer { node.stop() }
         let fields: [(StaticString, String)] = [("Authorization", "Bearer t")] + forwarded.map { ("X-Forwarded-For", $0) }

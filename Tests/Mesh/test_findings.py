@@ -143,7 +143,7 @@ def test_commands_agree_and_fit_100_columns(day: Day):
     # A path is never broken.
     assert [row for text in said.values() for row in text.splitlines() if len(row) > 100 and " " in row[19:]] == []
     assert len({re.search(r"of\s(\d+)\sslots", said[command])[1] for command in commands[:2]}) == 1
-    assert all("requests for deepseek-r1 failed" in said[command] for command in commands[:2])
+    assert all("requests for deepseek-r1 failed" in said[command] for command in commands[:3])
     assert said["models"].splitlines()[1].startswith("apertus-70b")
     assert "nothing is wrong with" in said["doctor"]
     assert max(map(len, day.command("status", "--wide").splitlines())) > 100

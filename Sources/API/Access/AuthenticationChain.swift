@@ -1,16 +1,16 @@
 import Routing
 public import Transport
 
-/// Asks in turn who knows a token: the configuration, the API keys, Globus Auth.
+/// Asks in turn who knows a token: the configuration, the API keys, the identity providers.
 public final class AuthenticationChain: Authenticator {
     let tokens: Snapshot<StaticTokens>
     private let keys: KeyStore?
-    private let globus: GlobusUsers?
+    private let users: LoggedInUsers?
 
-    public init(tokens: StaticTokens, keys: KeyStore? = nil, globus: GlobusUsers? = nil) {
+    public init(tokens: StaticTokens, keys: KeyStore? = nil, users: LoggedInUsers? = nil) {
         self.tokens = Snapshot(tokens)
         self.keys = keys
-        self.globus = globus
+        self.users = users
     }
 
     /// Knows other tokens of the configuration from now on.
@@ -24,9 +24,9 @@ public final class AuthenticationChain: Authenticator {
             let found = keys.identify(token, nowSeconds: nowSeconds)
             guard case .unknown = found else { return found }
         }
-        guard let globus else { return .unknown }
+        guard let users else { return .unknown }
         // Copied before anything is waited for: the connection's buffer may move meanwhile.
-        return await globus.identify(Array(token), from: client()?.clientName, nowSeconds: nowSeconds, keys: keys)
+        return await users.identify(Array(token), from: client()?.clientName, nowSeconds: nowSeconds, keys: keys)
     }
 }
 

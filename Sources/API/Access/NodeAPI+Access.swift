@@ -63,11 +63,11 @@ extension NodeAPI {
 
     /// Says with a 401 where to learn what token is wanted (RFC 9728 §5.1).
     private func challenged(_ error: APIError, error code: String? = nil, scope: String? = nil) -> APIError {
-        guard let login = facts.login else { return error }
+        guard facts.login != nil || !facts.issuers.isEmpty else { return error }
         var error = error
         var challenge = #"Bearer resource_metadata="\#(facts.apiURL)/.well-known/oauth-protected-resource""#
         if let code { challenge += #", error="\#(code)""# }
-        if let scope = scope ?? login.scope { challenge += #", scope="\#(scope)""# }
+        if let scope = scope ?? facts.login?.scope { challenge += #", scope="\#(scope)""# }
         error.challenge = challenge
         return error
     }
@@ -113,7 +113,7 @@ extension NodeAPI {
         else { return }
         router.counters.forbidden.add(1, ordering: .relaxed)
         var error = APIError(403, type: "permission_error", code: "access_denied", "\(refusal)")
-        if refusal.part == .authenticationAge, caller?.user.identity.isProgram == false {
+        if refusal.part == .authenticationAge, let user = caller?.user.identity, !user.isProgram, !user.isOpenID {
             error.loginRequirements = loginRequirements(error.message, needsLogin: true)
         }
         throw error
@@ -126,10 +126,10 @@ extension NodeAPI {
         return routes.candidates.contains { router.choice.policyExclusion(of: $0, for: needs) == nil }
     }
 
-    /// A key may have been made for any name of a model.
+    /// A key may have been made for any name of a model, or for one that it has succeeded.
     private func allows(_ key: APIKey, model id: String) -> Bool {
         guard let names = key.limits.models else { return true }
-        return names.contains(id) || names.contains { routes(of: $0)?.id == id }
+        return names.contains(id) || names.contains { currentRoutes(of: $0)?.id == id }
     }
 
     /// Holds a request to the models of its key.

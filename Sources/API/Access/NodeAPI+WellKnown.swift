@@ -55,7 +55,11 @@ extension NodeAPI {
             }
             $0.key("authentication")
             $0.object {
-                $0.field("methods", facts.login == nil ? ["bearer"] : ["bearer", "globus"])
+                $0.field(
+                    "methods",
+                    (facts.login == nil ? ["bearer"] : ["bearer", "globus"]) + (facts.issuers.isEmpty ? [] : ["openid"]))
+                $0.key("issuers")
+                $0.array { list in for issuer in facts.issuers { describe(issuer, &list) } }
                 $0.field("authorizationServer", facts.login?.authorizationServer)
                 $0.field("nativeClientId", facts.login?.nativeClientID)
                 $0.field("session_required_policies", facts.login?.policies ?? [])
@@ -101,13 +105,14 @@ extension NodeAPI {
 
     /// `GET /.well-known/oauth-protected-resource` (RFC 9728 §3.2).
     func protectedResource() throws(APIError) -> String {
-        guard let login = facts.login else {
+        let servers = [facts.login?.authorizationServer].compactMap(\.self) + facts.issuers.map(\.url)
+        guard !servers.isEmpty else {
             throw APIError(404, code: "no_authorization_server", "this node takes static tokens and API keys only")
         }
         return JSONWriter.object {
             $0.field("resource", facts.apiURL)
-            $0.field("authorization_servers", [login.authorizationServer])
-            if let scope = login.scope { $0.field("scopes_supported", [scope]) }
+            $0.field("authorization_servers", servers)
+            if let scope = facts.login?.scope { $0.field("scopes_supported", [scope]) }
             $0.field("bearer_methods_supported", ["header"])
             $0.field("resource_name", "MeshNode \(facts.federation), site \(router.me.site)")
         }

@@ -40,7 +40,7 @@ struct BatchWork: Sendable {
     private func live(_ done: LineSet, _ context: WorkerContext) async throws(StorageError) {
         var places = try await read(context).filter { !done.contains($0.line) }
         if job.state.status == .inProgress {
-            let routes = job.state.model.flatMap { api.router.view.routes[$0] }
+            let routes = job.state.model.flatMap { api.currentRoutes(of: $0) }
             let slots = routes?.candidates.reduce(0) { $0 + $1.load.sample().slots } ?? 0
             let run = BatchRun(places, job.tally, slots: slots, now: context.loop.now)
             job.set(run)

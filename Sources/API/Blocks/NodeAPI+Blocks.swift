@@ -14,7 +14,8 @@ extension NodeAPI {
                 ?? blocks.key(caller.key?.id, of: identity, nowSeconds: now)
         else { return }
         facts.audit?.record(
-            .refusal, actor: caller.name, subject: "API", detail: "\(block.kind.rawValue) \(block.subject) is blocked")
+            .refusal, actor: caller.user.identity.auditName, subject: "API",
+            detail: "\(block.kind.rawValue) \(block.subject) is blocked")
         throw APIError(
             403, type: "permission_error", code: block.kind.failure.rawValue, block.message(at: router.me))
     }
@@ -89,7 +90,7 @@ extension NodeAPI {
     }
 
     private func set(_ order: BlockOrder, _ store: BlockStore, _ call: HTTPCall) async throws(APIError) -> Block {
-        let who = call.caller?.name ?? "unknown"
+        let who = call.actor
         let block: Block
         do throws(APIError) {
             block = try await store.add(order, by: who, nowSeconds: Self.nowSeconds)
@@ -107,7 +108,7 @@ extension NodeAPI {
     }
 
     private func noteLifted(_ lifted: [Block], _ call: HTTPCall) async {
-        let who = call.caller?.name ?? "unknown"
+        let who = call.actor
         for block in lifted {
             let what = block.kind == .isolation ? "isolation" : "\(block.kind.rawValue) \(block.subject)"
             facts.audit?.record(.block, actor: who, subject: what, detail: "lifted, block \(block.id)")

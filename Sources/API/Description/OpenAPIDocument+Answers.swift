@@ -60,6 +60,7 @@ extension OpenAPIDocument {
             for (name, text) in [
                 ("X-Request-Id", "the request's id, as its receipt has it"), ("X-Mesh-Site", "the site that ran it"),
                 ("X-Mesh-Variant", "revision and dtype of the model, as known"), ("X-Mesh-Route", "why that site"),
+                ("Deprecation", "when the model ends or ended (RFC 9745)"), ("Sunset", "the same moment (RFC 8594)"),
             ] {
                 headers.key(name)
                 headers.object {

@@ -358,12 +358,14 @@ extension Route {
 
         case .login:
             return Description(
-                .login, "Sends the browser to the identity provider",
-                answers: [.init(status: 302, type: "text/plain", schema: .text)])
+                .login, "Sends the browser to the identity provider, or lists them if there are several",
+                query: [.init(name: "issuer", text: "the provider's name")],
+                answers: [.init(status: 302, type: "text/plain", schema: .text)] + .pages)
         case .loginCallback:
             return Description(
                 .login, "Where the browser comes back",
-                query: ["state", "code", "error", "error_description"].map { .init(name: $0, text: "as RFC 6749 has it") },
+                query: ["state", "code", "error", "error_description"].map { .init(name: $0, text: "as RFC 6749 has it") }
+                    + [.init(name: "issuer", text: "the provider's name; none for Globus")],
                 answers: .pages)
         case .loginKey:
             return Description(

@@ -11,7 +11,13 @@ extension Schema {
 
     static let model: Schema = [
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
-        "context_tokens": .maybe(.integer), "capabilities": [.text], "sites": [["site": .text, "state": modelState]],
+        "context_tokens": .maybe(.integer), "capabilities": [.text], "retires": .maybe(.text), "successor": .maybe(.text),
+        "sites": [
+            [
+                "site": .text, "state": modelState, "data_classes": [.text], "retires": .maybe(.text),
+                "successor": .maybe(.text),
+            ]
+        ],
     ]
 
     static let topology: Schema = [
@@ -54,7 +60,7 @@ extension Schema {
                     [
                         "site": .text, "node": .text, "state": modelState, "stateReason": .maybe(.text), "backend": .text,
                         "aliases": [.text], "contextTokens": .maybe(.integer), "capabilities": [.text],
-                        "policy": .maybe(.text),
+                        "policy": .maybe(.text), "retires": .maybe(.text), "successor": .maybe(.text),
                         "version": ["generation": .maybe(.integer), "sequence": .maybe(.integer)],
                         "ageSeconds": .maybe(.number),
                     ]
@@ -219,6 +225,9 @@ extension Schema {
         "authentication": [
             "methods": [.text], "authorizationServer": .maybe(.text), "scopes": [.anything],
             "session_required_policies": [.text],
+            "issuers": [
+                ["name": .text, "title": .text, "issuer": .text, "scopes": [.text], "nativeClientId": .maybe(.text)]
+            ],
         ],
     ]
 

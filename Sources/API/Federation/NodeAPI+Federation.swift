@@ -37,7 +37,7 @@ extension NodeAPI {
         let federation = try federation()
         do throws(FederationRefusal) {
             let taken = try await federation.takeStatements(tokens)
-            control.log(.warning, "\(taken) statements of the federation's operator brought by \(name(call))")
+            control.log(.warning, "\(taken) statements of the federation's operator brought by \(call.actor)")
             await call.json(#"{"taken":\#(taken),"known":\#(tokens.count - taken)}"#)
         } catch { throw APIError(error) }
     }
@@ -54,10 +54,10 @@ extension NodeAPI {
             try await federation.revoke(site: order.site, node: order.node, reason: order.reason)
         } catch { throw APIError(error) }
         facts.audit?.record(
-            .operator, actor: name(call), subject: "\(order.site)\(order.node.map { "/\($0)" } ?? "")",
+            .operator, actor: call.actor, subject: "\(order.site)\(order.node.map { "/\($0)" } ?? "")",
             detail: "revocation: \(order.reason)")
         control.log(
-            .warning, "revocation of \(order.site)\(order.node.map { "/\($0)" } ?? "") by \(name(call)): \(order.reason)")
+            .warning, "revocation of \(order.site)\(order.node.map { "/\($0)" } ?? "") by \(call.actor): \(order.reason)")
         await call.json(
             JSONWriter.object {
                 $0.field("revoked", true)
@@ -71,7 +71,7 @@ extension NodeAPI {
         let federation = try federation()
         do throws(FederationRefusal) {
             let renewed = try await federation.renewCertificate()
-            control.log(.info, "renewal of this node's certificate by \(name(call))")
+            control.log(.info, "renewal of this node's certificate by \(call.actor)")
             await call.json(
                 JSONWriter.object {
                     $0.field("renewed", true)
@@ -80,8 +80,6 @@ extension NodeAPI {
                 })
         } catch { throw APIError(error) }
     }
-
-    private func name(_ call: HTTPCall) -> String { call.caller?.name ?? "unknown" }
 
     private func read(_ call: HTTPCall, limit: Int) async throws(APIError) -> [UInt8] {
         do throws(HTTPSyntaxError) {

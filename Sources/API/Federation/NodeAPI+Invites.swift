@@ -9,7 +9,7 @@ extension NodeAPI {
         } catch { throw APIError(error) }
         let order = try InviteOrder(json: Array(call.exchange.headBytes[body]))
         let authority = try authority()
-        let made = try await authority.invite(order, by: call.caller?.name ?? "unknown")
+        let made = try await authority.invite(order, by: call.actor)
         await call.json(
             JSONWriter.object {
                 $0.field("token", made.token)
@@ -43,7 +43,7 @@ extension NodeAPI {
     /// `DELETE /mesh/federation/invites/{id}`.
     func withdrawInvite(_ call: HTTPCall) async throws(APIError) {
         let id = String(call.path.dropFirst("/mesh/federation/invites/".count))
-        guard let gone = try await authority().withdraw(id, by: call.caller?.name ?? "unknown") else {
+        guard let gone = try await authority().withdraw(id, by: call.actor) else {
             throw APIError(404, code: "invite_not_found", "there is no invitation \(id.prefix(64)) that is good still")
         }
         await call.json(JSONWriter.object { gone.write(to: &$0) })

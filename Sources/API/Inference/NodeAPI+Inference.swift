@@ -72,7 +72,7 @@ extension NodeAPI {
         }
         do throws(UnmetDemand) { try route.check(scan) } catch { throw APIError(error) }
         let name = JSONScanner.text(bytes, in: modelRange)
-        let routes = try resolve(name, &needs, call.caller)
+        let routes = try resolve(name, &needs, for: call)
         needs.model = routes.id
         needs.capabilities = route.capability.union(capabilities(scan))
         if scan.hasImages, !routes.candidates.contains(where: { $0.able.contains(.images) }) {
@@ -128,7 +128,7 @@ extension NodeAPI {
         let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
         guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
         let name = JSONScanner.text(bytes, in: range)
-        while control.awaitsFirstView, routes(of: name) == nil {
+        while control.awaitsFirstView, currentRoutes(of: name) == nil {
             await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
         }
     }
@@ -174,27 +174,50 @@ extension NodeAPI {
         return view.routes[name] ?? router.policies.aliases[name].flatMap { view.routes[$0] }
     }
 
-    /// Finds a model by id, alias, or either with `@site`.
+    /// Finds a model by id, alias, or either with `@site`; for a retired one its successor.
     func resolve(_ name: String, _ needs: inout RequestNeeds, _ caller: Caller?) throws(APIError) -> ModelRoutes {
         if let routes = routes(of: name) { return routes }
+        return try resolvePinnedOrRetired(name, &needs, caller).routes
+    }
+
+    /// As above, and notes the model's end for the answer's head.
+    func resolve(_ name: String, _ needs: inout RequestNeeds, for call: Call) throws(APIError) -> ModelRoutes {
+        if let routes = routes(of: name) {
+            if routes.isRetiring { call.retirement = retirement(of: routes, for: needs) }
+            return routes
+        }
+        let (routes, ended) = try resolvePinnedOrRetired(name, &needs, call.caller)
+        call.retirement = ended ?? retirement(of: routes, for: needs)
+        return routes
+    }
+
+    private func resolvePinnedOrRetired(
+        _ name: String, _ needs: inout RequestNeeds, _ caller: Caller?
+    ) throws(APIError) -> (routes: ModelRoutes, of: Retirement?) {
         let view = router.view
         let name = router.policies.aliases[name] ?? name
-        if let at = name.lastIndex(of: "@"), let routes = view.routes[String(name[..<at])] {
-            let site = String(name[name.index(after: at)...])
-            guard routes.candidates.contains(where: { $0.node.siteName == site }) else {
+        if let found = try successor(of: name, at: nil) { return found }
+        if let at = name.lastIndex(of: "@") {
+            let (model, site) = (String(name[..<at]), String(name[name.index(after: at)...]))
+            let routes = view.routes[model]
+            let isThere = routes?.candidates.contains { $0.node.siteName == site } == true
+            let following = isThere ? nil : try successor(of: model, at: site)
+            if let found = isThere ? routes : following?.routes {
+                if let allowed = needs.sites, !allowed.contains(site) {
+                    throw APIError(
+                        400, code: "contradictory_sites", parameter: "model",
+                        "the model is pinned to \(site), which Mesh-Site does not allow")
+                }
+                needs.sites = [site]
+                return (found, following?.of)
+            }
+            if let routes {
                 let usable = routes.candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
                 let sites = Set(usable.map(\.node.siteName)).sorted().joined(separator: ", ")
                 throw APIError(
                     404, code: "model_not_found", parameter: "model",
                     "site \(site) does not have the model \(routes.id)\(sites.isEmpty ? "" : "; it is at \(sites)")")
             }
-            if let allowed = needs.sites, !allowed.contains(site) {
-                throw APIError(
-                    400, code: "contradictory_sites", parameter: "model",
-                    "the model is pinned to \(site), which Mesh-Site does not allow")
-            }
-            needs.sites = [site]
-            return routes
         }
         let known = view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
         let hint = nearest(name, among: known).map { "; did you mean \($0)?" } ?? "."

@@ -13,6 +13,7 @@ extension NodeAPI {
         }
         let text = JSONWriter.object { root in
             root.field("object", "list")
+            if showsAll { root.field("role", call.caller?.role.name) }
             root.key("data")
             root.array { list in
                 for id in view.models {
@@ -34,7 +35,7 @@ extension NodeAPI {
         let name = decodePercent(encoded.utf8) ?? encoded
         var needs = RequestNeeds(model: name)
         try admit(call.caller, &needs)
-        let routes = try resolve(name, &needs, call.caller)
+        let routes = try resolve(name, &needs, for: call)
         try checkKey(call.caller, model: routes.id)
         if let block = needs.blocks?.model(routes.id, nowSeconds: needs.nowSeconds) {
             throw APIError(
@@ -58,6 +59,17 @@ extension NodeAPI {
         routes.candidates.contains { $0.state != .offline && $0.state != .disconnected }
     }
 
+    /// The classes of data that the caller may send there from this node.
+    private func dataClasses(of places: [Candidate], _ needs: RequestNeeds) -> [String] {
+        facts.data.classes.map(\.name).sorted().filter { name in
+            var labelled = needs
+            guard let data = try? facts.data.demands(of: needs.user?.identity, asked: [name], nowSeconds: needs.nowSeconds)
+            else { return false }
+            labelled.data = data
+            return places.contains { router.choice.policyExclusion(of: $0, for: labelled) == nil }
+        }
+    }
+
     private func describe(
         _ routes: ModelRoutes, _ needs: RequestNeeds, isOfAnthropic: Bool, continuing origin: String? = nil,
         _ writer: inout JSONWriter
@@ -78,6 +90,7 @@ extension NodeAPI {
             $0.field("context_tokens", usable.compactMap { $0.variant.contextTokens.value }.min())
             // Which they have as an object of their own.
             if !isOfAnthropic { $0.field("capabilities", usable.capabilityNames) }
+            $0.fields(of: usable.retirement)
             $0.key("sites")
             $0.array { list in
                 // Nodes of a site are one place for its users.
@@ -85,6 +98,8 @@ extension NodeAPI {
                     list.object {
                         $0.field("site", site)
                         $0.field("state", places.bestState.rawValue)
+                        $0.field("data_classes", dataClasses(of: places, needs))
+                        $0.fields(of: places.retirement)
                         guard let origin else { return }
                         $0.field(
                             "continuation", places.continuation(of: routes.candidates.filter { $0.node.siteName == origin }))

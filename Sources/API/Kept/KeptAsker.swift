@@ -23,6 +23,8 @@ struct KeptAsker: Sendable {
             guard isOurs || user.subject.hasSuffix("@\(entry.siteName)") else { return false }
         }
         if user.provesSubject { return user.subject == owner.subject }
+        // Two issuers, or two users of one issuer in turn, may have the same name.
+        if user.isOpenID || UserIdentity.isOpenID(owner.subject), user.subject != owner.subject { return false }
         // A static token may be called by anybody's name.
         return owner.proof == nil && user.username == owner.username
     }

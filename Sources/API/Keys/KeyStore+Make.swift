@@ -57,7 +57,8 @@ extension KeyStore {
         }
         var latest = nowSeconds + UInt64(settings.maximumDays) * 86_400
         if !user.isProgram {
-            guard let login = user.authenticatedAt else {
+            // Few OpenID providers put the time of the login into an access token.
+            guard let login = user.authenticatedAt ?? (user.isOpenID ? nowSeconds : nil) else {
                 throw APIError(
                     403, type: "permission_error", code: "login_time_unknown",
                     "it is not known when you logged in, by which the key's end is counted: log in again")

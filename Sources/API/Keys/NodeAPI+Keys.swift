@@ -45,7 +45,7 @@ extension NodeAPI {
         let made = try await keys.make(
             order, for: caller.user.identity, token: caller.token, nowSeconds: Self.nowSeconds)
         facts.audit?.record(
-            .operator, actor: caller.name, subject: "key \(made.key.id)",
+            .operator, actor: caller.user.identity.auditName, subject: "key \(made.key.id)",
             detail: "made, until \(Timestamp.text(seconds: made.key.expiresAt))")
         control.log(.info, "key \(made.key.id) made by \(caller.name)")
         await call.json(
@@ -83,7 +83,7 @@ extension NodeAPI {
             throw APIError(404, code: "key_not_found", "you have no key \(id.prefix(64)) here")
         }
         facts.audit?.record(
-            .operator, actor: caller.name, subject: "key \(key.id)",
+            .operator, actor: caller.user.identity.auditName, subject: "key \(key.id)",
             detail: "revoked, of \(key.owner.current.user.identity.username)")
         control.log(.info, "key \(key.id) of \(key.owner.current.user.identity.username) revoked by \(caller.name)")
         await call.json(

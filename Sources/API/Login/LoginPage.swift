@@ -8,6 +8,7 @@ enum LoginPage {
         input { font: inherit; padding: .4rem; width: 100%; box-sizing: border-box; }
         button { font: inherit; padding: .4rem 1rem; margin-top: 1rem; }
         code { display: block; padding: .6rem; border: 1px solid var(--line); overflow-wrap: anywhere; user-select: all; }
+        li { margin: .6rem 0; }
         .bad { color: var(--bad); font-weight: 600; }
         """
 
@@ -31,6 +32,11 @@ enum LoginPage {
         </body>
         </html>
         """
+    }
+
+    static func choice(_ issuers: [(name: String, title: String)], site: String) -> String {
+        let items = issuers.map { #"<li><a href="/login?issuer=\#(escaped($0.name))">\#(escaped($0.title))</a></li>"# }
+        return page("Log in at \(site)", "<p>Where is your account?</p>\n<ul>\n\(items.joined(separator: "\n"))\n</ul>")
     }
 
     /// The form that makes a key.

@@ -9,7 +9,7 @@ public protocol WebLoginFlow: Sendable {
     /// - Parameters:
     ///   - state: comes back with the browser.
     ///   - challenge: SHA-256 of the verifier in base64url (`S256`).
-    func authorizationURL(state: String, challenge: String) -> String
+    func authorizationURL(state: String, challenge: String) async throws(AuthenticationRefusal) -> String
     /// Trades the code that the browser brought for the user's identity.
     func identify(code: String, verifier: String) async -> UserIntrospection
 }
@@ -34,6 +34,8 @@ final class LoginStates: Sendable {
         let expiresAt: UInt64
     }
 
+    /// The provider that is meant where none is named.
+    static let globus = "globus"
     static let lifetimeSeconds: UInt64 = 600
     /// Those who are back and about to make a key; one more takes the place of the oldest.
     static let ticketsAllowed = 4096
@@ -45,22 +47,23 @@ final class LoginStates: Sendable {
     private let tickets = Locked(Recent<Ticket>(allowed: ticketsAllowed))
     private let used = Locked(Recent<Void>(allowed: usedAllowed))
 
-    func begin(nowSeconds: UInt64) -> Begun {
+    /// - Parameter issuer: the provider's name; the state is valid for no other.
+    func begin(issuer: String = globus, nowSeconds: UInt64) -> Begun {
         let end = nowSeconds + Self.lifetimeSeconds
         let content = withUnsafeBytes(of: end.bigEndian) { Array($0) } + Random.bytes(Self.nonceBytes)
-        let state = Base64.encodeURL(content + code("state", content))
+        let state = Base64.encodeURL(content + code("state \(issuer)", content))
         return Begun(state: state, browser: secret("browser", state), verifier: secret("verifier", state))
     }
 
     /// Uses a state up, whatever becomes of it.
     ///
     /// - Returns: the verifier; nil unless the state is this browser's, not used yet and not too old.
-    func comeBack(_ state: String, browser: String, nowSeconds: UInt64) -> String? {
+    func comeBack(_ state: String, browser: String, issuer: String = globus, nowSeconds: UInt64) -> String? {
         guard state.utf8.count <= Self.stateBytes * 2, let bytes = try? Base64.decodeURL(state),
             bytes.count == Self.stateBytes
         else { return nil }
         let content = Array(bytes.prefix(8 + Self.nonceBytes))
-        guard constantTimeEqual(Array(bytes.suffix(32)), code("state", content)) else { return nil }
+        guard constantTimeEqual(Array(bytes.suffix(32)), code("state \(issuer)", content)) else { return nil }
         let end = content.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         guard nowSeconds < end, used.withLock({ $0.put(SHA256Digest.of(state), ()) }),
             constantTimeEqual(Array(browser.utf8), Array(secret("browser", state).utf8))

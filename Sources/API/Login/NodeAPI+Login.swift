@@ -9,19 +9,29 @@ extension NodeAPI {
     /// Bytes of the form that makes a key.
     private static let formBytes = 8192
 
-    private func webLogin() throws(APIError) -> any WebLoginFlow {
-        guard let flow = facts.webLogin, facts.keys != nil else {
+    private func webLogins() throws(APIError) -> [(name: String, title: String, flow: any WebLoginFlow)] {
+        var found = facts.issuers.compactMap { issuer in issuer.webLogin.map { (issuer.name, issuer.title, $0) } }
+        if let flow = facts.webLogin { found.insert((LoginStates.globus, "Globus", flow), at: 0) }
+        guard !found.isEmpty, facts.keys != nil else {
             throw APIError(404, code: "no_login_page", "this node has no login page; use `meshnode login`")
         }
-        return flow
+        return found
     }
 
-    /// `GET /login`: sends the browser to the identity provider.
+    /// `GET /login`: sends the browser to the identity provider, or asks which one.
     func startLogin(_ call: HTTPCall) async throws(APIError) {
-        let flow = try webLogin()
-        let begun = logins.begin(nowSeconds: Self.nowSeconds)
+        let offered = try webLogins()
+        let wanted = call.exchange.query("issuer") ?? (offered.count == 1 ? offered[0].name : nil)
+        guard let login = offered.first(where: { $0.name == wanted }) else {
+            let page = LoginPage.choice(offered.map { ($0.name, $0.title) }, site: router.me.site)
+            return await show(call, wanted == nil ? 200 : 400, page)
+        }
+        let begun = logins.begin(issuer: login.name, nowSeconds: Self.nowSeconds)
         let challenge = Base64.encodeURL(Digest.sha256(Array(begun.verifier.utf8)))
-        let url = flow.authorizationURL(state: begun.state, challenge: challenge)
+        let url: String
+        do throws(AuthenticationRefusal) {
+            url = try await login.flow.authorizationURL(state: begun.state, challenge: challenge)
+        } catch { return await show(call, error.status, LoginPage.failed(error.message)) }
         await call.exchange.respond(status: 302, contentType: "text/plain; charset=utf-8", body: "go on at \(url)\n") {
             $0.field("Location", url)
             $0.field("Set-Cookie", self.cookieText(begun.browser, seconds: LoginStates.lifetimeSeconds))
@@ -33,10 +43,11 @@ extension NodeAPI {
 
     /// `GET /login/callback`: the browser comes back with a code, or with word of why not.
     func finishLogin(_ call: HTTPCall) async throws(APIError) {
-        let flow = try webLogin()
         let exchange = call.exchange
-        guard let browser = cookie(exchange), let name = exchange.query("state"),
-            let verifier = logins.comeBack(name, browser: browser, nowSeconds: Self.nowSeconds)
+        let issuer = exchange.query("issuer") ?? LoginStates.globus
+        guard let flow = try webLogins().first(where: { $0.name == issuer })?.flow, let browser = cookie(exchange),
+            let name = exchange.query("state"),
+            let verifier = logins.comeBack(name, browser: browser, issuer: issuer, nowSeconds: Self.nowSeconds)
         else {
             return await show(call, 400, LoginPage.failed("This login was not begun in this browser, or too long ago."))
         }
@@ -66,7 +77,7 @@ extension NodeAPI {
     /// `POST /login/key`: makes the key that the form asks for. The ticket in the form and the browser's cookie belong
     /// together, so that no other page can send it.
     func makeKeyByForm(_ call: HTTPCall) async throws(APIError) {
-        _ = try webLogin()
+        _ = try webLogins()
         guard let keys = facts.keys else { return }
         let exchange = call.exchange
         let range: Range<Int>
@@ -92,7 +103,7 @@ extension NodeAPI {
             let made = try await keys.make(order, for: identity, nowSeconds: Self.nowSeconds)
             let expires = Timestamp.text(seconds: made.key.expiresAt)
             facts.audit?.record(
-                .operator, actor: identity.username, subject: "key \(made.key.id)",
+                .operator, actor: identity.auditName, subject: "key \(made.key.id)",
                 detail: "made at the login page, until \(expires)")
             control.log(.info, "key \(made.key.id) made by \(identity.username) at the login page")
             await show(call, 200, LoginPage.made(key: made.text, apiURL: facts.apiURL, expires: expires), endsLogin: true)

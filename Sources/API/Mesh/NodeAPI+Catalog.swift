@@ -43,6 +43,7 @@ extension NodeAPI {
             $0.field("highAssurance", variant.highAssurance)
             $0.field("dataClasses", variant.dataClasses)
             $0.field("path", variant.path?.rawValue)
+            $0.fields(of: variant.retirement)
             $0.key("version")
             $0.object {
                 $0.field("generation", node?.catalogVersion?.generation)

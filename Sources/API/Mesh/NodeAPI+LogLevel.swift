@@ -25,7 +25,7 @@ extension NodeAPI {
                 400, code: "invalid_parameter", parameter: "level",
                 "level takes \(LogLevel.allCases.map(\.name).joined(separator: ", "))")
         }
-        let who = call.caller?.name ?? "unknown"
+        let who = call.actor
         facts.audit?.record(.operator, actor: who, subject: "node", detail: "log level \(level.name)")
         // Said at a level that is written before as well as after.
         control.log(.error, "\(who) has this node log from level \(level.name) on")

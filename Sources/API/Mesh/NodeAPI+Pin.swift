@@ -30,7 +30,7 @@ extension NodeAPI {
                 409, code: "not_startable", parameter: "model",
                 "nothing here could start \(model.id): its configuration has no start.command")
         }
-        let (who, what) = (call.caller?.name ?? "unknown", order.pinned ? "pin" : "unpin")
+        let (who, what) = (call.actor, order.pinned ? "pin" : "unpin")
         facts.audit?.record(.operator, actor: who, subject: "model \(model.id)", detail: what)
         control.log(.warning, "\(what) of \(model.id) by \(who)")
         await call.json(

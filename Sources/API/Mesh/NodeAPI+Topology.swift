@@ -74,6 +74,7 @@ extension NodeAPI {
                 $0.field("id", id)
                 $0.field("state", best.state.rawValue)
                 $0.field("backend", best.variant.backend)
+                if let retirement = places.retirement { $0.fields(of: retirement) }
                 $0.field("slots", sum(\.slots))
                 $0.field("running", sum(\.running))
                 $0.field("waiting", sum(\.waiting))

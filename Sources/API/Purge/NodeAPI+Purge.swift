@@ -36,7 +36,7 @@ extension NodeAPI {
         let counts = removed.map { "\($0.count) \($0.holds)" }.joined(separator: ", ")
         // Who asked for it, and of whom, is what the audit log is for; the node's own log does not name the user again.
         facts.audit?.record(
-            .operator, actor: call.caller?.name ?? "unknown", subject: "user \(user)",
+            .operator, actor: call.actor, subject: "user \(user)",
             detail: "purge: \(counts)" + (failed.isEmpty ? "" : "; failed: \(failed.joined(separator: ", "))"))
         guard failed.isEmpty else {
             throw APIError(
@@ -44,7 +44,7 @@ extension NodeAPI {
                 "could not be removed: \(failed.joined(separator: ", ")); removed: \(counts). Ask again: the node's log says why",
                 retryAfterSeconds: 5)
         }
-        control.log(.info, "a user was purged by \(call.caller?.name ?? "unknown"): \(counts)")
+        control.log(.info, "a user was purged by \(call.actor): \(counts)")
         await call.json(
             JSONWriter.object { root in
                 root.field("user", user)

@@ -7,6 +7,7 @@ import { DASH, count, span } from "./format.js";
 import { known } from "./known.js";
 import { mark, state } from "./marks.js";
 import { bestState, models } from "./mesh.js";
+import { retirement } from "./models.js";
 import { read } from "./node.js";
 import { bar, link, section, table } from "./parts.js";
 import { requestTable } from "./requests.js";
@@ -62,7 +63,7 @@ const fact = one => one?.value ?? DASH;
 const variants = places => table("Where the model is", [
     { title: "Site", cell: place => link(siteLink(place.site), `${place.site}/${place.node}`) },
     { title: "State", cell: place => [state(place.state), h("span", { class: "muted" },
-        place.stateReason ?? (place.etaSeconds ? `for ${span(place.etaSeconds)} more` : ""))] },
+        place.stateReason ?? (place.etaSeconds ? `for ${span(place.etaSeconds)} more` : ""), retirement([place]))] },
     { title: "Context", isNumber: true, cell: place => count(place.contextTokens) },
     { title: "Can", isWide: true, cell: place => place.capabilities.join(", ") || DASH },
     { title: "Revision", cell: place => fact(place.revision) },

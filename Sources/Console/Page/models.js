@@ -23,13 +23,21 @@ function where(places) {
         }), place.state !== "running" && h("span", { class: "muted" }, ` ${place.state}`))));
 }
 
+/** When a model ends at all of its sites, and what follows it. */
+export function retirement(places) {
+    if (places.length === 0 || !places.every(place => place.retires)) return "";
+    const order = places.toSorted((a, b) => a.retires.localeCompare(b.retires));
+    const successor = order.findLast(place => place.successor)?.successor;
+    return ` retires on ${order.at(-1).retires}${successor ? `, then ${successor}` : ""}`;
+}
+
 export function byTrouble(mesh) {
     const rank = ([id]) => ["bad", "doubt", undefined].indexOf(worstLook("model", id));
     return [...modelsOf(mesh)].sort((a, b) => rank(a) - rank(b));
 }
 
 export const modelTable = (mesh, entries) => table("Models and the sites that have them", [
-    { title: "Model", cell: ([id]) => link(modelLink(id), id) },
+    { title: "Model", cell: ([id, places]) => [link(modelLink(id), id), h("span", { class: "muted" }, retirement(places))] },
     { title: "State", cell: ([, places]) => state(bestState(places)) },
     { title: "Slots busy", cell: ([, places]) => busy(load(places)) },
     { title: "Sites", isWide: true, cell: ([, places]) => where(places) },

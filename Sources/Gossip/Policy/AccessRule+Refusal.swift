@@ -19,7 +19,9 @@ extension AccessRule {
         }
         // 2. How they logged in, which programs cannot.
         if isNamed, user.isProgram { return nil }
-        guard policies.allSatisfy(user.policies.contains) else { return AccessRefusal(rule: name, part: .policy) }
+        if let unmet = policies.first(where: { !user.policies.contains($0) }) {
+            return AccessRefusal(rule: name, part: UserIdentity.isOpenID(unmet) ? .assurance : .policy)
+        }
         if let limit = authenticatedWithinSeconds, !isRecent(user.authenticatedAt, within: limit, nowSeconds) {
             return AccessRefusal(rule: name, part: .authenticationAge)
         }

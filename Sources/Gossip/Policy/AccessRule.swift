@@ -7,11 +7,11 @@
 public struct AccessRule: Sendable, Hashable {
     /// Domains of identity providers, lower case: `anl.gov`.
     public var domains: [String]
-    /// UUIDs of identity providers.
+    /// UUIDs of Globus' identity providers, and URLs of OpenID issuers.
     public var identityProviders: [String]
-    /// UUIDs of Globus groups.
+    /// UUIDs of Globus groups, and `ISSUER#GROUP`.
     public var groups: [String]
-    /// Globus authentication policies that must hold, all of them.
+    /// Globus authentication policies (UUIDs) and assurance values (URLs) that must hold, all of them.
     public var policies: [String]
     /// Subjects or user names, one by one; a static token as `static:NAME` or `NAME`, another site's as `static:NAME@SITE`.
     public var users: [String]
@@ -62,6 +62,7 @@ public struct AccessRefusal: Error, Hashable, Sendable, CustomStringConvertible 
         case identityProvider = "identity provider"
         case group
         case policy = "authentication policy"
+        case assurance
         case user
         case authenticationAge = "time since login"
         /// The rule cannot be evaluated: refused all the same.

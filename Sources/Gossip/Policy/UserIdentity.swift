@@ -1,16 +1,16 @@
 /// Who a user is, as the node that the user came to found out, and as other sites are told of them.
 public struct UserIdentity: Codable, Sendable, Hashable {
-    /// Stable: the identity's UUID; for a static token `static:NAME`.
+    /// Stable: the Globus identity's UUID; for an OpenID provider's user `ISSUER#SUBJECT`; for a static token `static:NAME`.
     public var subject: String
     /// For people: `alice@anl.gov`.
     public var username: String
-    /// UUID of the identity provider where the user logged in; nil for static tokens.
+    /// UUID or issuer URL of the identity provider where the user logged in; nil for static tokens.
     public var identityProvider: String?
     /// Of the identity provider's names: `anl.gov`, in lower case.
     public var domain: String?
-    /// UUIDs of the Globus groups in which the user's membership is active; sorted.
+    /// UUIDs of the Globus groups in which the user's membership is active, or `ISSUER#GROUP`; sorted.
     public var groups: [String]
-    /// Globus authentication policies that were evaluated and hold; sorted.
+    /// Globus authentication policies that were evaluated and hold, or URLs of assurance values; sorted.
     public var policies: [String]
     /// Seconds since 1970 of the login at the identity provider; nil: unknown.
     public var authenticatedAt: UInt64?
@@ -43,6 +43,15 @@ public struct UserIdentity: Codable, Sendable, Hashable {
 
     /// Whether it is the holder of a static token of some site's configuration.
     public var isStatic: Bool { subject.hasPrefix(Self.staticPrefix) }
+
+    /// Whether the user logged in at an OpenID provider other than Globus.
+    public var isOpenID: Bool { Self.isOpenID(subject) }
+
+    /// Whether a subject, group, provider or policy is an OpenID provider's: those are URLs, and Globus' are UUIDs.
+    public static func isOpenID(_ name: String) -> Bool { name.hasPrefix("https://") || name.hasPrefix("http://") }
+
+    /// The user in audit entries. An OpenID provider may give a name to somebody else later.
+    public var auditName: String { isOpenID ? "\(username) (\(subject))" : username }
 
     /// What the configuration calls the token.
     public var staticName: String { String(subject.dropFirst(Self.staticPrefix.count)) }

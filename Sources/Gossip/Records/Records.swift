@@ -225,6 +225,8 @@ public struct Variant: Codable, Sendable, Equatable {
     public var dataClasses: [String]
     /// The way that data takes from its node to it; nil: not told.
     public var path: DataPath?
+    /// When its site stops offering it; nil: no date is set.
+    public var retirement: Retirement?
 
     public init(
         id: String, aliases: [String] = [], state: ModelState, backend: String, repository: Fact<String> = .unknown,
@@ -232,7 +234,7 @@ public struct Variant: Codable, Sendable, Equatable {
         capabilities: Fact<[String]> = .unknown, engine: Fact<String> = .unknown, engineVersion: Fact<String> = .unknown,
         etaSeconds: Double? = nil, walltimeRemainingSeconds: Double? = nil, policy: String = "federation",
         access: [NamedRule] = [], direct: DirectOffer? = nil, start: StartOffer? = nil, highAssurance: Bool = false,
-        dataClasses: [String] = [], path: DataPath? = nil
+        dataClasses: [String] = [], path: DataPath? = nil, retirement: Retirement? = nil
     ) {
         self.id = id
         self.aliases = aliases
@@ -254,6 +256,7 @@ public struct Variant: Codable, Sendable, Equatable {
         self.highAssurance = highAssurance
         self.dataClasses = dataClasses
         self.path = path
+        self.retirement = retirement
     }
 }
 

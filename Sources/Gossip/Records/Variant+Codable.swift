@@ -2,7 +2,7 @@ extension Variant {
     private enum Key: String, CodingKey {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
-        case highAssurance, dataClasses, path, lacks, stateReason
+        case highAssurance, dataClasses, path, lacks, stateReason, retirement
     }
 
     /// Reads a peer's. Records of before there were rules have no `access`.
@@ -50,6 +50,10 @@ extension Variant {
             highAssurance: try members.decodeIfPresent(Bool.self, forKey: .highAssurance) ?? false,
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
+        retirement = try members.decodeIfPresent(Retirement.self, forKey: .retirement)
+        guard retirement?.isValid ?? true else {
+            throw DecodingError.dataCorruptedError(forKey: .retirement, in: members, debugDescription: "invalid retirement")
+        }
         stateReason = try members.decodeIfPresent(String.self, forKey: .stateReason).map(Self.shortened)
     }
 
@@ -89,6 +93,7 @@ extension Variant {
         if highAssurance { try members.encode(true, forKey: .highAssurance) }
         if !dataClasses.isEmpty { try members.encode(dataClasses, forKey: .dataClasses) }
         try members.encodeIfPresent(path, forKey: .path)
+        try members.encodeIfPresent(retirement, forKey: .retirement)
         if !lacks.isEmpty { try members.encode(lacks, forKey: .lacks) }
     }
 }

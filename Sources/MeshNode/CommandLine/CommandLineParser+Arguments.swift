@@ -141,6 +141,8 @@ extension OptionSpecification.Value {
             return (AddressBytes.parse(text) != nil, "an IP address")
         case .network:
             return (AddressRange(text) != nil, "an IP address or a block such as 10.0.0.0/8")
+        case .group:
+            return (Names.isGroup(text), Names.groupForms)
         case .uuid:
             return (Names.isUUID(text), "a UUID such as facd7ccc-c5f4-42aa-916b-a0e270e2c2a9")
         case .label:

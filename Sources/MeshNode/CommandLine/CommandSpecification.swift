@@ -250,7 +250,7 @@ extension CommandSpecification {
         CommandSpecification(
             name: .login, summary: "log in at a federation, by your browser",
             discussion: "Asks consent for all sites at once; the tokens are kept in ~/.config/meshnode/tokens.json.",
-            options: [.node, .local, .noBrowser, .force]),
+            options: [.node, .loginIssuer, .device, .local, .noBrowser, .force]),
         CommandSpecification(
             name: .token, summary: "print an access token: OPENAI_API_KEY=$(meshnode token)",
             discussion: "Renewed when less than 10 minutes are left. How long it lasts is said on standard error.",

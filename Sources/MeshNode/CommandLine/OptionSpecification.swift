@@ -18,6 +18,8 @@ struct OptionSpecification: Hashable, Sendable {
         case network
         /// A UUID.
         case uuid
+        /// A group of Globus or of an OpenID provider.
+        case group
         /// The name of a site or node.
         case label
         /// A time with its unit: `90s`, `30m`, `24h`, `7d`.
@@ -91,6 +93,10 @@ extension OptionSpecification {
         name: "--federation", value: .text, placeholder: "NAME",
         summary: "the federation, where you are logged in at several")
     static let force = OptionSpecification(name: "--force", value: .flag, summary: "anew, even where it is not needed yet")
+    static let loginIssuer = OptionSpecification(
+        name: "--issuer", value: .text, placeholder: "NAME", summary: "the OpenID provider, by name or URL; or globus")
+    static let device = OptionSpecification(
+        name: "--device", value: .flag, summary: "confirm a code on another device (OpenID providers)")
     static let noBrowser = OptionSpecification(
         name: "--no-browser", value: .flag, summary: "open no browser, even if there is one")
     static let local = OptionSpecification(
@@ -245,7 +251,8 @@ extension OptionSpecification {
         name: "--domain", value: .text, placeholder: "D",
         summary: "the user's identity provider (default: what follows @ in the name)")
     static let groups = OptionSpecification(
-        name: "--group", value: .uuid, placeholder: "UUID", summary: "a group the user is in; again for more", isList: true)
+        name: "--group", value: .group, placeholder: "GROUP", summary: "a group the user is in; again for more", isList: true
+    )
     static let dataClass = OptionSpecification(
         name: "--data-class", value: .text, placeholder: "C", summary: "a label of the data; again for more", isList: true)
 }

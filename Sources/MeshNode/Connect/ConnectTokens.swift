@@ -15,6 +15,8 @@ final class ConnectTokens: Sendable {
     private let store: TokenStore
     private let federation: String
     private let entries = Locked<[String: Entry]>([:])
+    /// The stored refresh token and the one that replaced it, which a full disk may have kept from being stored.
+    private let rotation = Locked<(stored: String, current: String)?>(nil)
 
     init(given: String?, store: TokenStore, federation: String) {
         self.given = given
@@ -77,6 +79,12 @@ final class ConnectTokens: Sendable {
     private func readNow(_ node: String, renewing: Bool) -> (Result<StoredToken, CommandFailure>, UInt64) {
         var keeper = TokenKeeper(store: store)
         var unsaved: StoredToken?
+        keeper.refresh = { (login, stored, now) throws(AuthorizationServer.Failure) in
+            let current = self.rotation.withLock { $0?.stored == stored ? $0?.current : nil } ?? stored
+            let tokens = try login.refresh(current, now: now)
+            if let next = tokens[IssuerClient.scope]?.refreshToken { self.rotation.withLock { $0 = (stored, next) } }
+            return tokens
+        }
         keeper.onRenewal = { unsaved = $0 }
         do {
             return (.success(try keeper.token(node: node, federation: federation, renewed: renewing).token), 30)

@@ -51,6 +51,7 @@ final class ForwardedRequest {
     /// Errors that are about the user at that node. Rules about data are never evaded.
     private static let refusals: Set<String> = [
         "access_denied", "role_too_low", "user_blocked", "key_blocked", "isolated", "authentication_unavailable",
+        "identity_not_vouched", "identity_not_usable",
     ]
 
     init(_ exchange: HTTPExchange, body: Range<Int>, _ dialect: Dialect, _ chooser: NodeChooser, _ tokens: ConnectTokens)

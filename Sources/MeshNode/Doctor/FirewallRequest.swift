@@ -115,6 +115,9 @@ struct FirewallRequest: Encodable {
             add(services.auth, "Globus Auth", compute.services.proxy)
             add(services.compute, "Globus Compute", compute.services.proxy)
         }
+        for issuer in configuration.authentication.issuers {
+            add(issuer.rules.issuer, "OpenID provider \(issuer.name)", nil)
+        }
         if let globus = configuration.authentication.globus {
             add(globus.services.auth, "Globus Auth", globus.reach.proxy)
             if globus.groups { add(globus.services.groups, "Globus Groups", globus.reach.proxy) }

@@ -43,21 +43,23 @@ struct AuthorizationServer: Sendable {
     /// Tokens for a code, by resource server.
     func exchange(code: String, redirect: String, verifier: String, now: Int64) throws(Failure) -> [String: StoredToken] {
         let login = login([], redirect)
-        let found = try asking { () async throws(GlobusError) in try await login.exchange(code: code, verifier: verifier) }
+        let found = try Self.asking { () async throws(GlobusError) in
+            try await login.exchange(code: code, verifier: verifier)
+        }
         return StoredToken.byServer(found, now: now)
     }
 
     /// New tokens for a refresh token, by resource server.
     func refresh(_ token: String, now: Int64) throws(Failure) -> [String: StoredToken] {
         let login = login([], pageForCode)
-        let found = try asking { () async throws(GlobusError) in try await login.refresh(token) }
+        let found = try Self.asking { () async throws(GlobusError) in try await login.refresh(token) }
         return StoredToken.byServer(found, now: now)
     }
 
     /// Makes a token useless.
     func revoke(_ token: String) throws(Failure) {
         let login = login([], pageForCode)
-        try asking { () async throws(GlobusError) in try await login.revoke(token) }
+        try Self.asking { () async throws(GlobusError) in try await login.revoke(token) }
     }
 
     private func login(_ scopes: [String], _ redirect: String) -> NativeLogin {
@@ -66,7 +68,7 @@ struct AuthorizationServer: Sendable {
             web: Calls.client(for: origin))
     }
 
-    private func asking<Value: Sendable>(
+    static func asking<Value: Sendable>(
         _ work: @escaping @Sendable () async throws(GlobusError) -> Value
     ) throws(Failure) -> Value {
         do throws(GlobusError) {
@@ -83,5 +85,17 @@ extension StoredToken {
                 accessToken: token.accessToken, refreshToken: token.refreshToken, scope: token.scope,
                 expires: now + Int64(clamping: token.expiresInSeconds))
         }
+    }
+}
+
+extension FederationLogin {
+    func refresh(_ token: String, now: Int64) throws(AuthorizationServer.Failure) -> [String: StoredToken] {
+        if let issuer { return try IssuerClient(self, name: issuer).refresh(token, now: now) }
+        return try AuthorizationServer(origin: authorizationServer, clientID: clientID).refresh(token, now: now)
+    }
+
+    func revoke(_ token: String) throws(AuthorizationServer.Failure) {
+        if let issuer { return try IssuerClient(self, name: issuer).revoke(token) }
+        try AuthorizationServer(origin: authorizationServer, clientID: clientID).revoke(token)
     }
 }

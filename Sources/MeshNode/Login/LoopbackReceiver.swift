@@ -15,11 +15,14 @@ struct LoopbackReceiver: ~Copyable {
     static let connectionSeconds = 5
     static let requestBytes = 16 << 10
 
-    init() throws(CommandFailure) {
+    /// - Parameter port: 0 for any.
+    init(port: UInt16 = 0) throws(CommandFailure) {
         let made = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
         address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
+        address.sin_port = port.bigEndian
+        _ = mesh_setsockopt(made, SOL_SOCKET, SO_REUSEADDR, 1)
         var length = socklen_t(MemoryLayout<sockaddr_in>.size)
         let isListening = withUnsafeMutablePointer(to: &address) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
@@ -29,7 +32,8 @@ struct LoopbackReceiver: ~Copyable {
         descriptor = made
         redirect = "http://127.0.0.1:\(UInt16(bigEndian: address.sin_port))"
         guard isListening else {
-            throw CommandFailure(exitCode: 1, message: "cannot listen on 127.0.0.1: \(String(cString: strerror(errno)))")
+            throw CommandFailure(
+                exitCode: 1, message: "cannot listen on 127.0.0.1:\(port): \(String(cString: strerror(errno)))")
         }
     }
 

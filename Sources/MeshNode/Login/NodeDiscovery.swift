@@ -7,9 +7,10 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
         var nativeClientId: String?
         var scopes: [SiteScope]?
         var policies: [String]?
+        var issuers: [Issuer]?
 
         private enum CodingKeys: String, CodingKey {
-            case authorizationServer, nativeClientId, scopes
+            case authorizationServer, nativeClientId, scopes, issuers
             case policies = "session_required_policies"
         }
     }
@@ -50,7 +51,12 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
     /// Where to log in, checked.
     ///
     /// - Throws: where the node knows no login, or one that would send secrets over an open network.
-    func login(at node: String) throws(CommandFailure) -> (server: String, clientID: String, sites: [SiteScope]) {
+    func login(at node: String, _ issuer: Issuer? = nil) throws(CommandFailure) -> (
+        server: String, clientID: String, sites: [SiteScope]
+    ) {
+        if let issuer, let client = issuer.nativeClientId {
+            return (issuer.issuer, client, issuer.sites.prefix(Self.sitesAllowed).compactMap(\.sound))
+        }
         guard let server = authentication.authorizationServer, let client = authentication.nativeClientId,
             let scopes = authentication.scopes, !scopes.isEmpty
         else {

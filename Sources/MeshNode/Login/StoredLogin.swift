@@ -18,6 +18,8 @@ struct FederationLogin: Codable, Equatable, Sendable {
     var sites: [SiteScope]
     /// By resource server: Globus Auth gives one token for each.
     var tokens: [String: StoredToken]
+    /// The name of the OpenID provider at `authorizationServer`; nil for Globus.
+    var issuer: String?
 }
 
 /// An access token, and what a new one is had for.
@@ -28,11 +30,13 @@ struct StoredToken: Codable, Equatable, Sendable {
     var scope: String
     /// Seconds since 1970.
     var expires: Int64
+    /// The whole lifetime. A token of a few minutes is renewed in its last third.
+    var lifeSeconds: Int64?
 
     /// Less than this many seconds before its end a token is renewed.
     static let renewalSeconds: Int64 = 600
 
-    func needsRenewal(now: Int64) -> Bool { expires - now < Self.renewalSeconds }
+    func needsRenewal(now: Int64) -> Bool { expires - now < min(Self.renewalSeconds, (lifeSeconds ?? .max) / 3) }
     func isValid(now: Int64) -> Bool { expires > now }
     func covers(_ wanted: String) -> Bool { scope.split(separator: " ").contains { $0 == wanted } }
 }

@@ -8,7 +8,7 @@ struct TokenKeeper {
     /// Asks for new tokens, by a refresh token and the time.
     var refresh: (FederationLogin, String, Int64) throws(AuthorizationServer.Failure) -> [String: StoredToken] = {
         (login, token, now) throws(AuthorizationServer.Failure) in
-        try AuthorizationServer(origin: login.authorizationServer, clientID: login.clientID).refresh(token, now: now)
+        try login.refresh(token, now: now)
     }
     var discover: (String) throws(CommandFailure) -> NodeDiscovery = NodeDiscovery.fetch
     /// Gets a renewed token before it is stored, which may fail.
@@ -91,7 +91,8 @@ struct TokenKeeper {
             let known = [login.node] + login.sites.flatMap(\.apis).filter { $0 != login.node }
             for address in known.prefix(Self.nodesAsked) {
                 guard let found = try? discover(address), found.federation == name,
-                    let (server, client, sites) = try? found.login(at: address), server == login.authorizationServer,
+                    let (server, client, sites) = try? found.login(at: address, found.issuer(login.issuer, at: address)),
+                    server == login.authorizationServer,
                     client == login.clientID
                 else { continue }
                 let choice = try store.update { (logins) throws(CommandFailure) -> LoginChoice? in

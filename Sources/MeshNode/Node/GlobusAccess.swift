@@ -28,8 +28,8 @@ struct GlobusAccess: Sendable {
         policies = globus.policies
         introspection.preferredDomains = globus.preferredDomains
         introspection.groups = globus.groups
-        introspection.cacheSeconds = UInt64(globus.cacheSeconds)
-        introspection.staleSeconds = UInt64(globus.staleSeconds)
+        introspection.cache.cacheSeconds = UInt64(globus.cacheSeconds)
+        introspection.cache.staleSeconds = UInt64(globus.staleSeconds)
         introspector = TokenIntrospector(settings: introspection, services: services, web: web)
         scope = introspection.scope
         let introspector = introspector
@@ -38,12 +38,12 @@ struct GlobusAccess: Sendable {
             GlobusWebLogin(
                 login: WebLogin(client: client, scopes: [scope], redirectURI: url, services: services, web: web),
                 policies: globus.policies
-            ) { await Self.introspect($0, from: nil, introspector, scope: scope) }
+            ) { UserIntrospection(await introspector.identify($0), scope: scope) }
         }
     }
 
     func introspect(_ token: [UInt8], from client: String?) async -> UserIntrospection {
-        let found = await Self.introspect(token, from: client, introspector, scope: scope)
+        let found = UserIntrospection(await introspector.identify(token, from: client), scope: scope)
         guard case .active(let user) = found, user.isServiceAccount, !policies.allSatisfy(user.policies.contains),
             namedUsers.current.isDisjoint(with: [user.subject, user.username])
         else { return found }
@@ -53,14 +53,15 @@ struct GlobusAccess: Sendable {
                 "a service account cannot meet this node's authentication policies: ask its operator to name \(user.username) in `access`"
             ))
     }
+}
 
-    private static func introspect(
-        _ token: [UInt8], from client: String?, _ introspector: TokenIntrospector, scope: String
-    ) async -> UserIntrospection {
-        switch await introspector.identify(token, from: client) {
-        case .active(let identity): return .active(UserIdentity(identity))
-        case .refused(let refusal): return .refused(AuthenticationRefusal(refusal, scope: scope))
-        case .unavailable(let seconds, let message): return .unavailable(retryAfterSeconds: seconds, message)
+extension UserIntrospection {
+    /// - Parameter scope: the Globus scope that refusals name.
+    init(_ found: Introspection, scope: String?) {
+        switch found {
+        case .active(let identity): self = .active(UserIdentity(identity))
+        case .refused(let refusal): self = .refused(AuthenticationRefusal(refusal, scope: scope))
+        case .unavailable(let seconds, let message): self = .unavailable(retryAfterSeconds: seconds, message)
         }
     }
 }
@@ -107,7 +108,7 @@ extension UserIdentity {
 }
 
 extension AuthenticationRefusal {
-    init(_ refusal: GlobusRefusal, scope: String) {
+    init(_ refusal: GlobusRefusal, scope: String?) {
         let code: String
         switch refusal.reason {
         case .malformed, .inactive: code = "invalid_token"
@@ -119,10 +120,9 @@ extension AuthenticationRefusal {
         case .consent: code = "consent_required"
         }
         // Globus tells of a token for another service only that it is not active.
-        let namesScope = [.audience, .scope, .inactive].contains(refusal.reason)
-        let message =
-            namesScope && !refusal.message.contains(scope)
-            ? "\(refusal.message); a token for this node has the scope \(scope)" : refusal.message
-        self.init(status: refusal.status, code: code, message, scope: namesScope ? scope : nil)
+        let scope = [.audience, .scope, .inactive].contains(refusal.reason) ? scope : nil
+        var message = refusal.message
+        if let scope, !message.contains(scope) { message += "; a token for this node has the scope \(scope)" }
+        self.init(status: refusal.status, code: code, message, scope: scope)
     }
 }

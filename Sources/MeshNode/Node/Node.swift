@@ -193,8 +193,8 @@ final class Node: Sendable {
             bodyLimit: configuration.limits.bodyBytes,
             callbackTimeout: nanoseconds(Self.callbackSeconds(configuration.timeouts)),
             internalSecret: try configuration.globusCompute?.internalSecret())
-        access.apply(to: &facts, configuration)
         facts.apiURL = identity.api
+        access.apply(to: &facts, configuration)
         facts.federationControl = keeper
         let role = try Self.role(
             configuration, keeper, issuer, disk, audit, router, meshURL: identity.mesh, log: log)

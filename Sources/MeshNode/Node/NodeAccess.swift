@@ -12,6 +12,7 @@ struct NodeAccess: Sendable {
     let keys: KeyStore
     let login: LoginFacts?
     private let globus: GlobusAccess?
+    private let providers: IdentityProviders
     /// SHA-256 of each static token, by its name.
     private let tokens: Snapshot<[String: SHA256Digest]>
 
@@ -34,9 +35,11 @@ struct NodeAccess: Sendable {
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
         let globus = try Self.globus(configuration)
         self.globus = globus
+        let providers = try IdentityProviders(configuration, globus: globus)
+        self.providers = providers
         authenticator = AuthenticationChain(
             tokens: StaticTokens(configured: configuration.tokens), keys: keys,
-            globus: globus.map { globus in GlobusUsers(roles: roles) { await globus.introspect($0, from: $1) } })
+            users: providers.isEmpty ? nil : LoggedInUsers(roles: roles) { await providers.identify($0, from: $1) })
         login = configuration.authentication.globus.map {
             LoginFacts(
                 authorizationServer: $0.services.auth, scope: $0.wantedScope, isShared: $0.isShared,
@@ -70,6 +73,7 @@ struct NodeAccess: Sendable {
         facts.policy.replace(with: EntryPolicy(configuration))
         facts.data = configuration.data
         facts.login = login
+        facts.issuers = providers.offered(apiURL: facts.apiURL)
         facts.keys = keys
         facts.webLogin = globus?.webLogin
         let proxies = configuration.trustedProxies

@@ -32,6 +32,7 @@ enum Preflight {
                 node: configuration.node)
         }
         secret("authentication.globus", configuration.authentication.globus?.secretFile)
+        for issuer in configuration.authentication.issuers { secret("issuer \(issuer.name)", issuer.secretFile) }
         secret("globusCompute", configuration.globusCompute?.secretFile)
         if let compute = configuration.globusCompute, compute.internalSecretFile != nil {
             open("globusCompute") { try compute.internalSecret() }

@@ -145,7 +145,8 @@ struct FederationFiles {
             }
             return ModelConfiguration(
                 id: model.id, aliases: model.aliases, backend: backend, description: model.description, policy: model.policy,
-                access: model.access, admission: model.admission, data: model.data, start: model.start)
+                access: model.access, admission: model.admission, data: model.data, start: model.start,
+                retirement: model.retirement)
         }
         let configuration = NodeConfiguration(
             federation: topology.federation, site: node.id.site, node: node.id.node,

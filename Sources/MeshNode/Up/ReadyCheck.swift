@@ -1,4 +1,6 @@
+import CLinux
 import FoundationEssentials
+import Gossip
 
 /// Whether a federation that was started is ready: every node says so, and each one's catalog holds every model of the topology in
 /// the state it was declared to begin in, and knows who carries for sites that take no calls.
@@ -73,7 +75,7 @@ struct ReadyCheck {
     private func missing(in catalog: Catalog) -> String? {
         for site in files.topology.sites {
             for node in site.nodes {
-                for model in site.models {
+                for model in site.models where model.retirement?.at ?? .max > mesh_realtime_ns() / 1_000_000_000 {
                     let entry = catalog.models.first { $0.id == model.id }?.sites.first {
                         $0.site == site.site && $0.node == node.node
                     }

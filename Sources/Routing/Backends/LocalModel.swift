@@ -137,6 +137,9 @@ public final class LocalModel: Sendable {
 
     public var variant: Variant { served.variant }
     /// The same, as records share it.
+    /// Whether its date has passed. Nodes that know no dates still ask for it.
+    var isRetired: Bool { (served.variant.retirement?.at).map { $0 <= Router.nowSeconds } ?? false }
+
     var served: ServedVariant { current.withLock { $0 } }
 
     /// Takes what was seen of the server; true if anything changed.

@@ -11,7 +11,7 @@ extension LocalModel {
         let statistics = gate.snapshot.statistics
         let look = Starter.Look(
             raw: raw, state: variant.state, isBusy: gated.running + gated.waiting > 0 || serverIsBusy,
-            entered: statistics.entered, mayStart: own.mayStart())
+            entered: statistics.entered, mayStart: own.mayStart() && !isRetired)
         let tells = own.tells
         switch starter.duty(after: look, now: mesh_monotonic_ns()) {
         case .none: return

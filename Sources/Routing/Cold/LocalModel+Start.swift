@@ -12,6 +12,7 @@ extension LocalModel {
         -> Starter.Answer
     {
         guard let starter else { return .refused("nobody can start it") }
+        if isRetired { return .refused("it is retired") }
         if variant.state == .running { return .underWay(seconds: 0) }
         let others = site == nil ? nil : attended?.others
         let place = starter.isStarting ? nil : others?.begin(id)

@@ -110,6 +110,7 @@ extension LinkedFederation {
                 var taken = variant
                 // Under a name that was not agreed on it would get requests that are meant for another model.
                 taken.aliases = variant.aliases.filter(takes)
+                if let successor = variant.retirement?.successor, !takes(successor) { taken.retirement?.successor = nil }
                 return taken
             }
             guard !models.isEmpty else { return nil }

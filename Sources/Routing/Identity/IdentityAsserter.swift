@@ -76,7 +76,9 @@ public final class IdentityAsserter: Sendable {
         let signer = signer(link)
         var told = user
         var key = Key(subject: user.subject, site: site, groups: nil, project: project, keyID: signer.keyID)
-        if user.groups.count > IdentityLimits.groups {
+        if user.groups.count > IdentityLimits.groups
+            || user.groups.reduce(0, { $0 + $1.utf8.count }) > IdentityLimits.groupBytes
+        {
             let asked = Set(rules.flatMap(\.rule.groups))
             told.groups = user.groups.filter(asked.contains)
             key = Key(subject: user.subject, site: site, groups: told.groups, project: project, keyID: signer.keyID)

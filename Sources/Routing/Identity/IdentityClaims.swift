@@ -39,6 +39,8 @@ public enum IdentityLimits {
     public static let tokenBytes = 32_768
     /// Groups in one statement. Of a user with more, only those that the serving site's rules ask for are told.
     public static let groups = 500
+    /// The same limit in bytes, for groups with longer names than UUIDs.
+    static let groupBytes = groups * 36
     public static let policies = 64
     /// Bytes of a subject, a name, a domain, a UUID.
     public static let textBytes = 256

@@ -206,7 +206,7 @@ public final class MeshPort: HTTPHandler {
                 trace, status: exchange.status, isSecure: exchange.stream.isSecure, now: worker.loop.now,
                 requestID: told.requestID, route: route, user: told.user)
         }
-        guard let name = told.model, let model = models.current[name] else {
+        guard let name = told.model, let model = models.current[name], !model.isRetired else {
             return await refuse(exchange, nil, "no_such_model")
         }
         // What is not offered is not there.

@@ -20,6 +20,8 @@ public struct ModelRoutes: Sendable {
     let longestContext: Int
     /// Whose vectors a caller gets who does not say; nil: all are of one variant.
     public let embeddingVariant: VariantKey?
+    /// Whether any of its sites has set a date for its end.
+    public let isRetiring: Bool
 
     public init(id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = []) {
         self.id = id
@@ -28,6 +30,7 @@ public struct ModelRoutes: Sendable {
         self.directs = directs
         longestContext = candidates.lazy.map(\.mostContextTokens).max() ?? 0
         embeddingVariant = VariantKey.ofEmbeddings(among: candidates)
+        isRetiring = candidates.contains { $0.variant.retirement != nil }
     }
 }
 
@@ -37,6 +40,8 @@ public final class RoutingView: Sendable {
     public let routes: [String: ModelRoutes]
     /// Ids alone, sorted.
     public let models: [String]
+    /// Offers that have ended, by id and by alias. They are not in `routes`.
+    public let retired: [String: [Candidate]]
     public let mesh: MeshView
     /// Nodes of linked federations that have something for us.
     public let linked: [LinkedNode]
@@ -49,8 +54,9 @@ public final class RoutingView: Sendable {
 
     public init(
         routes: [String: ModelRoutes], models: [String], mesh: MeshView, links: [MeshLink] = [], linked: [LinkedNode] = [],
-        upstreams: [NodeID: (place: MeshPlace, upstream: Upstream)] = [:]
+        upstreams: [NodeID: (place: MeshPlace, upstream: Upstream)] = [:], retired: [String: [Candidate]] = [:]
     ) {
+        self.retired = retired
         self.upstreams = upstreams
         self.linked = linked
         self.routes = routes
@@ -110,8 +116,15 @@ public struct RoutingViewBuilder {
         // What this site calls its own models.
         var ownNames: [String: String] = [:]
         var offers: [String: [DirectRoute]] = [:]
+        var retired: [String: [Candidate]] = [:]
         func add(_ candidate: Candidate, _ target: RouteTarget) {
             let id = candidate.variant.id
+            if candidate.variant.isRetired(nowSeconds: Router.nowSeconds) {
+                for name in [id] + candidate.variant.aliases where retired[name]?.count ?? 0 < 64 {
+                    retired[name, default: []].append(candidate)
+                }
+                return
+            }
             // A mask over candidates is one word.
             guard found[id]?.candidates.count ?? 0 < 64 else { return }
             // A node that lists a model again and again must not leave others no room.
@@ -181,7 +194,8 @@ public struct RoutingViewBuilder {
             routes[alias] = models[id]
         }
         return RoutingView(
-            routes: routes, models: models.keys.sorted(), mesh: mesh, links: links, linked: linked, upstreams: upstreams)
+            routes: routes, models: models.keys.sorted(), mesh: mesh, links: links, linked: linked, upstreams: upstreams,
+            retired: retired)
     }
 
     /// Drops what was kept of nodes and models that are no more: peers could otherwise fill our memory with new names.
@@ -225,6 +239,7 @@ public struct RoutingViewBuilder {
     }
 
     private mutating func direct(_ node: NodeView, _ variant: Variant, _ vouching: Vouching) -> DirectRoute? {
+        if variant.isRetired(nowSeconds: Router.nowSeconds) { return nil }
         // What we heard from the node itself: others' word of it may be as old as they like.
         guard let offer = node.directOffer(of: variant, to: me.site), let exchangedAt = node.exchangedAt else { return nil }
         let key = LoadKey(node: node.id, model: variant.id)

@@ -128,7 +128,7 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
     }
 
     @Test func aKnownUserGoesOnOnlyUntilTheEntryIsStale() async throws {
-        let rig = try await Rig({ $0.staleSeconds = 900 }) { good($0) }
+        let rig = try await Rig({ $0.cache.staleSeconds = 900 }) { good($0) }
         defer { rig.stub.stop() }
         #expect(await rig.ask("known") == "alice@anl.gov")
         rig.stub.answer { broken($0) }
@@ -176,9 +176,9 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
 
     @Test func garbageTokensPushNoKnownUserOut() throws {
         var settings = IntrospectionSettings(client: gateway())
-        settings.knownTokens = 100
-        settings.refusedTokens = 1000
-        var machine = IntrospectionMachine(settings)
+        settings.cache.knownTokens = 100
+        settings.cache.refusedTokens = 1000
+        var machine = IntrospectionMachine(settings.cache)
         let known = key("known")
         #expect(machine.arrived(known, now: 0, wall: 0) == .ask)
         let identity = GlobusIdentity(subject: "a", username: "a", expiresAt: 1000)
@@ -194,8 +194,8 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
 
     @Test func oneClientsUnknownTokensLeaveRoomForOthers() {
         var settings = IntrospectionSettings(client: gateway())
-        settings.questionsPerClient = 8
-        var machine = IntrospectionMachine(settings)
+        settings.cache.questionsPerClient = 8
+        var machine = IntrospectionMachine(settings.cache)
         func arrives(_ text: String, _ client: String?, now: UInt64 = 0) -> IntrospectionMachine.Step {
             machine.arrived(key(text), from: client, now: now, wall: 0)
         }
@@ -229,8 +229,8 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
         let callers = Callers()
         let most = Locked((now: 0, most: 0))
         let rig = try await Rig({
-            $0.concurrentQuestions = 4
-            $0.waitingQuestions = 8
+            $0.cache.concurrentQuestions = 4
+            $0.cache.waitingQuestions = 8
         }) { request in
             most.withLock {
                 $0.now += 1

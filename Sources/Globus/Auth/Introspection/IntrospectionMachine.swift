@@ -27,7 +27,7 @@ struct IntrospectionMachine: Sendable {
         case wait
     }
 
-    private let settings: IntrospectionSettings
+    private let settings: TokenCacheSettings
     private(set) var known: BoundedTable<SHA256Digest, Known>
     private(set) var refused: BoundedTable<SHA256Digest, Refused>
     /// Tokens that a question is under way for.
@@ -51,7 +51,7 @@ struct IntrospectionMachine: Sendable {
     /// Longest wait in seconds between questions about a known token while they fail.
     static let longestRetrySeconds: UInt64 = 30
 
-    init(_ settings: IntrospectionSettings) {
+    init(_ settings: TokenCacheSettings) {
         self.settings = settings
         known = BoundedTable(capacity: settings.knownTokens)
         refused = BoundedTable(capacity: settings.refusedTokens)
@@ -92,6 +92,8 @@ struct IntrospectionMachine: Sendable {
         asking.insert(digest)
         return .ask
     }
+
+    mutating func knows(_ digest: SHA256Digest) -> Bool { known.find(digest) != nil }
 
     private mutating func ended(_ digest: SHA256Digest) {
         asking.remove(digest)
@@ -143,7 +145,9 @@ struct IntrospectionMachine: Sendable {
     mutating func failed(_ digest: SHA256Digest, _ error: GlobusError, now: UInt64, wall: UInt64) -> Introspection {
         ended(digest)
         failuresInARow += 1
-        if error.code == .unreachable || error.code == .rateLimited || failuresInARow >= Self.failuresForOutage {
+        if settings.pausesInOutage,
+            error.code == .unreachable || error.code == .rateLimited || failuresInARow >= Self.failuresForOutage
+        {
             let asked = UInt64(max(0, error.retryAfterSeconds ?? 0))
             outageUntil = now + min(max(asked, Self.outageSeconds), Self.longestOutageSeconds) * 1_000_000_000
             outageMessage = error.message

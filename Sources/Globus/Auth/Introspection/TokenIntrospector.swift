@@ -4,7 +4,7 @@ public import Transport
 import Trust
 
 /// Tells who a user's token speaks for. A known token costs a digest and a look into a table; a hundred requests with one new
-/// token cause one question to Globus; a failure to ask is never taken for a refusal.
+/// token cause one question to its provider; a failure to ask is never taken for a refusal.
 public final class TokenIntrospector: Sendable {
     private typealias Waiter = UnsafeContinuation<Introspection, Never>
 
@@ -22,8 +22,11 @@ public final class TokenIntrospector: Sendable {
         let client: String?
     }
 
-    private let settings: IntrospectionSettings
-    private let question: TokenQuestion
+    /// Asks the provider about a token.
+    typealias Check = @Sendable (String, SHA256Digest) async throws(GlobusError) -> Result<GlobusIdentity, GlobusRefusal>
+
+    private let settings: TokenCacheSettings
+    private let check: Check
     private let clock: GlobusClock
     private let jitter: GlobusJitter
     private let policy: RetryPolicy
@@ -31,15 +34,25 @@ public final class TokenIntrospector: Sendable {
     private let asked = Atomic<Int>(0)
 
     /// - Parameter policy: how often a question is made again while users wait for it.
-    public init(
+    public convenience init(
         settings: IntrospectionSettings, services: GlobusServices, web: WebClient, clock: GlobusClock = .system,
         jitter: GlobusJitter = GlobusJitter(seed: 0), policy: RetryPolicy = .once
+    ) {
+        let question = TokenQuestion(settings, AuthService(services: services, web: web), clock)
+        self.init(settings.cache, clock: clock, jitter: jitter, policy: policy) { (token, digest) throws(GlobusError) in
+            try await question.ask(token, digest)
+        }
+    }
+
+    init(
+        _ settings: TokenCacheSettings, clock: GlobusClock, jitter: GlobusJitter = GlobusJitter(seed: 0),
+        policy: RetryPolicy, check: @escaping Check
     ) {
         self.settings = settings
         self.clock = clock
         self.jitter = jitter
         self.policy = policy
-        question = TokenQuestion(settings, AuthService(services: services, web: web), clock)
+        self.check = check
         state = Locked(State(machine: IntrospectionMachine(settings)))
     }
 
@@ -51,8 +64,8 @@ public final class TokenIntrospector: Sendable {
     ///   - client: who brings it, by network address: one that brings many unknown tokens at once is told to come back. nil: it is
     ///     not counted.
     public func identify(_ token: [UInt8], from client: String? = nil) async -> Introspection {
-        guard (1...TokenLimits.tokenBytes).contains(token.count), token.allSatisfy({ (33...126).contains($0) }) else {
-            return .refused(GlobusRefusal(.malformed, "the token is none of Globus'"))
+        guard (1...settings.tokenBytes).contains(token.count), token.allSatisfy({ (33...126).contains($0) }) else {
+            return .refused(GlobusRefusal(.malformed, "the token is too long, or not printable ASCII"))
         }
         let digest = token.withUnsafeBytes { Trust.Digest.sha256($0) }
         let step = decide(digest, client)
@@ -65,6 +78,11 @@ public final class TokenIntrospector: Sendable {
         }
         let asked = Question(digest: digest, token: String(decoding: token, as: UTF8.self), client: client)
         return await withUnsafeContinuation { continuation in wait(asked, continuation, starts: step == .ask) }
+    }
+
+    func knows(_ token: [UInt8]) -> Bool {
+        let digest = token.withUnsafeBytes { Trust.Digest.sha256($0) }
+        return state.withLock { $0.machine.knows(digest) }
     }
 
     private func decide(_ digest: SHA256Digest, _ client: String?) -> IntrospectionMachine.Step {
@@ -138,7 +156,6 @@ public final class TokenIntrospector: Sendable {
     }
 
     private func ask(_ asked: Question) async {
-        let question = question
         let impatience = Task {
             try await Task.sleep(for: Self.knownUserPatience)
             self.releaseKnownUser(asked.digest)
@@ -149,7 +166,7 @@ public final class TokenIntrospector: Sendable {
             outcome = .success(
                 try await policy.run(clock, jitter) { () async throws(GlobusError) in
                     self.asked.add(1, ordering: .relaxed)
-                    return try await question.ask(asked.token, asked.digest)
+                    return try await self.check(asked.token, asked.digest)
                 })
         } catch { outcome = .failure(error) }
         let now = clock.monotonic()

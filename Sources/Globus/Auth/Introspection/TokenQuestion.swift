@@ -12,7 +12,7 @@ struct TokenQuestion: Sendable {
         self.settings = settings
         self.service = service
         self.clock = clock
-        dependents = DependentTokens(capacity: settings.knownTokens)
+        dependents = DependentTokens(capacity: settings.cache.knownTokens)
     }
 
     func ask(_ token: String, _ digest: SHA256Digest) async throws(GlobusError) -> Result<GlobusIdentity, GlobusRefusal> {

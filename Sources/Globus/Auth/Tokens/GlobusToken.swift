@@ -12,9 +12,9 @@ public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomD
     public var description: String { "token for \(resourceServer)" }
     public var debugDescription: String { description }
 
-    init?(_ value: LooseJSON) {
+    init?(_ value: LooseJSON, atMost bytes: Int = TokenLimits.tokenBytes) {
         guard let token = value["access_token"]?.text, !token.isEmpty, token.utf8.allSatisfy({ (33...126).contains($0) }),
-            token.utf8.count <= TokenLimits.tokenBytes
+            token.utf8.count <= bytes
         else { return nil }
         accessToken = token
         refreshToken = value["refresh_token"]?.text

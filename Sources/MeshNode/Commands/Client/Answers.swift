@@ -57,6 +57,8 @@ struct CatalogAnswer: Decodable {
         var node: String
         var state: String
         var stateReason: String?
+        var retires: String?
+        var successor: String?
     }
     struct Model: Decodable {
         var id: String
@@ -94,6 +96,8 @@ struct HealthAnswer: Decodable {
 }
 
 struct ModelsAnswer: Decodable {
+    /// The caller's, with `all=true`.
+    var role: String?
     struct Site: Decodable {
         var site: String
         var state: String
@@ -103,6 +107,8 @@ struct ModelsAnswer: Decodable {
         var state: String
         var sites: [Site]
         var capabilities: [String]
+        var retires: String?
+        var successor: String?
         // The route's own name.
         // swift-format-ignore: AlwaysUseLowerCamelCase
         var context_tokens: Int?

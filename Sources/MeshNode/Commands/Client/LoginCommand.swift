@@ -9,9 +9,15 @@ enum LoginCommand {
         let store = try TokenStore.own()
         let node = try node(invocation, store)
         let discovery = try NodeDiscovery.fetch(node)
-        let (server, client, sites) = try discovery.login(at: node)
+        let previous = try store.read().federations[discovery.federation]?.issuer
+        let issuer = try discovery.issuer(invocation.text(.loginIssuer) ?? previous, at: node)
+        if invocation.flag(.device), issuer == nil || invocation.flag(.local) {
+            throw CommandFailure(exitCode: 2, message: "login: --device needs an OpenID provider (--issuer), and no --local")
+        }
+        let (server, client, sites) = try discovery.login(at: node, issuer)
         var login = FederationLogin(
-            node: node, site: discovery.site, authorizationServer: server, clientID: client, sites: [], tokens: [:])
+            node: node, site: discovery.site, authorizationServer: server, clientID: client, sites: [], tokens: [:],
+            issuer: issuer?.name)
         login.learn(sites)
         let keeper = TokenKeeper(store: store)
         if !invocation.flag(.force), let known = try keep(login, discovery.federation, store) {
@@ -22,7 +28,13 @@ enum LoginCommand {
                         + "\(Lifetime.sentence(of: issued.token, now: keeper.now()))\n--force logs in anew\n")
             }
         }
-        login.tokens = try tokens(login, policies: discovery.authentication.policies ?? [], invocation, now: keeper.now)
+        if let issuer {
+            login.tokens = try IssuerClient.logIn(login, at: issuer, invocation, now: keeper.now)
+        } else {
+            let others = discovery.authentication.issuers?.map { Quoting.cut($0.name) } ?? []
+            if !others.isEmpty { Output.note("without a Globus account use --issuer \(others.joined(separator: " or "))") }
+            login.tokens = try tokens(login, policies: discovery.authentication.policies ?? [], invocation, now: keeper.now)
+        }
         let made = login
         try store.update { (logins) throws(CommandFailure) in logins.federations[discovery.federation] = made }
         report(discovery.federation, login, store, now: keeper.now())
@@ -43,7 +55,7 @@ enum LoginCommand {
     ) throws(CommandFailure) -> Int? {
         try store.update { (logins) throws(CommandFailure) -> Int? in
             guard let old = logins.federations[federation], old.authorizationServer == login.authorizationServer,
-                old.clientID == login.clientID
+                old.clientID == login.clientID, old.issuer == login.issuer
             else { return nil }
             var kept = login
             kept.tokens = old.tokens
@@ -84,14 +96,14 @@ enum LoginCommand {
         } catch { throw CommandFailure(exitCode: 1, message: "no tokens: \(error.text)") }
     }
 
-    private static func show(_ url: String, _ invocation: Invocation) {
+    static func show(_ url: String, _ invocation: Invocation) {
         Output.write("Open this page, in any browser, and log in:\n\n\(url)\n\n")
         if !invocation.flag(.noBrowser) && Browser.isHere && Browser.open(url) {
             Output.write("(Opened in your browser.)\n\n")
         }
     }
 
-    private static func pastedCode(state: String) throws(CommandFailure) -> String {
+    static func pastedCode(state: String) throws(CommandFailure) -> String {
         var line: [UInt8] = []
         var byte: UInt8 = 0
         // Byte by byte: what follows the line is not ours.

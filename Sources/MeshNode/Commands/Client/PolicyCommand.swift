@@ -20,7 +20,7 @@ enum PolicyCommand {
         } else {
             var query = "model=\(NodeClient.encoded(model))&as=\(NodeClient.encoded(user))"
             if let domain = invocation.text(.domain) { query += "&domain=\(NodeClient.encoded(domain))" }
-            for group in invocation.list(.groups) ?? [] { query += "&group=\(NodeClient.encoded(group.lowercased()))" }
+            for group in invocation.list(.groups) ?? [] { query += "&group=\(NodeClient.encoded(Names.normalized(group)))" }
             for name in invocation.list(.dataClass) ?? [] { query += "&class=\(NodeClient.encoded(name))" }
             body = try NodeClient(invocation).get("/mesh/policy?\(query)")
         }
@@ -50,7 +50,7 @@ enum PolicyCommand {
         let nowSeconds = mesh_realtime_ns() / 1_000_000_000
         let described = UserIdentity(
             described: user, domain: invocation.text(.domain),
-            groups: (invocation.list(.groups) ?? []).map { $0.lowercased() },
+            groups: (invocation.list(.groups) ?? []).map(Names.normalized),
             nowSeconds: nowSeconds)
         var needs = RequestNeeds(model: model)
         needs.user = RequestUser(described)

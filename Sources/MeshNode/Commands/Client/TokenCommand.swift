@@ -45,11 +45,10 @@ enum LogoutCommand {
             throw CommandFailure(exitCode: 1, message: "not logged in\(wanted.map { " at \($0)" } ?? "")")
         }
         for (name, login) in ended.sorted(by: { $0.key < $1.key }) {
-            let server = AuthorizationServer(origin: login.authorizationServer, clientID: login.clientID)
             // The refresh token first: with it others could be had.
             let secrets = login.tokens.values.compactMap(\.refreshToken) + login.tokens.values.map(\.accessToken)
             do throws(AuthorizationServer.Failure) {
-                for secret in secrets { try server.revoke(secret) }
+                for secret in secrets { try login.revoke(secret) }
                 Output.write("logged out of \(Quoting.cut(name))\n")
             } catch {
                 Output.write("logged out of \(Quoting.cut(name))\n")

@@ -17,8 +17,30 @@ enum UsageCommand {
             }
             query += "&scope=\(scope)"
         }
-        let table = try UsageTable.fetch(isOwn ? "/v1/usage" : "/mesh/usage", by: parts, query, from: NodeClient(invocation))
+        let node = try NodeClient(invocation)
+        let table = try UsageTable.fetch(isOwn ? "/v1/usage" : "/mesh/usage", by: parts, query, from: node)
         try write(table, invocation) { table.text }
+        if !isOwn, !invocation.flag(.csv), !invocation.flag(.json) { Output.write(try usersOfRetiringModels(query, node)) }
+    }
+
+    /// A table for each model with an end date: who used it, and on which day last.
+    private static func usersOfRetiringModels(_ query: String, _ node: NodeClient) throws(CommandFailure) -> String {
+        let catalog = try decode(CatalogAnswer.self, node.get("/mesh/catalog"))
+        let retiring = catalog.models.filter { $0.sites.contains { $0.retires != nil } }
+        guard !retiring.isEmpty else { return "" }
+        let rows = try UsageTable.fetch("/mesh/usage", by: [.model, .user, .day], query, from: node).rows
+        return retiring.map { model in
+            let dates = model.sites.compactMap { site in
+                site.retires.map { "at \(site.site) on \($0)\(site.successor.map { ", then \($0)" } ?? "")" }
+            }
+            var users = Table(["STILL USED BY", "REQUESTS", "LAST ON"])
+            let byUser = Dictionary(grouping: rows.filter { $0.names["model"] == model.id }) { $0.names["user"] ?? "-" }
+            for (user, days) in byUser.sorted(by: { $0.key < $1.key }) {
+                users.add([user, "\(days.reduce(0) { $0 + $1.requests })", days.compactMap { $0.names["day"] }.max() ?? "-"])
+            }
+            let heading = Set(dates).sorted().map { Quoting.cut("\(model.id) retires \($0)", scalars: 600) + "\n" }.joined()
+            return "\n" + heading + (users.isEmpty ? "nobody used it\n" : users.text(.output))
+        }.joined()
     }
 
     static func report(_ invocation: Invocation) throws(CommandFailure) {

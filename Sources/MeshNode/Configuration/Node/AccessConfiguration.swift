@@ -10,7 +10,7 @@ struct AccessConfiguration: Equatable, Sendable {
     /// By entry site, the domains of users for whom its word is taken, where that is less than its admission gives it.
     var vouching: [String: [String]] = [:]
 
-    /// Rules by which a user who logged in with Globus gets a role, the highest that admits. Without a rule for `user`
+    /// Rules by which a user who logged in gets a role, the highest that admits. Without a rule for `user`
     /// everyone who may log in is one; without one for the others nobody is.
     struct RoleRules: Equatable, Sendable {
         var `operator`: AccessRule?
@@ -101,9 +101,10 @@ extension AccessRule {
         cursor.object { fields in
             let rule = AccessRule(
                 domains: fields["domains"].list(atMost: entriesAllowed) { $0.domain() },
-                identityProviders: fields["identityProviders"].list(atMost: entriesAllowed) { $0.uuid() },
-                groups: fields["groups"].list(atMost: entriesAllowed) { $0.uuid() },
-                policies: fields["policies"].list(atMost: entriesAllowed) { $0.uuid() },
+                identityProviders: fields["identityProviders"].list(atMost: entriesAllowed) { $0.identityProvider() },
+                groups: fields["groups"].list(atMost: entriesAllowed) { $0.group() },
+                policies: fields["policies"].list(atMost: entriesAllowed) { $0.uuid() }
+                    + fields["assurance"].list(atMost: entriesAllowed) { $0.assurance() },
                 users: fields["users"].list(atMost: entriesAllowed) {
                     $0.string(length: 1...entryBytesAllowed, allowed: "a user name or subject", where: Names.isVisible)
                 },
@@ -113,6 +114,9 @@ extension AccessRule {
             if cursor.isPresent, rule.isEmpty {
                 cursor.fail("has nothing in it and would admit everyone; leave it out, or say who is admitted")
             }
+            if rule.policies.contains(where: Names.isUUID), rule.policies.contains(where: UserIdentity.isOpenID) {
+                fields["assurance"].fail("stands beside policies, and no login meets both; allowed: one of the two")
+            }
             return rule
         }
     }
@@ -120,7 +124,8 @@ extension AccessRule {
     func render(_ key: String, _ out: inout ConfigurationWriter) {
         out.object(key) { out in
             for (name, entries) in [
-                ("domains", domains), ("identityProviders", identityProviders), ("groups", groups), ("policies", policies),
+                ("domains", domains), ("identityProviders", identityProviders), ("groups", groups),
+                ("policies", policies.filter(Names.isUUID)), ("assurance", policies.filter { !Names.isUUID($0) }),
                 ("users", users),
             ] where !entries.isEmpty {
                 out.field(name, .texts(entries))

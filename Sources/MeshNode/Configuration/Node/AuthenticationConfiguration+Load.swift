@@ -1,7 +1,9 @@
 extension AuthenticationConfiguration {
     static func decode(_ cursor: ConfigurationCursor) -> AuthenticationConfiguration {
         cursor.objectOrDefaults { fields in
-            AuthenticationConfiguration(globus: fields["globus"].optional(GlobusConfiguration.decode))
+            AuthenticationConfiguration(
+                globus: fields["globus"].optional(GlobusConfiguration.decode),
+                issuers: IssuerConfiguration.decode(fields["issuers"]))
         }
     }
 }

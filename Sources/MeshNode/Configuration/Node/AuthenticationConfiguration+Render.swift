@@ -1,10 +1,11 @@
 extension AuthenticationConfiguration {
     func render(_ out: inout ConfigurationWriter) {
-        guard let globus else { return }
+        guard self != AuthenticationConfiguration() else { return }
         out.line()
         out.comment("How people log in.")
         out.object("authentication") { out in
-            out.object("globus") { out in globus.render(&out) }
+            if let globus { out.object("globus") { out in globus.render(&out) } }
+            if !issuers.isEmpty { out.list("issuers", issuers) { out, issuer in issuer.render(&out) } }
         }
     }
 }

@@ -3,6 +3,7 @@ import Globus
 /// How people log in.
 struct AuthenticationConfiguration: Equatable, Sendable {
     var globus: GlobusConfiguration?
+    var issuers: [IssuerConfiguration] = []
 }
 
 /// Globus Auth, as a resource server of it: this node introspects the tokens that users bring.

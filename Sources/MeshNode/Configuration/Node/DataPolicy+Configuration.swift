@@ -91,8 +91,8 @@ extension AccessRule {
     static func decodeUsers(_ fields: ConfigurationFields) -> AccessRule {
         AccessRule(
             domains: fields["domains"].list(atMost: entriesAllowed) { $0.domain() },
-            identityProviders: fields["identityProviders"].list(atMost: entriesAllowed) { $0.uuid() },
-            groups: fields["groups"].list(atMost: entriesAllowed) { $0.uuid() },
+            identityProviders: fields["identityProviders"].list(atMost: entriesAllowed) { $0.identityProvider() },
+            groups: fields["groups"].list(atMost: entriesAllowed) { $0.group() },
             users: fields["users"].list(atMost: entriesAllowed) {
                 $0.string(length: 1...entryBytesAllowed, allowed: "a user name or subject", where: Names.isVisible)
             })

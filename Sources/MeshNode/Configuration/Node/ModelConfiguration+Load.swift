@@ -18,7 +18,7 @@ extension ModelConfiguration {
                     data: ModelDataConfiguration.decode(fields),
                     start: fields["start"].optional {
                         Starter.Settings.decode($0, isByCommand: !backend.startsByRequest)
-                    })
+                    }, retirement: Retirement.decode(fields))
             }
         }
     }

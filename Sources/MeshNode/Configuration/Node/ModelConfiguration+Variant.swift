@@ -10,6 +10,6 @@ extension ModelConfiguration {
             capabilities: Fact(description.capabilities?.map(\.rawValue), .declared),
             engine: Fact(description.engine, .declared), policy: policy.rawValue, access: configuration.rules(of: self),
             highAssurance: data.highAssurance, dataClasses: data.dataClasses,
-            path: path)
+            path: path, retirement: retirement)
     }
 }

@@ -18,6 +18,7 @@ struct ModelConfiguration: Equatable, Sendable {
     var data = ModelDataConfiguration()
     /// How it is started where it does not run, and for whom.
     var start: Starter.Settings?
+    var retirement: Retirement?
 
     /// The way that data takes to it.
     var path: DataPath? { data.path ?? DataPath(backend: backend.kind.rawValue) }

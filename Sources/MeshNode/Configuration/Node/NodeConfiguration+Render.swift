@@ -138,6 +138,7 @@ extension ModelConfiguration {
     fileprivate func render(_ out: inout ConfigurationWriter) {
         out.field("id", .text(id))
         if !aliases.isEmpty { out.field("aliases", .texts(aliases)) }
+        retirement?.render(&out)
         out.object("backend") { out in
             out.field("path", data.path.map { .text($0.rawValue) })
             switch backend {

@@ -20,9 +20,7 @@ extension Starter.Settings {
                 names.claim(site, by: item)
                 return site
             }
-            settings.groups = fields["groups"].list(atMost: groupsAllowed) {
-                $0.string(length: 36...36, allowed: "a group's UUID", where: Names.isUUID)
-            }
+            settings.groups = fields["groups"].list(atMost: groupsAllowed) { $0.group() }
             settings.nodeHoursPerDay = fields["nodeHoursPerDay"].optional { $0.number(in: 0...1_000_000) }
             settings.nodeHours = fields["nodeHours"].number(in: 0...1_000_000, default: settings.nodeHours)
             settings.expectedSeconds = fields["expectedSeconds"].optional { $0.duration(in: secondsAllowed, default: 1) }

@@ -148,7 +148,7 @@ extension Topology.Model {
                 data: ModelDataConfiguration.decode(fields),
                 start: fields["start"].optional {
                     Starter.Settings.decode($0, isByCommand: !backend.startsByRequest)
-                })
+                }, retirement: Retirement.decode(fields))
         }
     }
 }

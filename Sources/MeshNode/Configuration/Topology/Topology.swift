@@ -94,6 +94,7 @@ struct Topology: Equatable, Sendable {
         /// Beside the path of its backend, where that differs from its kind's.
         var data = ModelDataConfiguration()
         var start: Starter.Settings?
+        var retirement: Retirement?
 
         /// The way that data takes to it.
         var path: DataPath? {

@@ -34,8 +34,8 @@ public struct RoleRules: Sendable, Equatable {
     }
 }
 
-/// Users known by their Globus tokens.
-public final class GlobusUsers: Sendable {
+/// Users known by their tokens from Globus or an OpenID provider.
+public final class LoggedInUsers: Sendable {
     private let introspect: @Sendable ([UInt8], _ client: String?) async -> UserIntrospection
     private let roles: RoleRules
 

@@ -1,0 +1,135 @@
+import Trust
+
+/// Which tokens of an OpenID provider are meant for this node, and how their claims become a user.
+///
+/// Subjects and groups begin with the issuer's URL and `#`. No issuer's URL holds a `#`, so no issuer can name a user or group of another
+/// one, of Globus (UUIDs), or a static token (`static:`).
+public struct ClaimRules: Sendable, Equatable {
+    public var issuer: String
+    /// The domains that its user names may have; `*` stands for all but `reservedDomains`.
+    public var domains: [String] = []
+    /// The domains of the other issuers.
+    public var reservedDomains: [String] = []
+    /// The value that `aud` must hold; nil: the token must have been issued to or for one of `clients`.
+    public var audience: String?
+    public var clients: [String] = []
+    /// nil: the eduPerson principal name, or else a verified e-mail address.
+    public var usernameClaim: String?
+    public var groupClaims = ["eduperson_entitlement", "entitlements", "groups", "isMemberOf"]
+    /// For providers that join the values of a claim into one text.
+    public var separator: String?
+
+    public init(issuer: String) { self.issuer = issuer }
+
+    /// How far the provider's clock may differ from ours.
+    static let skewSeconds: UInt64 = 60
+    /// Limits of an identity between nodes.
+    static let textBytes = 256
+    static let groupsLimit = 5000
+    static let assuranceLimit = 32
+
+    /// Globus names its own users and service accounts with these.
+    public static func isOfGlobus(domain: String) -> Bool {
+        domain == "globusid.org" || domain == "globus.org" || domain.hasSuffix(".globus.org")
+    }
+
+    /// Checks issuer, time and audience of a token's claims, or of an introspection response.
+    func refusal(of claims: LooseJSON, nowSeconds: UInt64) -> GlobusRefusal? {
+        guard claims["iss"]?.text ?? issuer == issuer else {
+            return GlobusRefusal(.audience, "the token comes from another issuer than \(issuer)")
+        }
+        if let end = claims["exp"], (end.count ?? 0) + Self.skewSeconds <= nowSeconds {
+            return GlobusRefusal(.expired, "the token of \(issuer) has expired: get a new one with meshnode token")
+        }
+        if ["nbf", "iat"].contains(where: { claims[$0]?.count ?? 0 > nowSeconds + Self.skewSeconds }) {
+            return GlobusRefusal(.inactive, "the token is not valid yet: the clock of \(issuer) or of this node is wrong")
+        }
+        guard claims["cnf"] == nil else {
+            return GlobusRefusal(.malformed, "the token is bound to a key; this node accepts bearer tokens only")
+        }
+        let wanted = audience.map { [$0] } ?? clients
+        let named = (audience == nil ? ["aud", "client_id", "azp"] : ["aud"]).flatMap { claims[$0]?.texts ?? [] }
+        guard !named.contains(where: wanted.contains) else { return nil }
+        return GlobusRefusal(
+            .audience,
+            "the token of \(issuer) is meant for another service; this node is \(wanted.joined(separator: " or "))")
+    }
+
+    /// - Parameters:
+    ///   - token: claims that passed `refusal`.
+    ///   - userinfo: more claims about the user, which take precedence.
+    func identity(_ token: LooseJSON, userinfo: LooseJSON?) -> Result<GlobusIdentity, GlobusRefusal> {
+        guard let subject = (token["sub"] ?? userinfo?["sub"])?.text, !subject.isEmpty,
+            userinfo == nil || userinfo?["sub"]?.text == subject
+        else {
+            return .failure(GlobusRefusal(.identity, "\(issuer) names no subject for this token, or two different ones"))
+        }
+        let sources = [userinfo, token].compactMap(\.self)
+        return username(sources).map { name, domain in
+            let groups = groupClaims.flatMap { values($0, sources) }.map { "\(issuer)#\($0)" }
+            // Only URLs: a UUID would pass for a Globus authentication policy.
+            let assurance = ["eduperson_assurance", "eduPersonAssurance", "acr"].flatMap { values($0, sources) }
+                .filter { $0.hasPrefix("https://") }
+            return GlobusIdentity(
+                subject: qualified(subject), username: name, identityProvider: issuer, domain: domain,
+                groups: Self.bounded(groups, Self.groupsLimit), policies: Self.bounded(assurance, Self.assuranceLimit),
+                authenticatedAt: Self.claim("auth_time", sources.reversed())?.count.flatMap { $0 > 0 ? $0 : nil },
+                expiresAt: token["exp"]?.count ?? LooseJSON.largestCount)
+        }
+    }
+
+    /// A subject that is too long or not printable is replaced by its digest, behind a second `#`.
+    private func qualified(_ subject: String) -> String {
+        let plain = "\(issuer)#\(subject)"
+        if isVisibleASCII(plain, atMost: Self.textBytes), !subject.hasPrefix("#") { return plain }
+        return "\(issuer)##\(Digest.hex(Digest.sha256(Array(subject.utf8))))"
+    }
+
+    private func username(_ sources: [LooseJSON]) -> Result<(String, String), GlobusRefusal> {
+        let verified = sources.filter { [.bool(true), .string("true")].contains($0["email_verified"]) }
+        var found =
+            Self.claim("eduperson_principal_name", sources) ?? Self.claim("eppn", sources) ?? Self.claim("email", verified)
+        if let usernameClaim { found = Self.claim(usernameClaim, sources) }
+        guard var name = found?.texts.first else {
+            let wanted = usernameClaim ?? "eduperson_principal_name, eppn or verified email"
+            return .failure(
+                GlobusRefusal(
+                    .identity, "\(issuer) sent no \(wanted) for you: ask this node's operator to check usernameClaim"))
+        }
+        if usernameClaim != nil, !name.contains("@"), domains.count == 1, domains != ["*"] { name += "@\(domains[0])" }
+        let parts = name.split(separator: "@", omittingEmptySubsequences: false)
+        let domain = parts.last?.lowercased() ?? ""
+        // Rules and blocks take subjects and names alike, and site batches make paths of names: hence no `:` and no `/`.
+        let isPlain = name.unicodeScalars.allSatisfy {
+            $0.isASCII ? (33...126).contains($0.value) && !":/\\".unicodeScalars.contains($0) : $0.properties.isAlphabetic
+        }
+        guard parts.count == 2, isPlain, name.utf8.count <= Self.textBytes, parts[0].contains(where: { $0 != "." }),
+            isVisibleASCII(domain, atMost: 253)
+        else { return .failure(GlobusRefusal(.identity, "\(issuer) sent a user name that is not of the form NAME@DOMAIN")) }
+        // Without a dot it could be a site, as in the name of that site's static token.
+        let isFree = domain.contains(".") && !reservedDomains.contains(domain) && !Self.isOfGlobus(domain: domain)
+        guard domains.contains("*") && isFree || domain != "*" && domains.contains(domain) else {
+            return .failure(GlobusRefusal(.identity, "\(issuer) may not speak for users of \(domain) at this node"))
+        }
+        return .success(("\(parts[0])@\(domain)", domain))
+    }
+
+    /// A claim by its name, or by a path such as `realm_access.roles`.
+    private static func claim(_ name: String, _ sources: [LooseJSON]) -> LooseJSON? {
+        for source in sources {
+            let found = source[name] ?? name.split(separator: ".").reduce(Optional(source)) { $0?[String($1)] }
+            if let found, found != .null { return found }
+        }
+        return nil
+    }
+
+    private func values(_ name: String, _ sources: [LooseJSON]) -> [String] {
+        guard let found = Self.claim(name, sources) else { return [] }
+        if let text = found.text { return separator.map { text.split(separator: $0).map(String.init) } ?? [text] }
+        return found.items?.compactMap { $0.text ?? $0["name"]?.text } ?? []
+    }
+
+    private static func bounded(_ texts: [String], _ limit: Int) -> [String] {
+        Array(Set(texts.filter { $0.utf8.count <= textBytes }).sorted().prefix(limit))
+    }
+}

@@ -1,0 +1,28 @@
+"""A node of the release knows neither OpenID providers nor retired models."""
+
+import contextlib
+import pathlib
+
+from federations import federation, know_each_other
+from harness import PROGRAM
+from issuer_stub import IssuerStub
+from stub import CHAT_MODEL, Stub
+
+
+def test_the_release_serves_such_users_and_gets_no_retired_model(released: pathlib.Path, tmp_path: pathlib.Path):
+    with contextlib.closing(Stub()) as stub, IssuerStub("north.example") as issuer:
+        backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
+        sites = {
+            "old": {"models": [{"id": "named", "backend": backend, "access": {"users": [f"{issuer.url}#1"]}}]},
+            "new": {"authentication": {"issuers": [issuer.configuration("north")]},
+                    "models": [{"id": "ending", "backend": backend, "retires": "2999-01-01"},
+                               {"id": "ended", "backend": backend, "retires": "2020-01-01"}]}}
+        with federation(tmp_path, sites) as (old, new):
+            old.start(released)
+            new.start(PROGRAM)
+            know_each_other([old, new], {"old": "named", "new": "ending"})
+            body = {"model": "named", "messages": [{"role": "user", "content": "Hello."}]}
+            for entry, subject, status in [(new, "1", 200), (new, "2", 403), (old, "1", 401)]:
+                headers = {"Authorization": f"Bearer {issuer.token(sub=subject, groups=['physics'])}"}
+                assert entry.client.post("/v1/chat/completions", json=body, headers=headers).status_code == status
+            assert old.chat("ending").is_success and old.chat("ended").is_error
