@@ -9,8 +9,10 @@ from collections.abc import Iterator
 import pytest
 from browser import Browser, Page
 from harness import Mesh, run
-from processes import wait_for
+from place import Place
+from processes import free_port, wait_for
 from sites import DAY, Clock
+from stub import CHAT_MODEL, Stub
 from test_batches import ended, line, submit
 from test_console import log_in, show
 
@@ -121,6 +123,16 @@ def test_the_date_passes_while_the_node_runs(tmp_path: pathlib.Path):
         assert answering() == "old"
         clock.set(2 * DAY)
         wait_for("the successor answers", lambda: answering() == "new", SECONDS)
+
+
+def test_its_server_is_not_missed(tmp_path: pathlib.Path, stub: Stub):
+    place, address = Place(tmp_path, stub), f"127.0.0.1:{free_port()}"
+    gone = model("old", PAST, CHAT_MODEL) | {"backend": {"kind": "openai", "url": f"http://{address}/v1"}}
+    place.configuration.write_text(json.dumps(place.settings | {"models": [*place.settings["models"], gone]}))
+    with place.running():
+        assert place.ask("/v1/models/old").json()["id"] == CHAT_MODEL
+        report = run("doctor", "--config", place.configuration).stdout
+        assert f":{stub.port}" in report and address not in report
 
 
 @pytest.mark.parametrize(("entry", "words"), [

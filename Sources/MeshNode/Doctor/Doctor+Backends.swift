@@ -1,6 +1,7 @@
 import CLinux
 import API
 import Globus
+import Gossip
 import Routing
 import Transport
 
@@ -14,13 +15,15 @@ extension Doctor {
         do throws(CommandFailure) {
             backends = try Backends(configuration, site: nil, proxy: try configuration.proxy?.httpProxy(), log: log)
         } catch { return add([.fail("backend", error.message)]) }
+        let now = mesh_realtime_ns() / 1_000_000_000
         for server in backends.servers {
+            let models = backends.models.filter { $0.runs(on: server) && !$0.variant.isRetired(nowSeconds: now) }
+            if models.isEmpty { continue }
             let probe = Blocking.run {
                 await worker.run { context in
                     await server.probe(context.pool, deadline: mesh_monotonic_ns() &+ Self.probeSeconds * 1_000_000_000)
                 }
             }
-            let models = backends.models.filter { $0.runs(on: server) }
             add(Self.judge(probe, server, wanted: models.map(\.upstreamModel)))
         }
         globus(log)
