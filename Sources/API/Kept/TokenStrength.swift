@@ -1,5 +1,7 @@
+import Trust
+
 /// Whether a token was drawn at random, as far as its form tells: such a one is never found by trying.
-enum TokenStrength {
+public enum TokenStrength {
     /// 128 bits in hexadecimal digits.
     private static let hexadecimalLength = 32
     /// 256 bits in base64. Fewer would do, but sentences of that length exist, and a sentence of this one nobody guesses either.
@@ -7,7 +9,15 @@ enum TokenStrength {
     /// Characters that stand twice in a row of that length are a pattern, not chance.
     private static let pattern = 6
 
-    /// True for `openssl rand -hex 16`, `openssl rand -base64 32`, a UUID, and what `meshnode up` draws; but for one in some hundred, which is
+    /// A new static token that `isRandom` recognises.
+    public static func draw() -> String {
+        while true {
+            let token = Random.token()
+            if isRandom(Array(token.utf8)) { return token }
+        }
+    }
+
+    /// True for `openssl rand -hex 16`, `openssl rand -base64 32` and a UUID; but for one in some hundred, which is
     /// taken for a chosen one. That costs little.
     static func isRandom(_ token: [UInt8]) -> Bool {
         let kinds = token.map(Kind.init)

@@ -1,3 +1,4 @@
+import API
 import CLinux
 import Gossip
 import Glibc
@@ -46,8 +47,8 @@ struct FederationFiles {
         self.topology = topology
         self.directory = directory
         tokens = Tokens(
-            user: topology.tokens?.user ?? Random.token(), viewer: topology.tokens?.viewer ?? Random.token(),
-            operate: topology.tokens?.operator ?? Random.token())
+            user: topology.tokens?.user ?? TokenStrength.draw(), viewer: topology.tokens?.viewer ?? TokenStrength.draw(),
+            operate: topology.tokens?.operator ?? TokenStrength.draw())
         var planned: [PlannedNode] = []
         for site in topology.sites {
             for node in site.nodes {

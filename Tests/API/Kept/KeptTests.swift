@@ -89,6 +89,7 @@ private let me = NodeID(site: "site-a", node: "n1")
     @Test func allThatAreDrawnHereAreTakenForRandom() {
         let tokens = (0..<200).map { _ in Array(Random.token().utf8) }
         #expect(tokens.count { TokenStrength.isRandom($0) } > 180)
+        #expect((0..<5000).allSatisfy { _ in TokenStrength.isRandom(Array(TokenStrength.draw().utf8)) })
     }
 
     /// Without a proof: the node that the user came to says whose token it is, and can say it of its own site's alone.
