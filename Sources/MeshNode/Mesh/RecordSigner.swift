@@ -85,6 +85,8 @@ final class RecordSigner: RecordAuthority, Sendable {
         }
         let certificate = try gate.certificate(identity.certificate, issuers: issuers, of: origin)
         checked.withLock {
+            // Each renewal leaves an entry behind.
+            if $0[key] == nil, $0.count % 16 == 0 { $0 = $0.filter { PeerGate.now < $0.value.certificate.notAfter } }
             if $0.count >= Self.keptCertificates { $0.removeAll() }
             $0[key] = Checked(certificate: certificate, round: round)
         }
