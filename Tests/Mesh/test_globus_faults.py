@@ -78,6 +78,8 @@ def site(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
             "kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": f"http://127.0.0.1:{stub.port}"},
             "upstreamModel": CHAT_MODEL, "slots": 64}} for name in ("stubbed", "refused", "counted", "locked", "keyless")]
         models[-1]["backend"]["server"]["keyEnvironment"] = "NO_SUCH_KEY"
+        # The emulation starts a Python for each task: sixteen at once take long on a busy machine.
+        models.append({"id": "crowded", "backend": {**models[0]["backend"], "startSeconds": 60}})
         models += [{"id": name, "backend": {
             "kind": "globusCompute", "endpoint": ENDPOINT, "style": "first", "function": ids[name], "apiPort": stub.port,
             "deadlineSeconds": 6 if name == "endless" else 60, "slots": 4}} for name in sources]
@@ -274,7 +276,7 @@ def test_fifty_requests_at_once(site: Site):
 
     before = len(submits())
     answers: list[int] = []
-    threads = [threading.Thread(target=lambda: answers.append(site.chat().status_code)) for _ in range(50)]
+    threads = [threading.Thread(target=lambda: answers.append(site.chat("crowded").status_code)) for _ in range(50)]
     for thread in threads:
         thread.start()
     for thread in threads:

@@ -30,6 +30,12 @@ def ask(mesh: Mesh, site: str | None, tokens: int) -> httpx.Response:
 def test_a_site_that_came_up_meanwhile_is_tried(start_mesh):
     mesh = start_mesh("line.json5")
     beta, gamma = mesh.node("beta"), mesh.node("gamma")
+
+    def running_generation() -> int:
+        places = [place for model in mesh.get("/mesh/catalog").json()["models"] for place in model["sites"]]
+        return sum(one["version"]["generation"] for one in places if (one["site"], one["state"]) == ("beta", "running"))
+
+    before = running_generation()
     mesh.kill(beta)
 
     def state_of_beta() -> str:
@@ -45,6 +51,8 @@ def test_a_site_that_came_up_meanwhile_is_tried(start_mesh):
         wait_for("it stands in line at gamma", lambda: waiting_at(mesh, "gamma") == 1, SEEN_SECONDS)
         again = start_again(beta)
         try:
+            # Until alpha has the new records, it may go by those from before the crash.
+            wait_for("alpha has beta's new catalog", lambda: running_generation() > before, SEEN_SECONDS)
             wait_for("beta serves alpha's users", lambda: ask(mesh, "beta", 1).status_code == 200, SEEN_SECONDS)
             mesh.kill(gamma)
             answer = asked.result(SEEN_SECONDS)
