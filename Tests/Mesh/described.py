@@ -23,7 +23,9 @@ VALUES = {"model": ["common", "stub-chat", "stub-embeddings", "stub-media"], "Me
 
 
 def narrowed(value: object) -> object:
-    """The document with the tests' own models and sites, so that requests get to a server, and with short answers."""
+    """The document with the tests' own models and sites, so that requests get to a server, and with short answers.
+
+    Responses keep their schemas: they may name any model that other tests have asked the shared mesh for."""
     if isinstance(value, list):
         return [narrowed(item) for item in value if not isinstance(item, dict) or item.get("name") != "Mesh-Data-Class"]
     if not isinstance(value, dict):
@@ -32,8 +34,10 @@ def narrowed(value: object) -> object:
         return {**value, "maximum": 8}
     if "in" in value and value["name"] in VALUES:
         return {**value, "schema": {"enum": VALUES[value["name"]]}}
-    return {key: {"enum": VALUES["model"]} if key == "model" and "type" in item else narrowed(item)
-            for key, item in value.items()}
+    members = {key: item if key in {"responses", "components"} else narrowed(item) for key, item in value.items()}
+    if "type" in value.get("model", {}):
+        members["model"] = {"enum": VALUES["model"]}
+    return members
 
 
 def is_valid(case: schemathesis.Case, sent: requests.PreparedRequest, document: dict) -> bool:
