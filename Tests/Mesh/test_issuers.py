@@ -71,6 +71,9 @@ def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sites]:
     ({"cnf": {"jkt": "x"}}, 401, "bound to a key"),
     ({"iss": "https://stranger.invalid"}, 401, "no tokens of https://stranger.invalid"),
     ({"padding": "x" * 13_000}, 401, "not known here"),
+    ({"nested": json.loads("[" * 31 + "]" * 31)}, 200, "choices"),
+    ({"nested": json.loads("[" * 32 + "]" * 32)}, 401, "not known here"),
+    ({"nested": json.loads("[" * 500 + "]" * 500)}, 401, "not known here"),
     ({"sub": None}, 403, "no subject"),
     ({"email_verified": None}, 403, "verified email"),
     ({"email": "ada@south.example"}, 403, "may not speak for users of south.example"),
@@ -127,6 +130,16 @@ def test_a_name_does_not_make_the_user(sites: Sites):
     block = {"kind": "user", "subject": f"{sites.north.url}#20", "reason": "a test"}
     assert mesh.post(entry, "/mesh/blocks", "operator", json=block).is_success
     assert [sites.chat(token).status_code for token in (first, renamed, key["key"], namesake)] == [403, 403, 403, 200]
+
+
+def test_a_name_does_not_make_an_operator(tmp_path: pathlib.Path, stub: Stub):
+    with IssuerStub("north.example") as issuer:
+        place = Place(tmp_path, stub, authentication={"issuers": [issuer.configuration("north", domains=["*"])]},
+                      access={"roles": {"operator": {"users": ["alice@anl.gov", f"{issuer.url}#1"]}}})
+        with place.running():
+            tokens = [issuer.token(sub=subject, email="alice@anl.gov") for subject in "12"]
+            answers = [place.ask("/mesh/blocks", headers={"Authorization": f"Bearer {token}"}) for token in tokens]
+            assert [answer.status_code for answer in answers] == [200, 403]
 
 
 @pytest.mark.parametrize(("changes", "words"), [

@@ -24,8 +24,11 @@ public struct RoleRules: Sendable, Equatable {
     }
 
     public func role(of identity: UserIdentity, nowSeconds: UInt64) throws(AccessRefusal) -> Role {
+        // An OpenID provider chooses its users' names, and must not make an operator by choosing one.
+        var proven = identity
+        if identity.isOpenID { proven.username = identity.subject }
         func admits(_ rule: AccessRule) -> Bool {
-            !rule.isEmpty && rule.refusal(of: identity, rule: "", nowSeconds: nowSeconds) == nil
+            !rule.isEmpty && rule.refusal(of: proven, rule: "", nowSeconds: nowSeconds) == nil
         }
         if let operate, admits(operate) { return .operate }
         if let viewer, admits(viewer) { return .viewer }

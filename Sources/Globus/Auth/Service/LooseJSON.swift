@@ -1,7 +1,5 @@
-import FoundationEssentials
-
 /// A JSON value whose members may be missing or of another type than expected: what is not understood is nil.
-indirect enum LooseJSON: Decodable, Sendable, Equatable {
+indirect enum LooseJSON: Sendable, Equatable {
     case null
     case bool(Bool)
     case integer(Int64)
@@ -10,24 +8,29 @@ indirect enum LooseJSON: Decodable, Sendable, Equatable {
     case list([LooseJSON])
     case dictionary([String: LooseJSON])
 
-    static func parse(_ bytes: [UInt8]) -> LooseJSON? { try? JSONDecoder().decode(LooseJSON.self, from: Data(bytes)) }
+    /// How deep lists and objects may nest. Anybody can send a token, and it is parsed on the stack of an event loop.
+    private static let depthLimit = 32
 
-    init(from decoder: any Decoder) throws {
-        let value = try decoder.singleValueContainer()
-        if value.decodeNil() {
-            self = .null
-        } else if let found = try? value.decode(String.self) {
-            self = .string(found)
-        } else if let found = try? value.decode(Bool.self) {
-            self = .bool(found)
-        } else if let found = try? value.decode(Int64.self) {
-            self = .integer(found)
-        } else if let found = try? value.decode(Double.self) {
-            self = .double(found)
-        } else if let found = try? value.decode([String: LooseJSON].self) {
-            self = .dictionary(found)
-        } else {
-            self = .list(try value.decode([LooseJSON].self))
+    static func parse(_ bytes: [UInt8]) -> LooseJSON? {
+        var limits = WireLimits()
+        limits.depth = depthLimit
+        guard let value = try? WireJSON.parse(bytes, limits: limits) else { return nil }
+        return LooseJSON(value)
+    }
+
+    private init(_ value: WireValue) {
+        switch value {
+        case .null, .bytes: self = .null
+        case .bool(let found): self = .bool(found)
+        case .integer(let found): self = .integer(found)
+        case .largeInteger(let digits): self = .double(Double(digits) ?? 0)
+        case .double(let found): self = .double(found)
+        case .string(let found): self = .string(found)
+        case .list(let items), .tuple(let items): self = .list(items.map { LooseJSON($0) })
+        case .dictionary(let pairs):
+            var members: [String: LooseJSON] = [:]
+            for pair in pairs { members[pair.key.text ?? ""] = LooseJSON(pair.value) }
+            self = .dictionary(members)
         }
     }
 
