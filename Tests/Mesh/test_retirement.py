@@ -81,6 +81,12 @@ def test_lists_commands_and_the_console_announce_it(sites: Mesh, tmp_path: pathl
         show(page, "#/model/moving", "Revision", f"retires on {SOON}")
 
 
+def test_usage_names_the_users_of_other_sites(sites: Mesh):
+    assert sites.chat(sites.node("alpha"), "ending").is_success
+    usage = ["usage", "--node", sites.node("beta").api]
+    wait_for("usage names them", lambda: "user@alpha" in run(*usage, token=sites.tokens["operator"]).stdout, SECONDS)
+
+
 @pytest.mark.parametrize("site", ["alpha", "beta"])
 @pytest.mark.parametrize("name", ["old", "nickname", "older", "old@beta"])
 def test_the_successor_answers(sites: Mesh, site: str, name: str):
@@ -110,6 +116,17 @@ def test_a_site_retires_only_its_own_offer(sites: Mesh):
     assert sites.chat(beta, "moved").headers["x-mesh-site"] == "alpha"
     assert ["sunset" in sites.chat(beta, name).headers for name in ("moving", "moving@beta")] == [False, True]
     assert {one["site"]: one["retires"] for one in listed(sites)["moving"]["sites"]} == {"alpha": None, "beta": SOON}
+
+
+def test_a_model_that_lives_on_at_another_site(tmp_path: pathlib.Path):
+    alpha = [model("closed", access={"users": ["ada@north.example"]}), model("open")]
+    beta = [model("new"), model("closed", PAST, "new"), model("open", PAST, "new", aliases=["nickname"])]
+    with Mesh(topology(tmp_path, alpha=alpha, beta=beta), tmp_path) as mesh:
+        for name, headers, answering in [("closed", {}, "new"), ("open", {"Mesh-Site": "beta"}, "new"),
+                                         ("open", {}, "open"), ("nickname", {}, "open")]:
+            answer = mesh.chat(mesh.node("beta"), name, headers)
+            assert answer.json().get("model") == answering, name
+            assert ("deprecation" in answer.headers) == (answering == "new"), name
 
 
 def test_the_date_passes_while_the_node_runs(tmp_path: pathlib.Path):

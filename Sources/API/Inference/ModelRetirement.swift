@@ -45,9 +45,23 @@ extension NodeAPI {
 
     /// The end of a model for this caller: nil while one of the sites that the caller may use has set none.
     func retirement(of routes: ModelRoutes, for needs: RequestNeeds) -> Retirement? {
-        routes.candidates.filter {
+        usableOffers(routes.candidates, for: needs).retirement
+    }
+
+    /// The successor for a caller whose sites have all retired a model that other sites still offer; nil for other callers.
+    func callersSuccessor(of routes: ModelRoutes, for needs: RequestNeeds) throws(APIError)
+        -> (routes: ModelRoutes, of: Retirement)?
+    {
+        guard let ended = router.view.retired[routes.id], usableOffers(routes.candidates, for: needs).isEmpty,
+            !usableOffers(ended, for: needs).isEmpty
+        else { return nil }
+        return try successor(of: routes.id, at: nil)
+    }
+
+    private func usableOffers(_ offers: [Candidate], for needs: RequestNeeds) -> [Candidate] {
+        offers.filter {
             needs.sites?.contains($0.node.siteName) ?? true && router.choice.policyExclusion(of: $0, for: needs) == nil
-        }.retirement
+        }
     }
 }
 

@@ -176,14 +176,22 @@ extension NodeAPI {
 
     /// Finds a model by id, alias, or either with `@site`; for a retired one its successor.
     func resolve(_ name: String, _ needs: inout RequestNeeds, _ caller: Caller?) throws(APIError) -> ModelRoutes {
-        if let routes = routes(of: name) { return routes }
+        if let routes = routes(of: name) {
+            guard routes.isRetiring, let found = try callersSuccessor(of: routes, for: needs) else { return routes }
+            return found.routes
+        }
         return try resolvePinnedOrRetired(name, &needs, caller).routes
     }
 
     /// As above, and notes the model's end for the answer's head.
     func resolve(_ name: String, _ needs: inout RequestNeeds, for call: Call) throws(APIError) -> ModelRoutes {
         if let routes = routes(of: name) {
-            if routes.isRetiring { call.retirement = retirement(of: routes, for: needs) }
+            guard routes.isRetiring else { return routes }
+            if let found = try callersSuccessor(of: routes, for: needs) {
+                call.retirement = found.of
+                return found.routes
+            }
+            call.retirement = retirement(of: routes, for: needs)
             return routes
         }
         let (routes, ended) = try resolvePinnedOrRetired(name, &needs, call.caller)

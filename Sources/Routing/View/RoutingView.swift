@@ -20,17 +20,20 @@ public struct ModelRoutes: Sendable {
     let longestContext: Int
     /// Whose vectors a caller gets who does not say; nil: all are of one variant.
     public let embeddingVariant: VariantKey?
-    /// Whether any of its sites has set a date for its end.
+    /// Whether any of its sites has set a date for its end, or has retired it already.
     public let isRetiring: Bool
 
-    public init(id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = []) {
+    public init(
+        id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = [],
+        hasRetiredOffers: Bool = false
+    ) {
         self.id = id
         self.candidates = candidates
         self.targets = targets
         self.directs = directs
         longestContext = candidates.lazy.map(\.mostContextTokens).max() ?? 0
         embeddingVariant = VariantKey.ofEmbeddings(among: candidates)
-        isRetiring = candidates.contains { $0.variant.retirement != nil }
+        isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
     }
 }
 
@@ -187,12 +190,16 @@ public struct RoutingViewBuilder {
         }
         let models = found.mapValues { parts in
             let id = parts.candidates[0].variant.id
-            return ModelRoutes(id: id, candidates: parts.candidates, targets: parts.targets, directs: offers[id] ?? [])
+            return ModelRoutes(
+                id: id, candidates: parts.candidates, targets: parts.targets, directs: offers[id] ?? [],
+                hasRetiredOffers: retired[id] != nil)
         }
         var routes = models
         for (alias, id) in aliases.merging(ownNames, uniquingKeysWith: { $1 }) where models[alias] == nil {
             routes[alias] = models[id]
         }
+        // The aliases of a retired offer last while another site has the model.
+        for (alias, ended) in retired where routes[alias] == nil { routes[alias] = models[ended[0].variant.id] }
         return RoutingView(
             routes: routes, models: models.keys.sorted(), mesh: mesh, links: links, linked: linked, upstreams: upstreams,
             retired: retired)

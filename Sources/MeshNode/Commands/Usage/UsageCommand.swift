@@ -28,7 +28,13 @@ enum UsageCommand {
         let catalog = try decode(CatalogAnswer.self, node.get("/mesh/catalog"))
         let retiring = catalog.models.filter { $0.sites.contains { $0.retires != nil } }
         guard !retiring.isEmpty else { return "" }
-        let rows = try UsageTable.fetch("/mesh/usage", by: [.model, .user, .day], query, from: node).rows
+        var rows = try UsageTable.fetch("/mesh/usage", by: [.model, .user, .day], query, from: node).rows
+        if !query.contains("&scope=") {
+            // Other sites' users are only in the accounts of what this node has served. Its own may be in both.
+            let listed = Set(rows.map(\.names))
+            let served = try UsageTable.fetch("/mesh/usage", by: [.model, .user, .day], query + "&scope=served", from: node)
+            rows += served.rows.filter { !listed.contains($0.names) }
+        }
         return retiring.map { model in
             let dates = model.sites.compactMap { site in
                 site.retires.map { "at \(site.site) on \($0)\(site.successor.map { ", then \($0)" } ?? "")" }
