@@ -76,7 +76,7 @@ def site(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
         services = {"auth": globus.url, "groups": globus.url, "compute": globus.url}
         models = [{"id": name, "backend": {
             "kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": f"http://127.0.0.1:{stub.port}"},
-            "upstreamModel": CHAT_MODEL, "slots": 64}} for name in ("stubbed", "refused", "counted", "locked", "keyless")]
+            "upstreamModel": CHAT_MODEL, "slots": 64}} for name in ("stubbed", "refused", "counted", "new", "locked", "keyless")]
         models[-1]["backend"]["server"]["keyEnvironment"] = "NO_SUCH_KEY"
         # The emulation starts a Python for each task: sixteen at once take long on a busy machine.
         models.append({"id": "crowded", "backend": {**models[0]["backend"], "startSeconds": 60}})
@@ -203,6 +203,14 @@ def test_a_function_without_a_start_frame_is_judged_by_its_endpoint(site: Site):
     assert waiting.result().status_code == 503 and "Retry-After" in waiting.result().headers
     site.globus.heal()
     wait_for("the model is back", lambda: site.state("raising") == "running", QUIET_SECONDS)
+
+
+def test_the_first_task_of_a_model_is_lost(site: Site):
+    """No task has shown yet that the function calls back, and Globus reports the endpoint as online."""
+    site.globus.fault(match={"route": "submit"}, lostTask=True, times=2)
+    answer = site.chat("new")
+    assert answer.status_code == 503 and "Retry-After" in answer.headers
+    wait_for("the model answers", lambda: site.chat("new").is_success, QUIET_SECONDS)
 
 
 def test_a_function_that_raises(site: Site):

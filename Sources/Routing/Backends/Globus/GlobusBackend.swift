@@ -116,7 +116,7 @@ public final class GlobusBackend: Sendable {
     }
 
     /// Whether a task that starts says so at once.
-    var expectsCallback: Bool { settings.style == .meshnode && history.callsBack }
+    var expectsCallback: Bool { settings.style == .meshnode && history.callsBack == true }
 
     /// Names the process that runs the tasks: a templated endpoint has one for each configuration.
     var userEndpoint: String { "\(settings.endpoint) \(settings.endpointConfig ?? "")" }

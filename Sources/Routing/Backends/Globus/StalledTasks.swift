@@ -16,13 +16,19 @@ extension GlobusBackend {
     func watchStart(of run: Run) async -> Bool {
         var quietSince = mesh_monotonic_ns()
         var submission: String?
+        var hasProbed = false
         while !run.callback.hasStarted, !run.task.hasEnded {
             let now = mesh_monotonic_ns()
             let isAbandoned = run.callback.answer.isAbandoned
             if submission == nil || submission != run.task.taskID { quietSince = now }
             submission = run.task.taskID
             if Double(now - quietSince) >= settings.startSeconds * 1e9 {
-                if await isStalled(run), !run.callback.hasStarted, !run.task.hasEnded {
+                var lacksWorker = await isStalled(run)
+                if !lacksWorker, !hasProbed, settings.style == .meshnode, history.callsBack == nil {
+                    hasProbed = true
+                    lacksWorker = await probeFindsNoWorker(beside: run)
+                }
+                if lacksWorker, !run.callback.hasStarted, !run.task.hasEnded {
                     stall(run)
                     return true
                 }
@@ -46,6 +52,19 @@ extension GlobusBackend {
         // A heartbeat may be older than the job.
         let mayBeNew = history.sawWorker(withinSeconds: EndpointJudgement.freshSeconds, now: now)
         return !status.isOnline || !mayBeNew && (status.managers == 0 || lacksJob)
+    }
+
+    /// Until a first task has started, a silent one may be running at an endpoint that cannot call back. A request for one token tells: a
+    /// worker answers it as soon as its function has given up on the callback.
+    private func probeFindsNoWorker(beside run: Run) async -> Bool {
+        guard let probe = try? submitWarmUp() else { return false }
+        defer { if !probe.callback.hasStarted { probe.task.giveUp() } }
+        let deadline = mesh_monotonic_ns() + UInt64((settings.startSeconds + settings.connectSeconds) * 1e9)
+        while history.callsBack == nil, !run.task.hasEnded, !probe.task.hasEnded {
+            if mesh_monotonic_ns() >= deadline { return true }
+            try? await Task.sleep(for: Self.checkInterval)
+        }
+        return false
     }
 
     private func recentStatus() async -> EndpointStatus? {

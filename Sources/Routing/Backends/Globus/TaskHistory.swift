@@ -55,8 +55,8 @@ struct TaskHistory: Sendable {
 
     /// When a worker was last seen to run a task; nil: never, or it has gone since.
     private(set) var workerSeenAt: UInt64?
-    /// Whether the function reaches this node, so that a task without a callback has not started.
-    private(set) var callsBack = false
+    /// Whether the function reaches this node, so that a task without a callback has not started; nil: no task has shown it yet.
+    private(set) var callsBack: Bool?
     /// Whether a task waits for a worker in vain.
     private(set) var isStalled = false
     private var failures = 0
