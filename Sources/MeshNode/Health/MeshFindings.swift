@@ -28,7 +28,7 @@ struct MeshFindings {
     private static let heldEntries = 1000
 
     var all: [Finding] {
-        let found = nodes + links + certificates + models + machines + lostClocks + versions
+        let found = nodes + forgottenNodes + links + certificates + models + machines + lostClocks + versions
         func harm(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
         return found.sorted { harm($0) > harm($1) }
     }
@@ -65,6 +65,24 @@ struct MeshFindings {
             default: return nil
             }
         }
+    }
+
+    /// Lost nodes that gossip has dropped from its view, or that this node has not seen since its own restart.
+    ///
+    /// They have no alert: a node that was retired by switching it off looks the same.
+    private var forgottenNodes: [Finding] {
+        let known = Set(places.map(\.name))
+        let lost: Set<String?> = ["unreachable", "dead"]
+        return history.values.compactMap { changes -> Finding? in
+            guard let last = changes.last, last.model == nil, !known.contains("\(last.site)/\(last.node)"),
+                lost.contains(last.state == "gone" ? last.was : last.state),
+                let seconds = Lifetime.seconds(ofMoment: last.at), now - seconds < 7 * 86_400
+            else { return nil }
+            return Finding.warn(
+                "node", "\(last.site)/\(last.node) was lost and has not come back",
+                "see whether the machine and meshnode run there"
+            ).about(site: last.site, node: last.node, since: since(last.site, last.node))
+        }.sorted { $0.what < $1.what }
     }
 
     private var links: [Finding] {

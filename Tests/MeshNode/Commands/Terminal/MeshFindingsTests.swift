@@ -115,6 +115,19 @@ private func findings(replacing old: String = "", with new: String = "") throws 
         #expect(try judge(failedAttempts: [], seen: 1, mesh: dead).map(\.alert) == ["nodeLost", nil])
     }
 
+    @Test(arguments: [("dead", 1), ("left", 0)])
+    func aLostNodeIsNamedAfterGossipHasDroppedIt(state: String, count: Int) throws {
+        let history: [StateChange] = try read(
+            """
+            [{"at":"2026-12-19T09:00:00Z","site":"c","node":"c1","state":"\(state)","was":"alive"},
+            {"at":"2026-12-19T10:00:00Z","site":"c","node":"c1","state":"gone","was":"\(state)"}]
+            """)
+        let found = MeshFindings(
+            mesh: try read(mesh), catalog: try read(catalog), health: try read(health), history: history
+        ).all
+        #expect(found.count == count && found.allSatisfy { $0.site == "c" && $0.since == "2026-12-19T09:00:00Z" })
+    }
+
     @Test func aDrainedSiteIsNoReserve() throws {
         let drained = mesh.replacing(
             #""b1","state":"alive","draining":false"#, with: #""b1","state":"alive","draining":true"#)
