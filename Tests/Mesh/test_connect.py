@@ -147,6 +147,15 @@ def test_it_leaves_a_node_that_drains_or_refuses_the_user(sites: Mesh, local: Lo
     assert local.states()[strict] == "refuses this user"
 
 
+def test_it_leaves_a_node_that_is_cut_off(sites: Mesh, local: Local):
+    alone = local.entry()
+    for other in {node.site for node in sites.nodes} - {alone}:
+        block = {"kind": "peer", "subject": other, "reason": "a test"}
+        sites.post(sites.node(alone), "/mesh/blocks", "operator", json=block).raise_for_status()
+    wait_for("it says so", lambda: "cut off" in local.states()[alone], SECONDS)
+    assert local.entry() != alone
+
+
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["node dies", "network is silent"])
 def test_a_stream_goes_on_at_another_node(sites: Mesh, local: Local, how: signal.Signals):
     request = {"model": "slow", "messages": MESSAGES, "max_tokens": 40, "temperature": 0}

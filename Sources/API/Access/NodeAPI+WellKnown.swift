@@ -40,6 +40,7 @@ extension NodeAPI {
             $0.field("node", router.me.node)
             $0.field("version", facts.software)
             $0.field("draining", mesh[router.me]?.identity?.draining ?? false)
+            $0.field("cutOff", isCutOff(mesh))
             $0.field("dataRules", !facts.data.residency.isEmpty || !facts.data.assumed.isEmpty)
             $0.field("proof", call.exchange.query("challenge").flatMap { proof(for: $0, call) })
             $0.key("nodes")
@@ -75,6 +76,12 @@ extension NodeAPI {
                 }
             }
         }
+    }
+
+    /// Whether this node knows of other nodes and reaches none of them.
+    private func isCutOff(_ mesh: MeshView) -> Bool {
+        let others = mesh.nodes.filter { $0.id != router.me && $0.state != .left }
+        return others.isEmpty ? control.awaitsOthers : !others.contains { $0.state == .alive || $0.state == .suspect }
     }
 
     /// A wrong challenge is a guess of a token, and is audited like one.

@@ -220,7 +220,7 @@ extension Schema {
     ]
 
     static let wellKnown: Schema = [
-        "federation": .text, "site": .text, "node": .text, "version": .text, "draining": .boolean,
+        "federation": .text, "site": .text, "node": .text, "version": .text, "draining": .boolean, "cutOff": .boolean,
         "dataRules": .boolean, "proof": .maybe(.text), "nodes": [["site": .text, "node": .text, "api": .text]],
         "authentication": [
             "methods": [.text], "authorizationServer": .maybe(.text), "scopes": [.anything],

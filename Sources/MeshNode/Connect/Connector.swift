@@ -136,7 +136,7 @@ final class Connector: HTTPHandler {
                 node: node.name, url: node.url, roundTripMilliseconds: node.roundTripSeconds.map { $0 * 1000 },
                 state: chooser.exclusion(of: node)
                     ?? (node.refusesUntil > context.loop.now
-                        ? "refuses this user" : node.state == .draining ? "draining or starting" : "ready"))
+                        ? "refuses this user" : node.state == .draining ? "draining, starting or cut off" : "ready"))
         }
         return ConnectStatus(
             url: address.url, pid: getpid(), federation: federation.name, node: ranked.first?.name,

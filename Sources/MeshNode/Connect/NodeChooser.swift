@@ -127,7 +127,7 @@ final class NodeChooser {
                     return
                 }
                 if let challenge { node.knowsToken = found.proof == challenge.proof }
-                node.state = isReady && found.draining != true ? .ready : .draining
+                node.state = isReady && found.draining != true && found.cutOff != true ? .ready : .draining
                 if isReady { learn(found, from: node) }
                 return
             } catch {

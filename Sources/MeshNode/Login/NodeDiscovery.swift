@@ -28,6 +28,7 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
     // Earlier versions have none of these.
     var nodes: [Node]?
     var draining: Bool?
+    var cutOff: Bool?
     var dataRules: Bool?
     var proof: String?
 
