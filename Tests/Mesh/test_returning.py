@@ -105,6 +105,13 @@ def test_the_first_requests_after_a_start_are_answered(home: Site, member: Site)
     assert member.start().chat("m@home").status_code == 200
 
 
+def test_a_site_that_has_not_answered_yet_is_no_404(home: Site, member: Site):
+    home.stop()
+    assert member.start().chat("m@member").status_code == 200
+    for answer in (member.client.get("/v1/models/m@home"), member.chat("m@home")):
+        assert answer.status_code == 503 and "retry-after" in answer.headers
+
+
 def test_invite_finds_the_founders_token_and_warns_of_loopback(tmp_path: pathlib.Path, home: Site):
     def invite(*options: str) -> subprocess.CompletedProcess:
         return subprocess.run([PROGRAM, "federation", "invite", "new", *options], cwd=tmp_path, text=True,

@@ -128,7 +128,9 @@ extension NodeAPI {
         let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
         guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
         let name = JSONScanner.text(bytes, in: range)
-        while control.awaitsFirstView, currentRoutes(of: name) == nil {
+        let ownSite = "@\(router.me.site)"
+        let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name
+        while control.awaitsFirstView, currentRoutes(of: model) == nil {
             await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
         }
     }
@@ -219,7 +221,8 @@ extension NodeAPI {
                 needs.sites = [site]
                 return (found, following?.of)
             }
-            if let routes {
+            // The site's catalog may not have arrived yet.
+            if let routes, !control.awaitsOthers, !control.awaitsFirstView {
                 let usable = routes.candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
                 let sites = Set(usable.map(\.node.siteName)).sorted().joined(separator: ", ")
                 throw APIError(
