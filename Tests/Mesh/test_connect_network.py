@@ -224,6 +224,13 @@ def test_an_upload_that_breaks_is_not_repeated(remote: Remote):
         assert local.status()["requests"][0]["tries"] == 1
 
 
+def test_a_transcription_that_breaks_is_repeated(remote: Remote):
+    with connected(remote.laptop, "--node", remote.start("alpha")) as local:
+        remote.relays["alpha"].limit_bytes = 100_000
+        local.http.post("/v1/audio/transcriptions", data={"model": MODEL}, files={"file": bytes(500_000)})
+        assert local.status()["requests"][0]["tries"] > 1
+
+
 def test_it_stays_small_and_falls_silent(remote: Remote):
     with connected(remote.laptop, "--node", remote.start("alpha")) as local:
         assert all(local.chat(MODEL, stream=bool(number % 2)).is_success for number in range(50))

@@ -68,7 +68,9 @@ final class ForwardedRequest {
         try? JSONScanner.object(fields.bytes, visitor: &fields)
         (self.exchange, bodyRange, self.dialect, self.chooser, self.tokens) = (exchange, body, dialect, chooser, tokens)
         model = fields.model
-        isRepeatable = model != nil || exchange.request.head.method != .post
+        // These take forms, in which the scan above finds no model.
+        let isMedia = exchange.path.hasPrefix("/v1/audio/") || exchange.path.hasPrefix("/v1/images/")
+        isRepeatable = model != nil || isMedia || exchange.request.head.method != .post
         let needsKey = model != nil && !fields.isStream && exchange.request.head.first(.idempotencyKey) == nil
         idempotencyKey = needsKey ? Random.token() : nil
         let resumes = exchange.text(.meshResume) != nil && exchange.path.hasSuffix("/chat/completions")
