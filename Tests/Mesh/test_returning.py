@@ -99,6 +99,11 @@ def test_a_site_that_nobody_reaches_says_so_and_offers_nothing(tmp_path: pathlib
             assert "cannot reach" not in walled.ask("status")
 
 
+def test_join_takes_a_server_url_with_a_route(tmp_path: pathlib.Path, server: str, home: Site):
+    with Site(tmp_path, "pasted", f"{server.removesuffix('/v1')}/v1/chat/completions", home) as site:
+        site.start().await_model("m@pasted")
+
+
 def test_the_first_requests_after_a_start_are_answered(home: Site, member: Site):
     assert [member.start().chat("m").status_code, member.chat("m@home").status_code] == [200, 200]
     member.stop()

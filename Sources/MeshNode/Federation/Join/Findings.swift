@@ -46,12 +46,12 @@ struct Findings: Sendable {
     static let unreachable = "nothing answers there yet"
 
     private static func base(_ url: String) throws(CommandFailure) -> String {
-        guard let address = WebAddress(url) else {
+        guard WebAddress(url) != nil else {
             throw CommandFailure(exitCode: 2, message: "--server: \(Quoting.excerpt(url)) is no URL http://HOST:PORT/v1")
         }
         var bare = url
         while bare.hasSuffix("/") { bare.removeLast() }
-        return address.path.isEmpty || address.path == "/" ? bare + "/v1" : bare
+        return Backends.withoutRoute(bare) + "/v1"
     }
 
     private struct Models: Decodable {
