@@ -29,6 +29,7 @@ class Line:
         self.mesh, self.gamma, self.delta = mesh, gamma, delta
         self.pool = concurrent.futures.ThreadPoolExecutor(32)
         self.begun: list[concurrent.futures.Future] = []
+        self.held = contextlib.ExitStack()
 
     def metric(self, site: str, name: str, model: str = CHAT_MODEL, **labels: str) -> float:
         wanted = [f'model="{model}"', *(f'{key}="{value}"' for key, value in labels.items())]
@@ -58,9 +59,11 @@ class Line:
         """Takes a model's slot; what is returned gives it back."""
         entry = self.mesh.node("gamma")
         body = {"model": model, "messages": [{"role": "user", "content": "held"}], "stub_pause_seconds": 120}
-        connection = connect(entry.api)
+        connection = self.held.enter_context(connect(entry.api))
+        before = len(stub.requests)
         connection.sendall(chat_request("x", self.mesh.tokens["user"], json.dumps(body).encode()))
-        wait_for("the slot is taken", lambda: stub.running == 1, SEEN_SECONDS)
+        # `running` alone would not do: the stub counts a request for a moment after its answer.
+        wait_for("the slot is taken", lambda: len(stub.requests) > before and stub.running == 1, SEEN_SECONDS)
         return connection.close
 
     def taken(self, site: str, seconds: float, model: str = CHAT_MODEL) -> None:
@@ -96,6 +99,7 @@ def line(running: tuple[Mesh, Stub, Stub]) -> Iterator[Line]:
     delta.requests.clear()
     line = Line(mesh, gamma, delta)
     yield line
+    line.held.close()
     line.pool.shutdown(wait=False)
     for site, model in (("gamma", CHAT_MODEL), ("gamma", EVERYWHERE), ("delta", EVERYWHERE)):
         wait_for("all is quiet", lambda: line.metric(site, "running", model) == 0, SEEN_SECONDS)

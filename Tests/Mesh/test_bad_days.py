@@ -18,9 +18,10 @@ import pytest
 from certificates import Authority
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from harness import PROGRAM, run
-from nodes import serving
+from nodes import TOKENS, serving
 from place import Place
 from processes import free_port, wait_for
+from rawhttp import chat_request, exchange
 from stub import CHAT_MODEL, Stub
 from test_audit import Receiver, syslog
 
@@ -78,18 +79,17 @@ def test_a_log_that_nobody_reads_costs_lines(place: Place):
     with subprocess.Popen([PROGRAM, "serve", "--config", place.configuration], stderr=subprocess.PIPE) as process:
         try:
             wait_for("the node", place.chat, SECONDS)
-            # Each reload logs each of these mistakes.
-            change(place, **{f"{'x' * 50}{number}": 1 for number in range(100)})
             os.set_blocking(process.stderr.fileno(), False)
-            with httpx.Client(base_url=place.api, timeout=SECONDS) as client:
-                # Signals that come close together count as one, so nobody knows how many fill the log.
-                for reloads in (1000, 4000, 16000):
-                    for _ in range(reloads):
-                        process.send_signal(signal.SIGHUP)
-                        assert client.post("/v1/chat/completions", json={"model": "n" * 200},
-                                           headers=place.headers("user")).is_client_error
-                    if b"lines were dropped" in read_up(process):
-                        return
+            requests = b"".join(chat_request("node", TOKENS["user"], b"{}", *fields)
+                                for fields in [()] * 199 + [(b"Connection: close",)])
+            # 50 rounds make 1.5 MB of lines, more than the pipe and the node hold, unless the node is late with them.
+            for rounds in (50, 200):
+                for _ in range(rounds):
+                    assert exchange(place.api, requests).count(b"HTTP/1.1 400 ") == 200
+                # An event loop writes this line itself.
+                assert place.ask("/mesh/undrain", method="POST").is_success
+                if b"lines were dropped" in read_up(process):
+                    return
             pytest.fail("no line was dropped")
         finally:
             process.kill()
