@@ -23,6 +23,8 @@ struct TimedAnswer<Source: AnswerSource>: AnswerSource {
         return part
     }
 
+    func forward(to forwarder: any BodyForwarder) async { await source.forward(to: forwarder) }
+
     func lastHasCome() { inFlight.givesSlotBack() }
 
     func ended(tokens: Int) { clock?.ended(tokens: tokens, now: loop.now) }

@@ -13,6 +13,8 @@ protocol AnswerSource {
     ///
     /// - Parameter deadline: monotonic nanoseconds for this piece.
     func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer?
+    /// Hands pieces of the body to `forwarder` for as long as that works; `nextBodyPart` goes on from there. It may hand over none.
+    func forward(to forwarder: any BodyForwarder) async
     /// The last event of a stream has come, or the whole of another answer: it goes to the client now.
     func lastHasCome()
     /// It was a stream, of so many pieces of text, and has come whole.
@@ -20,6 +22,7 @@ protocol AnswerSource {
 }
 
 extension AnswerSource {
+    func forward(to forwarder: any BodyForwarder) async {}
     func lastHasCome() {}
     func ended(tokens: Int) {}
 }

@@ -99,6 +99,7 @@ struct Relay<Source: AnswerSource> {
         do throws(TransportError) {
             try await request.sink.write(request.inFlight.scratch.readable)
             request.inFlight.scratch.removeAll()
+            request.inFlight.scratch.releaseBlock()
         } catch { return .clientGone }
         return isWhole ? await finish() : await relayRest()
     }
@@ -165,7 +166,13 @@ struct Relay<Source: AnswerSource> {
         var observer = StreamObserver()
         defer { request.inFlight.notes.pieces = observer.tokens }
         var sentAny = false
+        let forwarder = watch == nil ? makeForwarder() : nil
         while true {
+            if let forwarder, sentAny, !observer.finished, request.inFlight.scratch.isEmpty {
+                forwarder.observer = observer
+                defer { observer = forwarder.observer }
+                do throws(TransportError) { try await forwarder.run(source) } catch { return .clientGone }
+            }
             let part: UnsafeRawBufferPointer?
             do throws(TransportError) {
                 part =
@@ -234,6 +241,13 @@ struct Relay<Source: AnswerSource> {
                 )
             }
         }
+    }
+
+    /// nil unless the client has a connection of its own.
+    private func makeForwarder() -> EventForwarder? {
+        guard let client = request.sink as? HTTPExchange else { return nil }
+        return EventForwarder(
+            to: client, notes: request.inFlight.notes, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
     }
 
     /// What a broken stream's event says of why.

@@ -1,3 +1,22 @@
+import Glibc
+
+/// Takes the pieces of a response body straight from the event loop, while the task that reads the response sleeps.
+public protocol BodyForwarder: AnyObject {
+    /// Monotonic nanoseconds by which the next piece must come.
+    var nextDeadline: UInt64 { get }
+    /// - Parameter part: valid during the call only.
+    func forward(_ part: UnsafeRawBufferPointer) -> Forwarding
+}
+
+/// What a `BodyForwarder` did with a piece.
+public enum Forwarding {
+    case done
+    /// It took the piece, but has to wait before it can take another.
+    case blocked
+    /// The task gets the piece from `nextBodyPart`.
+    case declined
+}
+
 /// One connection in the role of HTTP client, whoever dialled it.
 ///
 /// A request is written to `stream.output` head first (`startRequest`, `field`, `endFields`), then `stream.flush()`; its answer is
@@ -25,6 +44,9 @@ public final class HTTPClientConnection {
     /// Bytes at the front of the input that were handed out and are done with at the next call.
     private var handedOut = 0
     private var answered = false
+    private var forwarder: (any BodyForwarder)?
+    /// Where a piece stands in the input that the forwarder has declined.
+    private var declined: Range<Int>?
 
     /// Takes over a connected stream.
     public init(stream: Stream, upstream: Upstream, generation: UInt64 = 1, retireAt: UInt64 = .max) {
@@ -53,19 +75,21 @@ public final class HTTPClientConnection {
         sawFirstByte = false
         answered = false
         handedOut = 0
+        declined = nil
         head.reset()
     }
 
     /// True when the answer was read to its end and the server keeps the connection.
     var isReusable: Bool {
-        guard answered, head.keepAlive, case .complete = body else { return false }
-        return stream.input.count == handedOut && consumeHandedOut()
+        guard answered, head.keepAlive, case .complete = body, stream.input.count == handedOut else { return false }
+        consumeHandedOut()
+        stream.input.releaseBlock()
+        return true
     }
 
-    private func consumeHandedOut() -> Bool {
+    private func consumeHandedOut() {
         stream.input.consume(handedOut)
         handedOut = 0
-        return true
     }
 
     // MARK: Request
@@ -155,7 +179,7 @@ public final class HTTPClientConnection {
         }
         guard head.status == 200, isEventStream else { return head.status }
         while mustWait {
-            guard let received = try stream.fillNow(8192) else { return nil }
+            guard let received = try stream.fillNow() else { return nil }
             // What the end means is told by `nextBodyPart`.
             if received == 0 { break }
         }
@@ -234,13 +258,17 @@ public final class HTTPClientConnection {
     ///
     /// - Parameter deadline: monotonic nanoseconds for this piece.
     public func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
+        if let range = declined {
+            declined = nil
+            return UnsafeRawBufferPointer(rebasing: stream.input.readable[range])
+        }
         while true {
-            _ = consumeHandedOut()
+            consumeHandedOut()
             if case .complete = body { return nil }
             if stream.input.isEmpty {
                 stream.readDeadline = deadline
                 defer { stream.readDeadline = .max }
-                if try await stream.fill(8192) == 0 {
+                if try await stream.fill(stream.canRead ? Self.burstBytes : 1) == 0 {
                     guard case .untilClose = body else {
                         throw TransportError(.connectionLost, "the server closed the connection within its answer")
                     }
@@ -250,6 +278,51 @@ public final class HTTPClientConnection {
             }
             if let range = try take() { return UnsafeRawBufferPointer(rebasing: stream.input.readable[range]) }
         }
+    }
+
+    /// Room for a body that comes faster than it is read.
+    private static let burstBytes = 16_384
+
+    /// Hands the pieces of the body to `forwarder` as they come, without waking this task for each. Returns when it is blocked or declines
+    /// a piece, and when the body ends, fails or is late: `nextBodyPart` goes on from there.
+    public func forward(to forwarder: any BodyForwarder) async {
+        self.forwarder = forwarder
+        stream.forwarder = self
+        if declined == nil, forwardReceived() { await stream.waitForBytes() }
+        stream.forwarder = nil
+        stream.readDeadline = .max
+        self.forwarder = nil
+    }
+
+    /// - Returns: true if all that has come is forwarded, and more is to come.
+    func forwardReceived() -> Bool {
+        guard let forwarder else { return false }
+        var wanted = 1
+        var isProgress = stream.readDeadline == .max
+        do throws(TransportError) {
+            while true {
+                consumeHandedOut()
+                if case .complete = body { return false }
+                if stream.input.isEmpty {
+                    guard let received = try stream.fillNow(wanted) else { break }
+                    if received == 0 { return false }
+                    wanted = Self.burstBytes
+                }
+                guard let range = try take() else { continue }
+                isProgress = true
+                let result = forwarder.forward(UnsafeRawBufferPointer(rebasing: stream.input.readable[range]))
+                if result == .declined { declined = range }
+                if result != .done { return false }
+            }
+        } catch {
+            // `nextBodyPart` throws it.
+            handedOut = stream.input.count
+            stream.fail(error)
+            return false
+        }
+        stream.input.release()
+        if isProgress { stream.readDeadline = forwarder.nextDeadline }
+        return stream.tls?.mustSendFirst != true
     }
 
     /// What of the input belongs to the body; nil if it was framing only.
@@ -264,16 +337,42 @@ public final class HTTPClientConnection {
         case .untilClose:
             handedOut = stream.input.count
             return 0..<handedOut
-        case .chunked:
+        case .chunked: return try takeChunks()
+        }
+    }
+
+    /// Moves the data of all chunks that have come together, so that they are passed on in one piece.
+    private func takeChunks() throws(TransportError) -> Range<Int>? {
+        let bytes = stream.input.mutableReadable
+        guard let base = bytes.baseAddress else { return nil }
+        var data: Range<Int>?
+        while handedOut < bytes.count {
+            let before = decoder
+            let step: ChunkDecoder.Step
             do throws(HTTPSyntaxError) {
-                let step = try decoder.step(stream.input.readable)
-                handedOut = step.consumed
-                if step.finished { body = .complete }
-                return step.data.isEmpty ? nil : step.data
+                step = try decoder.step(UnsafeRawBufferPointer(rebasing: bytes[handedOut...]))
             } catch {
-                throw TransportError(.protocolViolation, "the server's answer is not HTTP: \(error.reason)")
+                guard data != nil else {
+                    throw TransportError(.protocolViolation, "the server's answer is not HTTP: \(error.reason)")
+                }
+                // What came before is good. The next call meets the error again.
+                decoder = before
+                break
+            }
+            let start = handedOut + step.data.lowerBound
+            if let held = data {
+                memmove(base + held.upperBound, base + start, step.data.count)
+                data = held.lowerBound..<held.upperBound + step.data.count
+            } else if !step.data.isEmpty {
+                data = start..<start + step.data.count
+            }
+            handedOut += step.consumed
+            if step.finished {
+                body = .complete
+                break
             }
         }
+        return data
     }
 }
 

@@ -66,7 +66,7 @@ extension HTTPExchange {
         status = 0
     }
 
-    /// Ends the request.head. Nothing is sent yet: the first `write` or `finishAnswer` sends it along.
+    /// Ends the head. Nothing is sent yet: the first `write` or `finishAnswer` sends it along.
     public func endFields(_ framing: AnswerFraming) {
         precondition(answer == .head, "the answer's head is not open")
         let hasNoBody = status == 204 || status == 304 || status < 200
@@ -101,47 +101,59 @@ extension HTTPExchange {
 
     /// Sends a piece of the body at once. With back-pressure: returns when the kernel has taken it.
     public func write(_ bytes: UnsafeRawBufferPointer) async throws(TransportError) {
-        precondition(answer == .body, "the answer's body is not open")
-        if !bytes.isEmpty, !omitsBody { try await writeFramed(bytes) }
+        if bytes.count <= Self.copiedBytes || omitsBody {
+            append(bytes)
+        } else {
+            beginPiece(bytes.count)
+            try await stream.flush(then: bytes)
+            endPiece()
+        }
         try await stream.flush()
     }
 
-    private func writeFramed(_ bytes: UnsafeRawBufferPointer) async throws(TransportError) {
-        bytesSent += bytes.count
-        if isChunked {
-            stream.output.append(hexadecimal: bytes.count)
-            stream.output.append("\r\n")
-        } else if lengthLeft >= 0 {
-            precondition(bytes.count <= lengthLeft, "more body than announced")
-            lengthLeft -= bytes.count
+    /// A larger piece is sent from where it is.
+    private static let copiedBytes = 16_384
+
+    /// Sends a piece of the body without waiting.
+    ///
+    /// - Returns: false if the client has not taken all of it: `flush` must follow.
+    public func writeNow(_ bytes: UnsafeRawBufferPointer) -> Bool {
+        append(bytes)
+        do throws(TransportError) { return try stream.flushNow() } catch {
+            stream.fail(error)
+            return false
         }
-        if bytes.count <= 16_384 {
-            stream.output.append(bytes)
-        } else {
-            try await stream.flush(then: bytes)
-        }
-        if isChunked { stream.output.append("\r\n") }
     }
 
-    public func write(_ text: String) async throws(TransportError) {
-        let bytes = Array(text.utf8)
-        try await write(array: bytes)
-    }
+    public func write(_ text: String) async throws(TransportError) { try await write(array: Array(text.utf8)) }
 
     public func write(array bytes: [UInt8]) async throws(TransportError) {
         // Copied into the output: an array's storage cannot be pointed to across a suspension.
-        if omitsBody || bytes.isEmpty { return try await stream.flush() }
-        bytesSent += bytes.count
+        bytes.withUnsafeBytes { append($0) }
+        try await stream.flush()
+    }
+
+    private func append(_ bytes: UnsafeRawBufferPointer) {
+        guard !bytes.isEmpty, !omitsBody else { return }
+        beginPiece(bytes.count)
+        stream.output.append(bytes)
+        endPiece()
+    }
+
+    private func beginPiece(_ count: Int) {
+        precondition(answer == .body, "the answer's body is not open")
+        bytesSent += count
         if isChunked {
-            stream.output.append(hexadecimal: bytes.count)
+            stream.output.append(hexadecimal: count)
             stream.output.append("\r\n")
         } else if lengthLeft >= 0 {
-            precondition(bytes.count <= lengthLeft, "more body than announced")
-            lengthLeft -= bytes.count
+            precondition(count <= lengthLeft, "more body than announced")
+            lengthLeft -= count
         }
-        stream.output.append(bytes)
+    }
+
+    private func endPiece() {
         if isChunked { stream.output.append("\r\n") }
-        try await stream.flush()
     }
 
     /// Ends the body and sends what is left. A body that is not ended closes the connection, so that a cut is seen as one.

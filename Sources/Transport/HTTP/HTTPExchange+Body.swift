@@ -65,7 +65,7 @@ extension HTTPExchange {
         }
     }
 
-    /// Decodes the chunks that have come, moving their data together behind the request.head.
+    /// Decodes the chunks that have come, moving their data together behind the head.
     private func decodeHeld(limit: Int) throws(HTTPSyntaxError) {
         while !body.isComplete, body.rawStart < stream.input.count {
             let raw = stream.input.readable

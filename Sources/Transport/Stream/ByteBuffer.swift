@@ -2,7 +2,7 @@ import Glibc
 
 /// A growable queue of bytes with one owner: taken at the front, added at the back.
 ///
-/// Memory is allocated at the first byte and given back when a large buffer empties, so that an idle connection holds none.
+/// Memory is taken at the first byte, and given back by `release` or when a large buffer empties.
 /// Offsets that others keep are relative to `readable`'s start and survive growth.
 public struct ByteBuffer: ~Copyable {
     private var base: UnsafeMutableRawPointer?
@@ -60,11 +60,18 @@ public struct ByteBuffer: ~Copyable {
 
     /// Gives all memory back.
     public mutating func release() {
-        base?.deallocate()
+        guard let held = base else { return }
+        Self.free(held, capacity: capacity)
         base = nil
         start = 0
         end = 0
         capacity = 0
+    }
+
+    /// Gives an empty buffer's block back to its thread. One that has grown keeps its memory, since it is likely to need that much again.
+    @inline(__always)
+    public mutating func releaseBlock() {
+        if isEmpty, capacity == BlockCache.blockBytes { release() }
     }
 
     private mutating func empty() {
@@ -73,18 +80,24 @@ public struct ByteBuffer: ~Copyable {
         if capacity > Self.keptCapacity { release() }
     }
 
+    private static func free(_ memory: UnsafeMutableRawPointer, capacity: Int) {
+        if capacity == BlockCache.blockBytes { BlockCache.give(memory) } else { memory.deallocate() }
+    }
+
+    @inline(never)
     private mutating func grow(_ minimum: Int) {
         let held = count
         if let base, capacity &- held >= minimum, start >= held {
             memcpy(base, base + start, held)
         } else {
-            capacity = max(capacity &* 2, held &+ minimum, 4096)
-            let larger = UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 16)
+            let size = max(capacity &* 2, held &+ minimum, BlockCache.blockBytes)
+            let larger = size == BlockCache.blockBytes ? BlockCache.take() : .allocate(byteCount: size, alignment: 16)
             if let base {
                 memcpy(larger, base + start, held)
-                base.deallocate()
+                Self.free(base, capacity: capacity)
             }
             base = larger
+            capacity = size
         }
         start = 0
         end = held
@@ -125,18 +138,23 @@ public struct ByteBuffer: ~Copyable {
         append(value.magnitude, radix: 16)
     }
 
+    /// Inlined, so that it divides by a constant.
+    @inline(__always)
     private mutating func append(_ value: UInt, radix: UInt) {
-        var digits = InlineArray<20, UInt8>(repeating: 0)
-        var rest = value
-        var used = 0
-        repeat {
-            let digit = UInt8(truncatingIfNeeded: rest % radix)
-            digits[used] = digit < 10 ? 48 &+ digit : 87 &+ digit
+        var digits = 1
+        var rest = value / radix
+        while rest > 0 {
+            digits &+= 1
             rest /= radix
-            used &+= 1
-        } while rest > 0
-        let space = room(20)
-        for position in 0..<used { space[position] = digits[used &- 1 &- position] }
-        end &+= used
+        }
+        let space = room(digits)
+        end &+= digits
+        rest = value
+        while digits > 0 {
+            digits &-= 1
+            let digit = UInt8(truncatingIfNeeded: rest % radix)
+            space[digits] = digit < 10 ? 48 &+ digit : 87 &+ digit
+            rest /= radix
+        }
     }
 }

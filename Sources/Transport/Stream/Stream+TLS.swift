@@ -8,6 +8,9 @@ final class TLSSession {
     let context: TLSContext
     let outcome = HandshakeOutcome()
     var sentCloseNotify = false
+    /// The last attempt to receive waits for the socket to take bytes; the last attempt to send waits for it to bring some.
+    var mustSendFirst = false
+    var mustReceiveFirst = false
     /// How long the loop computed for the handshake, by the clock.
     var handshakeNanoseconds: UInt64 = 0
 
@@ -167,55 +170,35 @@ extension Stream {
         ERR_peek_last_error() == 0 ? "the peer cut the connection" : openSSLReason()
     }
 
-    func fillSecure(_ wanted: Int) async throws(TransportError) -> Int {
-        while true {
-            try checkOpen()
-            guard let tls else { throw TransportError.connectionLost }
-            let wasEmpty = SSL_has_pending(tls.ssl) == 0
-            if !canRead, wasEmpty { try await waitReadable() }
-            let before = tls.bytesReceived
-            switch try readSecure(tls, wanted) {
-            case .bytes(let count):
-                // Reading ahead with nothing left from before, OpenSSL asks the socket for a whole record at least. Where it got less, and nothing
-                // of that is left, there is no more just now.
-                if count > 0, wasEmpty, !peerHungUp, tls.bytesReceived - before < TLSSession.recordBytes, tls.readsAhead,
-                    SSL_has_pending(tls.ssl) == 0
-                {
-                    canRead = false
-                }
-                return count
-            case .wantsRead: try await waitReadable()
-            case .wantsWrite: try await waitWritable()
-            }
-        }
-    }
-
-    /// What one attempt at receiving came to.
-    enum SecureRead {
-        /// Added to `input`; 0 at the peer's end of stream.
-        case bytes(Int)
-        /// There is nothing just now, or nothing before something was sent.
-        case wantsRead, wantsWrite
-    }
-
-    /// Receives what there is into `input`, without waiting.
-    func readSecure(_ tls: TLSSession, _ wanted: Int) throws(TransportError) -> SecureRead {
+    /// Receives what there is into `input`: the number of bytes added, 0 at the peer's end of stream; nil: there is nothing just now.
+    func receiveSecure(_ tls: TLSSession, _ wanted: Int) throws(TransportError) -> Int? {
+        let wasEmpty = SSL_has_pending(tls.ssl) == 0
+        guard canRead || !wasEmpty || tls.mustSendFirst else { return nil }
+        tls.mustSendFirst = false
+        let before = tls.bytesReceived
         let space = input.room(wanted)
-        ERR_clear_error()
+        clearOpenSSLErrors()
         let received = SSL_read(tls.ssl, space.baseAddress, Int32(min(space.count, Self.readBytes)))
         if received > 0 {
             input.commit(Int(received))
-            return .bytes(Int(received))
+            // Reading ahead with nothing left from before, OpenSSL asks the socket for a whole record at least. Where it got less, and nothing
+            // of that is left, there is no more just now.
+            if wasEmpty, !peerHungUp, tls.bytesReceived - before < TLSSession.recordBytes, tls.readsAhead,
+                SSL_has_pending(tls.ssl) == 0
+            {
+                canRead = false
+            }
+            return Int(received)
         }
         switch SSL_get_error(tls.ssl, received) {
-        case SSL_ERROR_ZERO_RETURN: return .bytes(0)
+        case SSL_ERROR_ZERO_RETURN: return 0
         case SSL_ERROR_WANT_READ:
             canRead = false
             if peerHungUp { throw TransportError(.connectionLost, "the peer cut the TLS connection") }
-            return .wantsRead
+            return nil
         case SSL_ERROR_WANT_WRITE:
-            canWrite = false
-            return .wantsWrite
+            (canRead, canWrite, tls.mustSendFirst) = (false, false, true)
+            return nil
         case SSL_ERROR_SYSCALL: throw TransportError(.connectionLost, "the peer cut the TLS connection")
         case SSL_ERROR_SSL where Self.isUnexpectedEnd:
             throw TransportError(.connectionLost, "the peer cut the TLS connection")
@@ -223,29 +206,23 @@ extension Stream {
         }
     }
 
-    func sendSecure(_ bytes: UnsafeRawBufferPointer) async throws(TransportError) -> Int {
-        while true {
-            try checkOpen()
-            guard let tls else { throw TransportError.connectionLost }
-            ERR_clear_error()
-            let sent = SSL_write(tls.ssl, bytes.baseAddress, Int32(min(bytes.count, 1 << 30)))
-            if sent > 0 { return Int(sent) }
-            switch SSL_get_error(tls.ssl, sent) {
-            case SSL_ERROR_WANT_WRITE:
-                canWrite = false
-                try await waitWritable()
-            case SSL_ERROR_WANT_READ:
-                canRead = false
-                try await waitReadable()
-            default: throw TransportError(.connectionLost, "TLS sending failed: \(secureReason())")
-            }
+    /// - Returns: the number of bytes sent; nil: none can be just now.
+    func sendSecure(_ tls: TLSSession, _ bytes: UnsafeRawBufferPointer) throws(TransportError) -> Int? {
+        tls.mustReceiveFirst = false
+        clearOpenSSLErrors()
+        let sent = SSL_write(tls.ssl, bytes.baseAddress, Int32(min(bytes.count, 1 << 30)))
+        if sent > 0 { return Int(sent) }
+        switch SSL_get_error(tls.ssl, sent) {
+        case SSL_ERROR_WANT_WRITE: canWrite = false
+        case SSL_ERROR_WANT_READ: (canRead, tls.mustReceiveFirst) = (false, true)
+        default: throw TransportError(.connectionLost, "TLS sending failed: \(secureReason())")
         }
+        return nil
     }
 
-    func sendNowSecure(_ bytes: UnsafeRawBufferPointer) -> Bool {
-        guard let tls else { return false }
-        ERR_clear_error()
-        return SSL_write(tls.ssl, bytes.baseAddress, Int32(bytes.count)) == Int32(bytes.count)
+    /// `SSL_get_error` needs an empty error queue. Looking at it costs a fraction of clearing it.
+    private func clearOpenSSLErrors() {
+        if ERR_peek_error() != 0 { ERR_clear_error() }
     }
 
     /// Says that we send no more. Does not wait for the peer's answer.

@@ -1,4 +1,5 @@
 import CLinux
+import Glibc
 
 /// Waits for bytes, and for room for them.
 extension Stream {
@@ -6,18 +7,28 @@ extension Stream {
     func waitReadable() async throws(TransportError) {
         try checkOpen()
         while !canRead {
-            if timedOutReading {
-                timedOutReading = false
-                throw TransportError.timedOut
-            }
-            precondition(readWaiter == nil, "two tasks read one stream")
-            await withUnsafeContinuation { waiter in
-                readWaiter = waiter
-                rearm()
-            }
+            try checkReadDeadline()
+            await waitForBytes()
             try checkOpen()
         }
         timedOutReading = false
+    }
+
+    /// Throws once after `readDeadline` has ended a wait.
+    func checkReadDeadline() throws(TransportError) {
+        guard timedOutReading else { return }
+        timedOutReading = false
+        throw TransportError.timedOut
+    }
+
+    /// Suspends until bytes may have come, the stream has failed, or `readDeadline` has passed.
+    @inline(__always)
+    func waitForBytes() async {
+        precondition(readWaiter == nil, "two tasks read one stream")
+        await withUnsafeContinuation { waiter in
+            readWaiter = waiter
+            rearm()
+        }
     }
 
     /// Waits until bytes may be sent.
@@ -37,6 +48,11 @@ extension Stream {
             try checkOpen()
         }
         timedOutWriting = false
+    }
+
+    /// Ends the connection when what was sent is not acknowledged for this long: a firewall forgot it, or a machine is gone.
+    public func limitSilence(milliseconds: Int32) {
+        _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT, milliseconds)
     }
 
     /// Waits until the peer's TCP has acknowledged all that was flushed, for `writeTimeout` at most.
@@ -65,7 +81,24 @@ extension Stream {
         await waitForNews(first, second)
     }
 
-    /// The same, whatever was received before.
+    /// Waits until bytes may have come at this stream or, where there is one, at another, one of them has failed, or `deadline`
+    /// (monotonic nanoseconds) has passed. Which of these, is told by what is done next.
+    public func waitForNews(or other: Stream?, until deadline: UInt64) async {
+        readDeadline = deadline
+        other?.readDeadline = deadline
+        if let other {
+            precondition(other !== self && other.loop === loop)
+            await Self.waitForNews(self, other)
+        } else {
+            do throws(TransportError) { try await waitReadable() } catch {}
+        }
+        for stream in [self, other] {
+            stream?.readDeadline = .max
+            stream?.timedOutReading = false
+        }
+    }
+
+    /// Waits until either of two streams may have new bytes, has failed, or its deadline has passed.
     static func waitForNews(_ first: Stream, _ second: Stream) async {
         for stream in [first, second] where stream.canRead || stream.failure != nil || !stream.isOpen { return }
         await withUnsafeContinuation { waiter in

@@ -18,11 +18,13 @@ public final class Stream: Source {
     public internal(set) var peerHungUp = false
     public private(set) var isOpen = true
     private(set) var failure: TransportError?
-    /// A `flush` is under way, of which the peer may have taken a part.
+    /// A `flush` waits for the socket, and the peer may have taken a part of it.
     var isWriting = false
 
     var readWaiter: UnsafeContinuation<Void, Never>?
     var writeWaiter: UnsafeContinuation<Void, Never>?
+    /// Reads in the place of the waiting task, straight from the loop.
+    unowned(unsafe) var forwarder: HTTPClientConnection?
     var timedOutReading = false
     var timedOutWriting = false
     var writeDeadline = UInt64.max
@@ -74,7 +76,7 @@ public final class Stream: Source {
         }
         if events & ~MESH_EPOLLOUT != 0 {
             canRead = true
-            wakeReader()
+            if readWaiter != nil, forwarder?.forwardReceived() != true { wakeReader() }
         }
         if events & ~MESH_EPOLLIN != 0 {
             canWrite = true
