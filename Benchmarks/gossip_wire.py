@@ -1,4 +1,4 @@
-"""Gossip's wire form, version 2, and what is held of each node: docs/gossip.md."""
+"""Gossip's wire form, version 2, and what is held of each node: docs/internals/gossip.md."""
 
 import dataclasses
 import struct

@@ -19,7 +19,7 @@ COMMAND_SECONDS = 40
 
 @dataclasses.dataclass
 class Token:
-    """An invitation's token as docs/join.md describes it."""
+    """An invitation's token as docs/internals/protocol.md describes it."""
 
     pin: bytes
     secret: bytes

@@ -64,5 +64,5 @@ class Page:
 
 
 # Of the changes the past ones are told too, whose commands may be gone.
-PATHS = {*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), ROOT / "Benchmarks/README.md"} - {ROOT / "CHANGELOG.md"}
+PATHS = {*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "Benchmarks/README.md"} - {ROOT / "CHANGELOG.md"}
 PAGES = {str(path.relative_to(ROOT)): Page(path) for path in sorted(PATHS)}

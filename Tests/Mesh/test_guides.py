@@ -13,9 +13,11 @@ import sys
 import httpx
 import pytest
 
+from certificates import Authority
 from chat_server import ChatServer
 from globus import emulated
 from harness import PROGRAM, ROOT, Mesh, run, write_topology
+from nodes import write_configuration
 from pages import PAGES
 from processes import free_port
 from test_login_commands import User, page_of
@@ -35,21 +37,22 @@ EXAMPLES = [
     ("users", "curl -N", "", r"(data: \{.*\}\n\n)+data: \[DONE\]"),
     ("users", "await fetch", "", ANSWER),
     ("users", "meshnode keys create", "", r"\Amk_alpha_\S+\Z"),
-    ("users", "meshnode batch submit", "", r"^completed: 1 of 1 lines.*\nanswers.jsonl\Z"),
-    ("users", "Idempotency-Key", CLIENT, r"\A\Z"),
-    ("users", "def ask", "", ANSWER),
-    ("anthropic", "client.messages.create", "", ANSWER),
+    ("batches", "meshnode batch submit", "", r"^completed: 1 of 1 lines.*\nanswers.jsonl\Z"),
+    ("requests", "Idempotency-Key", CLIENT, r"\A\Z"),
+    ("requests", "def ask", "", ANSWER),
+    ("compatibility", "client.messages.create", "", ANSWER),
     ("batches", "client.batches.create", TOKEN, ""),  # its answers, if they are there already
-    ("responses", "output_text", TOKEN, r"\S"),
-    ("responses", "previous_response_id", CLIENT, r"\A\Z"),
-    ("streams", "Mesh-Resume", CLIENT + MESSAGES, r"\A\Z"),
+    ("compatibility", "output_text", TOKEN, r"\S"),
+    ("compatibility", "previous_response_id", CLIENT, r"\A\Z"),
+    ("requests", "Mesh-Resume", CLIENT + MESSAGES, r"\A\Z"),
     ("first", "chat/completions", "", r'"throughput_tokens_per_second"'),
     ("join", "curl", "", r"X-Mesh-Site: gamma"),
-    ("observability", "curl", "", r"^meshnode_"),
-    ("operators", "curl", "", r"^event: node$"),
-    ("policy", "curl", "", r'"allowed":true'),
-    ("quotas", "curl", "", r"x-ratelimit-limit-tokens: 1200"),
+    ("monitoring", "/metrics", "", r"^meshnode_"),
+    ("monitoring", "/mesh/events", "", r"^event: node$"),
+    ("data", "curl", "", r'"allowed":true'),
+    ("usage", "curl", "", r"x-ratelimit-limit-tokens: 1200"),
 ]
+USER_PAGES = {f"docs/{name}.md" for name in ("users", "requests", "batches", "compatibility")}
 NOT_RUN = {
     "meshnode login": "run before all others",
     "OPENAI_API_KEY=YOUR-TOKEN": "run before all others",
@@ -113,8 +116,8 @@ def reader(tmp_path_factory: pytest.TempPathFactory):
         with Mesh(topology, folder) as mesh:
             (folder / "home").mkdir()
             reader = Reader(mesh, folder / "home")
-            for name, source in (("requests", "users"), ("questions", "batches")):
-                (reader.home / f"{name}.jsonl").write_text(PAGES[f"docs/{source}.md"].example('"custom_id"').text)
+            for name in ("requests", "questions"):
+                (reader.home / f"{name}.jsonl").write_text(PAGES["docs/batches.md"].example('"custom_id"').text)
             yield reader
     chat.close()
 
@@ -135,10 +138,36 @@ def test_every_example_is_run():
     for page in PAGES.values():
         markers = [*NOT_RUN, *(marker for name, marker, _, _ in EXAMPLES if page.name == f"docs/{name}.md")]
         for example in page.examples:
-            is_for_users = page.name == "docs/users.md" and example.language in ("sh", "python", "js")
+            is_for_users = page.name in USER_PAGES and example.language in ("sh", "python", "js")
             if is_for_users or any(line.startswith("curl ") for _, line in example.typed):
                 left += [] if any(marker in example.text for marker in markers) else [example.place]
     assert not left, f"no row of EXAMPLES has these: {left}"
+
+
+# Settings
+
+SERVER = 'backend: { kind: "openai", url: "http://127.0.0.1:8000/v1" },'
+# Page, words by which to find the example, and what is around it in a configuration.
+SETTINGS = [
+    ("models", "VLLM_API_KEY", "EXAMPLE"),
+    ("models", '"first"', 'models: [{ id: "m", EXAMPLE }]'),
+    ("models", "idleSeconds", f'models: [{{ id: "m", {SERVER} EXAMPLE }}]'),
+    ("models", "tokenCommand", 'models: [{ id: "m", EXAMPLE }]'),
+    ("models", "retires", "models: [EXAMPLE]"),
+    ("routing", "pinned", "EXAMPLE"),
+]
+
+
+@pytest.mark.parametrize(("name", "marker", "around"), SETTINGS, ids=[f"{row[0]}: {row[1]}" for row in SETTINGS])
+def test_settings_are_valid(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, name: str, marker: str, around: str):
+    monkeypatch.setenv("VLLM_API_KEY", "a-key")
+    (tmp_path / "first.token").touch(mode=0o600)
+    (tmp_path / "first.token").write_text("a-token")
+    path = write_configuration(tmp_path, Authority("tests", tmp_path / "ca").issue("other", "o1"), "tests")
+    settings = around.replace("EXAMPLE", PAGES[f"docs/{name}.md"].example(marker).text)
+    path.write_text(f"{path.read_text().removesuffix('}')}, {settings}}}")
+    checked = run("check", path)
+    assert checked.returncode == 0, checked.stderr
 
 
 # Commands
@@ -202,12 +231,20 @@ def test_files_that_are_named_are_there():
 
 
 def test_every_field_of_the_configuration_is_told():
-    """If not: `meshnode check --fields --json | scripts/configuration-docs >docs/fields.md`."""
+    """If not: `meshnode check --fields --json | scripts/configuration-docs >docs/reference/fields.md`."""
     told = run("check", "--fields", "--json")
     assert told.returncode == 0, told.stderr
     made = subprocess.run([ROOT / "scripts/configuration-docs"], input=told.stdout, capture_output=True, text=True, check=True)
-    assert (ROOT / "docs/fields.md").read_text() == made.stdout
+    assert (ROOT / "docs/reference/fields.md").read_text() == made.stdout
     # What the fields are for stands beside the examples.
-    described = (ROOT / "docs/configuration.md").read_text()
+    described = (ROOT / "docs/reference/configuration.md").read_text()
     parts = {field["field"].partition(".")[0].removesuffix("[]") for field in json.loads(told.stdout)}
     assert not [part for part in parts if f"`{part}" not in described]
+
+
+@pytest.mark.parametrize(("script", "page"), [("command-docs", "commands"), ("metrics-docs", "metrics")])
+def test_the_generated_page_is_up_to_date(script: str, page: str):
+    """If not: `scripts/SCRIPT PROGRAM >docs/reference/PAGE.md`. metrics-docs starts a mesh of its own."""
+    made = subprocess.run([sys.executable, ROOT / "scripts" / script, PROGRAM], capture_output=True, text=True, timeout=120)
+    assert made.returncode == 0, made.stderr
+    assert made.stdout == PAGES[f"docs/reference/{page}.md"].text

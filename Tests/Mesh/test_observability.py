@@ -190,11 +190,11 @@ def test_promtool_finds_nothing(observed: Mesh):
 
 
 def test_each_alert_has_a_runbook():
-    headings = {line.removeprefix("### ").lower() for line in (ROOT / "docs/operators.md").read_text().splitlines()
+    headings = {line.removeprefix("### ").lower() for line in (ROOT / "docs/monitoring.md").read_text().splitlines()
                 if line.startswith("### ")}
     for alert in ALERTS:
         page, _, anchor = alert["annotations"]["runbook"].partition("#")
-        assert page == "docs/operators.md" and anchor == alert["alert"].lower() and anchor in headings, alert["alert"]
+        assert page == "docs/monitoring.md" and anchor == alert["alert"].lower() and anchor in headings, alert["alert"]
         assert alert["annotations"]["summary"] and alert["labels"]["severity"] in ("critical", "warning", "info")
 
 

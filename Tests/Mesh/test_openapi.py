@@ -1,4 +1,4 @@
-"""`/openapi.json`: true to OpenAPI 3.1, to the node, and to docs/api.md."""
+"""`/openapi.json`: true to OpenAPI 3.1, to the node, and to docs/reference/api.md."""
 
 import re
 import subprocess
@@ -54,11 +54,11 @@ def test_roles_are_as_described(mesh: Mesh, document: dict):
 
 
 def test_the_page_is_up_to_date(tmp_path, mesh: Mesh):
-    """If not: `scripts/api-docs URL/openapi.json >docs/api.md`."""
+    """If not: `scripts/api-docs URL/openapi.json >docs/reference/api.md`."""
     made = subprocess.run(
         [sys.executable, ROOT / "scripts/api-docs", f"{mesh.nodes[0].api}/openapi.json"], capture_output=True,
         text=True, timeout=30, check=True)
-    assert made.stdout == (ROOT / "docs/api.md").read_text()
+    assert made.stdout == (ROOT / "docs/reference/api.md").read_text()
 
 
 @pytest.mark.parametrize(("path", "parts", "expected"), [

@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The mesh has lost {{ $labels.site }}/{{ $labels.node }}"
-          runbook: docs/operators.md#meshnodepeersaway
+          runbook: docs/monitoring.md#meshnodepeersaway
 
       - alert: MeshNodeDown
         expr: |
@@ -19,7 +19,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook: docs/operators.md#meshnodedown
+          runbook: docs/monitoring.md#meshnodedown
 
       - alert: MeshNodeNotReady
         expr: meshnode_ready == 0
@@ -27,14 +27,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} runs and is not ready for requests"
-          runbook: docs/operators.md#meshnodenotready
+          runbook: docs/monitoring.md#meshnodenotready
 
       - alert: MeshNodeRevoked
         expr: meshnode_revoked == 1
         labels: { severity: critical }
         annotations:
           summary: "The federation has revoked {{ $labels.instance }}"
-          runbook: docs/operators.md#meshnoderevoked
+          runbook: docs/monitoring.md#meshnoderevoked
 
       - alert: MeshNodeCertificateNotRenewed
         expr: meshnode_certificate_renewal_failures >= 3
@@ -42,14 +42,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot renew its certificate: {{ $value }} tries have failed"
-          runbook: docs/operators.md#meshnodecertificatenotrenewed
+          runbook: docs/monitoring.md#meshnodecertificatenotrenewed
 
       - alert: MeshNodeCertificateExpires
         expr: meshnode_certificate_expires_timestamp_seconds - time() < 6 * 3600
         labels: { severity: critical }
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          runbook: docs/operators.md#meshnodecertificateexpires
+          runbook: docs/monitoring.md#meshnodecertificateexpires
 
       - alert: MeshNodeModelAway
         expr: count by (model) (meshnode_finding{alert="modelLost"}) >= scalar(count(meshnode_findings)) / 2
@@ -57,7 +57,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.model }} is available at no site"
-          runbook: docs/operators.md#meshnodemodelaway
+          runbook: docs/monitoring.md#meshnodemodelaway
 
       - alert: MeshNodeRequestsFail
         expr: count by (model) (meshnode_finding{alert="requestsFail"}) >= scalar(count(meshnode_findings)) / 2
@@ -65,7 +65,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "More than one in twenty requests for {{ $labels.model }} fail"
-          runbook: docs/operators.md#meshnoderequestsfail
+          runbook: docs/monitoring.md#meshnoderequestsfail
 
       - alert: MeshNodeSiteFails
         expr: count by (site) (meshnode_finding{alert="siteFails"}) >= scalar(count(meshnode_findings)) / 2
@@ -73,7 +73,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.site }} fails much more often than other sites"
-          runbook: docs/operators.md#meshnodesitefails
+          runbook: docs/monitoring.md#meshnodesitefails
 
       - alert: MeshNodeStreamsBreak
         expr: |
@@ -82,7 +82,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize }} answers of {{ $labels.site }} broke off in 15 minutes"
-          runbook: docs/operators.md#meshnodestreamsbreak
+          runbook: docs/monitoring.md#meshnodestreamsbreak
 
       - alert: MeshNodeQueueLong
         expr: |
@@ -91,7 +91,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "One in ten requests for {{ $labels.model }} waits over {{ $value | humanizeDuration }} at {{ $labels.instance }}"
-          runbook: docs/operators.md#meshnodequeuelong
+          runbook: docs/monitoring.md#meshnodequeuelong
 
       - alert: MeshNodeFirstTokenSlow
         expr: |
@@ -100,14 +100,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.model }} at {{ $labels.site }} takes {{ $value | humanizeDuration }} to its first token"
-          runbook: docs/operators.md#meshnodefirsttokenslow
+          runbook: docs/monitoring.md#meshnodefirsttokenslow
 
       - alert: MeshNodePeerGreylisted
         expr: increase(meshnode_gossip_greylisted_total[15m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "A peer of {{ $labels.instance }} hands over forgeries or nonsense"
-          runbook: docs/operators.md#meshnodepeergreylisted
+          runbook: docs/monitoring.md#meshnodepeergreylisted
 
       - alert: MeshNodeDiskFull
         expr: meshnode_state_free_bytes < 1e9
@@ -115,21 +115,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left for its state"
-          runbook: docs/operators.md#meshnodediskfull
+          runbook: docs/monitoring.md#meshnodediskfull
 
       - alert: MeshNodeStateNotWritten
         expr: sum by (instance, file) (increase(meshnode_state_failures_total[10m])) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot use {{ $labels.file }}"
-          runbook: docs/operators.md#meshnodestatenotwritten
+          runbook: docs/monitoring.md#meshnodestatenotwritten
 
       - alert: MeshNodeAccountsDisputed
         expr: increase(meshnode_accounts_compared_total{result="disputed"}[1h]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} and another node do not agree on what requests took"
-          runbook: docs/operators.md#meshnodeaccountsdisputed
+          runbook: docs/monitoring.md#meshnodeaccountsdisputed
 
       - alert: MeshNodeFilesRunOut
         expr: process_open_fds{job="meshnode"} / process_max_fds{job="meshnode"} > 0.8
@@ -137,11 +137,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the connections open that it may have"
-          runbook: docs/operators.md#meshnodefilesrunout
+          runbook: docs/monitoring.md#meshnodefilesrunout
 
       - alert: MeshNodeTracesLost
         expr: increase(meshnode_trace_spans_dropped_total[15m]) > 0
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }} loses traces"
-          runbook: docs/operators.md#meshnodetraceslost
+          runbook: docs/monitoring.md#meshnodetraceslost

@@ -13,7 +13,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "a1 does not answer"
-              runbook: docs/operators.md#meshnodedown
+              runbook: docs/monitoring.md#meshnodedown
 
   - interval: 1m
     input_series:
@@ -25,7 +25,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "a1 runs and is not ready for requests"
-              runbook: docs/operators.md#meshnodenotready
+              runbook: docs/monitoring.md#meshnodenotready
 
   - interval: 1m
     input_series:
@@ -37,7 +37,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "The federation has revoked a1"
-              runbook: docs/operators.md#meshnoderevoked
+              runbook: docs/monitoring.md#meshnoderevoked
 
   - interval: 1m
     input_series:
@@ -49,7 +49,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: warning }
             exp_annotations:
               summary: "a1 cannot renew its certificate: 4 tries have failed"
-              runbook: docs/operators.md#meshnodecertificatenotrenewed
+              runbook: docs/monitoring.md#meshnodecertificatenotrenewed
 
   - interval: 1m
     input_series:
@@ -61,7 +61,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "The certificate of a1 ends in 1h 0m 0s"
-              runbook: docs/operators.md#meshnodecertificateexpires
+              runbook: docs/monitoring.md#meshnodecertificateexpires
 
   - interval: 1m
     input_series:
@@ -73,7 +73,7 @@ tests:
           - exp_labels: { site: b, severity: warning }
             exp_annotations:
               summary: "15 answers of b broke off in 15 minutes"
-              runbook: docs/operators.md#meshnodestreamsbreak
+              runbook: docs/monitoring.md#meshnodestreamsbreak
 
   - interval: 1m
     input_series:
@@ -87,7 +87,7 @@ tests:
           - exp_labels: { instance: a1, model: m, severity: warning }
             exp_annotations:
               summary: "One in ten requests for m waits over 28s at a1"
-              runbook: docs/operators.md#meshnodequeuelong
+              runbook: docs/monitoring.md#meshnodequeuelong
 
   - interval: 1m
     input_series:
@@ -101,7 +101,7 @@ tests:
           - exp_labels: { model: m, site: b, severity: warning }
             exp_annotations:
               summary: "m at b takes 58.5s to its first token"
-              runbook: docs/operators.md#meshnodefirsttokenslow
+              runbook: docs/monitoring.md#meshnodefirsttokenslow
 
   - interval: 1m
     input_series:
@@ -113,7 +113,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "A peer of a1 hands over forgeries or nonsense"
-              runbook: docs/operators.md#meshnodepeergreylisted
+              runbook: docs/monitoring.md#meshnodepeergreylisted
 
   - interval: 1m
     input_series:
@@ -125,7 +125,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "a1 has 512MiB left for its state"
-              runbook: docs/operators.md#meshnodediskfull
+              runbook: docs/monitoring.md#meshnodediskfull
 
   - interval: 1m
     input_series:
@@ -137,7 +137,7 @@ tests:
           - exp_labels: { instance: a1, file: usage.db, severity: critical }
             exp_annotations:
               summary: "a1 cannot use usage.db"
-              runbook: docs/operators.md#meshnodestatenotwritten
+              runbook: docs/monitoring.md#meshnodestatenotwritten
 
   - interval: 1m
     input_series:
@@ -149,7 +149,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, result: disputed, severity: warning }
             exp_annotations:
               summary: "a1 and another node do not agree on what requests took"
-              runbook: docs/operators.md#meshnodeaccountsdisputed
+              runbook: docs/monitoring.md#meshnodeaccountsdisputed
 
   - interval: 1m
     input_series:
@@ -162,7 +162,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: warning }
             exp_annotations:
               summary: "a1 has 90% of the connections open that it may have"
-              runbook: docs/operators.md#meshnodefilesrunout
+              runbook: docs/monitoring.md#meshnodefilesrunout
 
   - interval: 1m
     input_series:
@@ -174,7 +174,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: info }
             exp_annotations:
               summary: "a1 loses traces"
-              runbook: docs/operators.md#meshnodetraceslost
+              runbook: docs/monitoring.md#meshnodetraceslost
 
   - name: a bad day, on which c1 is cut off and d1 dies
     interval: 1m
@@ -201,28 +201,28 @@ tests:
           - exp_labels: { site: d, node: d1, severity: critical }
             exp_annotations:
               summary: "The mesh has lost d/d1"
-              runbook: docs/operators.md#meshnodepeersaway
+              runbook: docs/monitoring.md#meshnodepeersaway
       - eval_time: 20m
         alertname: MeshNodeModelAway
         exp_alerts:
           - exp_labels: { model: m, severity: warning }
             exp_annotations:
               summary: "m is available at no site"
-              runbook: docs/operators.md#meshnodemodelaway
+              runbook: docs/monitoring.md#meshnodemodelaway
       - eval_time: 20m
         alertname: MeshNodeRequestsFail
         exp_alerts:
           - exp_labels: { model: r, severity: critical }
             exp_annotations:
               summary: "More than one in twenty requests for r fail"
-              runbook: docs/operators.md#meshnoderequestsfail
+              runbook: docs/monitoring.md#meshnoderequestsfail
       - eval_time: 20m
         alertname: MeshNodeSiteFails
         exp_alerts:
           - exp_labels: { site: e, severity: critical }
             exp_annotations:
               summary: "e fails much more often than other sites"
-              runbook: docs/operators.md#meshnodesitefails
+              runbook: docs/monitoring.md#meshnodesitefails
 
   - name: all is well
     interval: 1m

@@ -1,4 +1,5 @@
-/// Reads the frames in which our function sends an answer back (docs/globus.md): one byte of kind, four of length, the payload.
+/// Reads the frames in which our function sends an answer back (docs/internals/protocol.md): one byte of kind,
+/// four of length, the payload.
 ///
 /// Bytes come in pieces of any size. Data is handed on as it comes, before its frame is whole; the small frames are gathered.
 public struct AnswerFrames: Sendable {

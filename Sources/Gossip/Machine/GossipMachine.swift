@@ -1,6 +1,6 @@
 /// The mesh as one node knows it, kept true by exchanging signed records with others: a value without clock, randomness,
 /// network or keys of its own. Each handler is told what happened and when, and returns what is to be done, in order.
-/// The same seed and the same events give the same directives (docs/gossip.md).
+/// The same seed and the same events give the same directives (docs/internals/gossip.md).
 public struct GossipMachine: Sendable {
     public let federation: String
     public let me: NodeID

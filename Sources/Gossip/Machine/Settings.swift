@@ -18,7 +18,7 @@ public struct Settings: Equatable, Sendable {
     @Limited(0...1) public var downProbability = 0.1
 
     /// Live peers up to which every node exchanges with every other; above it each keeps to an active view. At 50 nodes that costs a
-    /// quarter of what exchanging with all does, most of which is connections made anew (docs/gossip.md).
+    /// quarter of what exchanging with all does, most of which is connections made anew (docs/performance.md).
     @Limited(4...4096) public var activeViewAbove = 24
     /// Peers in the active view: three neighbours on the ring of names and others at random (HyParView has 5; 8–16 here).
     @Limited(4...64) public var activePeers = 12

@@ -1,5 +1,5 @@
 /// One node's part in keeping the limits that a federation shares: a value without clock, network or keys of its own. Each handler is told
-/// what happened and when, and returns what is to be done, in order (docs/quotas.md).
+/// what happened and when, and returns what is to be done, in order (docs/internals/consistency.md).
 ///
 /// Wall times are milliseconds since 1970: they say which window it is, and nothing else.
 public struct QuotaMachine: Sendable {

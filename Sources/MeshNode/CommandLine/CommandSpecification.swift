@@ -142,12 +142,12 @@ extension CommandSpecification {
             discussion: """
                 Real gossip between nodes of a virtual network, or real routing between virtual sites, in virtual time; the same \
                 seed does the same to the byte. Exit 1 if something expected did not hold: the last line says what, at which step \
-                and with which seed. docs/simulation.md explains the files.
+                and with which seed. docs/internals/simulation.md explains the files.
                 """,
             positionals: [scenario], lastRepeats: true, options: [.simulationSeed, .simulationSeeds, .json, .trace]),
         CommandSpecification(
-            name: .serve, summary: "run one node", discussion: "docs/configuration.md explains the file; check tests it.",
-            options: [.config]),
+            name: .serve, summary: "run one node",
+            discussion: "docs/reference/configuration.md explains the file; check tests it.", options: [.config]),
         CommandSpecification(
             name: .status, summary: "what is wrong, then sites and models in short",
             discussion: "As one node sees the federation; it asks the others for their clocks and disks. \(needsToken)",
@@ -180,26 +180,26 @@ extension CommandSpecification {
         CommandSpecification(
             name: .receipts, summary: "show where requests went, and why",
             discussion:
-                "The latest, and those that are kept; with ID one in words. docs/receipts.md explains them. \(needsToken)",
+                "The latest and the stored ones; with ID, one in detail. See docs/troubleshooting.md. \(needsToken)",
             positionals: [receipt], lastIsOptional: true,
             options: [.receiptLimit, .receiptModel, .receiptSite, .receiptReason, .receiptOutcome, .receiptSince, .replay]
                 + asking),
         CommandSpecification(
             name: .usage, summary: "show what was used, by whom, of which models and where",
-            discussion: "By one node's books; docs/accounts.md explains them. Your own needs no role: --own. \(needsToken)",
+            discussion: "By one node's books; docs/usage.md explains them. Your own needs no role: --own. \(needsToken)",
             options: [.usageParts, .usageScope, .usageSince, .usageUntil, .ownUsage, .csv] + asking),
         CommandSpecification(
             name: .usageReport, summary: "a month's use, by institution and project", discussion: needsToken,
             options: [.month, .usageScope, .csv] + asking),
         CommandSpecification(
             name: .usageDisputes, summary: "requests on which a node and another do not agree",
-            discussion: "docs/accounts.md says how they come about. \(needsToken)", options: [.limit] + asking),
+            discussion: "docs/usage.md says how they come about. \(needsToken)", options: [.limit] + asking),
         CommandSpecification(
             name: .usageStatements, summary: "what other nodes have signed of requests between them and a node",
             discussion: needsToken, options: [.limit] + asking),
         CommandSpecification(
             name: .batchSubmit, summary: "have a file of requests answered, wherever there is room",
-            discussion: "One request a line, as OpenAI's batches have them: docs/users.md shows one. \(isYours)",
+            discussion: "One request a line, as OpenAI's batches have them: docs/batches.md shows one. \(isYours)",
             positionals: [batchInput], options: [.batchEndpoint, .batchMetadata, .watch] + asking),
         CommandSpecification(name: .batchStatus, summary: "show how far a batch is", positionals: [batch], options: asking),
         CommandSpecification(
@@ -225,7 +225,7 @@ extension CommandSpecification {
             positionals: [importedBatches], options: [.config]),
         CommandSpecification(
             name: .provenance, summary: "print the signed record of your request: which model answered it",
-            discussion: "Keep it in a file; verify checks it, without any node. docs/data.md says what is in it. \(isYours)",
+            discussion: "Keep it in a file; verify checks it, without any node. See docs/provenance.md. \(isYours)",
             positionals: [requestID], options: [.node, .tokenFile]),
         CommandSpecification(
             name: .verify, summary: "check the record of a request, offline",
@@ -284,7 +284,7 @@ extension CommandSpecification {
             name: .federationCreate, summary: "found a federation: its root, issuer and trust bundle",
             discussion:
                 "With --site it sets up the first node too, which takes the others in. The root's key is encrypted by the "
-                + "passphrase in MESHNODE_PASSPHRASE or --passphrase-file, or asked for. docs/join.md explains it.",
+                + "passphrase in MESHNODE_PASSPHRASE or --passphrase-file, or asked for. docs/federation.md explains it.",
             positionals: [federationName],
             options: [
                 .foundingDirectory, .validDays, .passphraseFile, .keyURI, .caCertificate, .caKey, .requestOut,
@@ -346,7 +346,7 @@ extension CommandSpecification {
             name: .backup, summary: "copy all that makes a node, while it runs",
             discussion:
                 "With --config also that file and all that it names, keys and certificates among them: keep the copy as safe as the "
-                + "node. docs/state.md says what is in it.",
+                + "node. docs/backup.md says what is in it.",
             positionals: [backupTarget], options: [.stateConfig, .stateDirectory]),
         CommandSpecification(
             name: .restore, summary: "put a backup in the place of a node's state",
@@ -376,7 +376,7 @@ extension CommandSpecification {
             name: .federationRollover, summary: "let a new root take over from the old",
             discussion:
                 "start: both roots; switch: certificates under the new one; finish: the old root is dropped. Each is "
-                + "refused until every node that is alive has come along. docs/trust.md explains it. Needs the role operator.",
+                + "refused until every node that is alive has come along. See docs/federation.md. Needs the role operator.",
             positionals: [rolloverPhase],
             options: [.directory, .passphraseFile, .keyURI, .nextKeyURI, .waitSeconds] + asking),
         CommandSpecification(

@@ -147,7 +147,7 @@ extension Doctor {
             return .fail(
                 "dial-back", "\(answer.peer) does not reach this node at \(address)",
                 "does advertise.mesh name the place that leads to listen.mesh? look at port forwarding and NAT, and give the network team "
-                    + "meshnode doctor --firewall; if no port can be opened, name carriers (docs/outbound.md)")
+                    + "meshnode doctor --firewall; if no port can be opened, name carriers (docs/network.md)")
         case .timedOut:
             return .fail(
                 "dial-back", "\(answer.peer) gets no answer from \(address)",

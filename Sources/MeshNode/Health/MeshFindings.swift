@@ -176,7 +176,7 @@ struct MeshFindings {
                     .warn(
                         "globus",
                         "tasks of \(node.name) wait \(short(seconds)) s until they are submitted to Globus Compute",
-                        "see docs/globus-compute.md on its budget"))
+                        "see docs/globus.md on its rate limit"))
             }
             return found.map { $0.about(site: node.site, node: node.node) }
         }

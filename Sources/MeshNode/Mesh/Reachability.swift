@@ -6,7 +6,7 @@ import Transport
 
 /// Finds out whether other nodes can call this one. Gossip alone hides a closed firewall: it works over this node's own calls.
 final class Reachability: Sendable {
-    static let advice = "give the network team the output of meshnode doctor --firewall, or name carriers (docs/outbound.md)"
+    static let advice = "give the network team the output of meshnode doctor --firewall, or name carriers (docs/network.md)"
     private static let retryNanoseconds: UInt64 = 60_000_000_000
 
     private let mesh: MeshShell

@@ -2,7 +2,7 @@ import Glibc
 import Storage
 import Trust
 
-/// The directory in which a node keeps what must survive a restart. docs/state.md says what is there.
+/// The directory in which a node keeps what must survive a restart. docs/backup.md says what is there.
 enum StateDirectory {
     static let lockName = "lock"
     /// A node that was told to end may still be at its last words.

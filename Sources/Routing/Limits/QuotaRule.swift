@@ -1,6 +1,6 @@
 public import Gossip
 
-/// How much of something may be whose: one rule of a site's configuration (docs/quotas.md).
+/// How much of something may be whose: one rule of a site's configuration (docs/usage.md).
 public struct QuotaRule: Sendable, Hashable {
     /// What has a count of its own.
     public enum Each: String, Sendable, CaseIterable { case user, key, project, model, site, peer }

@@ -3,7 +3,7 @@ import CLinux
 public import Gossip
 
 /// Counts what is taken from limits at this node, and lends to other nodes and borrows of them what the federation has together
-/// (docs/quotas.md).
+/// (docs/internals/consistency.md).
 public final class QuotaLedger: Sendable {
     private let counters: Locked<[QuotaKey: QuotaCounter]>
     let shared: SharedQuotas

@@ -2,7 +2,7 @@ import FoundationEssentials
 import Glibc
 import Trust
 
-/// A batch on the disk. docs/batches.md has the format and what it keeps true.
+/// A batch on the disk. docs/internals/consistency.md has the format and what it keeps true.
 ///
 /// ```
 /// BATCH/manifest.json        what was asked for; written once

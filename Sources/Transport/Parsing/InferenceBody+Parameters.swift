@@ -1,6 +1,6 @@
 extension InferenceBody {
     /// Members in which users write what they ask, name themselves, or say how the answer is to be sent: no parameters of the answer.
-    /// `docs/data.md` lists them for those who compute a record's digest again.
+    /// `docs/provenance.md` lists them for those who compute a record's digest again.
     public static let notParameters = Set(notParameterWords.map { "\($0)" })
 
     private static let notParameterWords: [StaticString] = [

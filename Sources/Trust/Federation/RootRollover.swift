@@ -2,7 +2,7 @@ import Glibc
 
 /// One root of a federation takes over from another without anybody losing trust in anybody: the new root beside the old, then
 /// an issuer below the new one, then the old root dropped. What is done here are files and signatures; that a phase has
-/// reached every node is for whoever calls to see (docs/trust.md).
+/// reached every node is for whoever calls to see (docs/internals/trust.md).
 ///
 /// While it runs the folder holds `root.next.pem` and `root.next.key` beside the root, and for a moment `issuer.next.*`. Each
 /// step may be cut short and done again.

@@ -3,7 +3,8 @@ extension ComputeMachine {
     ///
     /// The first task of a quiet time goes at once (but for the moment in which others may join it). The fuller the window, the
     /// wider the pace: seconds between submits are what an even use of the rest of the window allows, less the time that passes
-    /// anyway before the next task arrives. So nobody ever meets a window that is empty for long (docs/globus-compute.md).
+    /// anyway before the next task arrives. So nobody ever meets a window that is empty for long
+    /// (docs/internals/globus-compute.md).
     func submitDue() -> (queue: QueueKey, at: UInt64)? {
         guard queuedCount > 0,
             let room = window.available(keeping: settings.pollReserve, for: .poll, and: oweQuestion, now: now)

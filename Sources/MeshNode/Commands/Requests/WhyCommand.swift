@@ -56,7 +56,7 @@ enum WhyCommand {
             text +=
                 "request \(Quoting.cut(answer.requestId, scalars: 100)): why it went where it did cannot be told any more. "
             text +=
-                "The node that it came to keeps receipts for a while, longer where something was amiss (docs/receipts.md)\n"
+                "The node that it came to keeps receipts for a while, longer after a problem (docs/troubleshooting.md)\n"
         }
         var table = Table([
             "BOOKS OF", "IT CAME TO", "RAN AT", "TOKENS IN", "OUT", "FIRST TOKEN", "TOOK", "OUTCOME", "STATUS",

@@ -31,7 +31,7 @@ extension Settings {
     /// What differs from the defaults.
     func renderOfNode(_ out: inout ConfigurationWriter) {
         guard self != Settings() else { return }
-        out.comment("How it gossips, where that differs: docs/gossip.md.")
+        out.comment("How it gossips, where that differs: docs/reference/configuration.md.")
         out.object("gossip") { out in
             for setting in Self.fieldsOfNode { out.field(setting.name, setting.write(self)) }
         }

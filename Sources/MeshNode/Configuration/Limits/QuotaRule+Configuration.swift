@@ -66,7 +66,7 @@ extension QuotaRule {
     static func render(_ rules: [QuotaRule], _ out: inout ConfigurationWriter) {
         if rules.isEmpty { return }
         out.line()
-        out.comment("How much may be whose: docs/quotas.md.")
+        out.comment("How much may be whose: docs/usage.md.")
         out.list("quotas", rules) { out, rule in
             out.field("name", .text(rule.name))
             out.field("each", rule.each.map { .text($0.rawValue) })

@@ -35,7 +35,7 @@ extension AccountConfiguration {
     /// Writes it; nothing where all is as without it.
     func render(_ out: inout ConfigurationWriter) {
         guard self != AccountConfiguration() else { return }
-        out.comment("How much is kept of what was used: docs/accounts.md.")
+        out.comment("How much is kept of what was used: docs/usage.md.")
         out.object("accounts") { out in
             out.field("requestCount", .integer(requestCount))
             out.field("requestDays", .integer(requestDays))

@@ -5,7 +5,7 @@ extension NodeConfiguration {
     /// The configuration as a commented file. Reading it gives an equal value. Holds no secret: keys are named, not shown.
     func render() -> String {
         var out = ConfigurationWriter()
-        out.comment("One node of a MeshNode federation. docs/configuration.md explains every field.")
+        out.comment("One node of a MeshNode federation. docs/reference/configuration.md explains every field.")
         out.object(nil) { out in
             out.field("federation", .text(federation))
             out.field("site", .text(site))

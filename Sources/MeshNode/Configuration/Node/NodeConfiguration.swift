@@ -2,7 +2,7 @@ import API
 import Gossip
 import Routing
 
-/// What `meshnode serve --config node.json5` runs: one node of a site. docs/configuration.md is its reference.
+/// What `meshnode serve --config node.json5` runs: one node of a site. docs/reference/configuration.md is its reference.
 struct NodeConfiguration: Equatable, Sendable {
     /// The most models, tokens, seeds, trusted proxies and event loops one node may have.
     static let modelsAllowed = 256

@@ -47,7 +47,7 @@ extension ReceiptConfiguration {
     /// Writes it; nothing where all is as without it.
     func render(_ out: inout ConfigurationWriter) {
         guard self != ReceiptConfiguration() else { return }
-        out.comment("How many receipts of routing are remembered, and kept on disk: docs/receipts.md.")
+        out.comment("How many receipts of routing are remembered, and kept on disk: docs/troubleshooting.md.")
         out.object("receipts") { out in
             out.field("recentCount", .integer(recentCount))
             out.field("recentBytes", .integer(recentBytes))

@@ -34,7 +34,7 @@ extension ResponseConfiguration {
     /// Writes it; nothing where all is as without it.
     func render(_ out: inout ConfigurationWriter) {
         guard self != ResponseConfiguration() else { return }
-        out.comment("Responses that users ask to be kept: docs/responses.md.")
+        out.comment("Responses that users ask to be kept: docs/compatibility.md.")
         out.object("responses") { out in
             out.field("store", .boolean(store))
             out.field("keptDays", .integer(keptDays))

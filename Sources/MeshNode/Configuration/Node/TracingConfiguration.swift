@@ -29,7 +29,7 @@ extension TracingConfiguration {
     }
 
     func render(_ out: inout ConfigurationWriter) {
-        out.comment("Where traces of requests go (OTLP): docs/observability.md.")
+        out.comment("Where traces of requests go (OTLP): docs/monitoring.md.")
         out.object("tracing") { out in
             out.field("endpoint", .text(endpoint))
             out.field("ratio", .number(ratio))

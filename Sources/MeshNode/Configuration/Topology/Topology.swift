@@ -2,7 +2,8 @@ import API
 import Gossip
 import Routing
 
-/// A whole federation on one machine, for `meshnode up topology/NAME.json5`. docs/configuration.md is its reference.
+/// A whole federation on one machine, for `meshnode up topology/NAME.json5`.
+/// docs/reference/configuration.md is its reference.
 struct Topology: Equatable, Sendable {
     static let sitesAllowed = 64
     static let nodesPerSiteAllowed = 16

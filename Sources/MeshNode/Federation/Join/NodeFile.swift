@@ -19,7 +19,7 @@ struct NodeFile {
     func render() -> String {
         var out = ConfigurationWriter()
         out.comment("The node \(node) of the site \(site) in the federation \(federation), as join has set it up.")
-        out.comment("meshnode check says what is wrong with this file; docs/configuration.md explains every field.")
+        out.comment("meshnode check validates this file; docs/reference/configuration.md explains every field.")
         out.object(nil) { out in
             out.field("federation", .text(federation))
             out.field("site", .text(site))

@@ -1,7 +1,7 @@
 import Transport
 
 extension GlobusBackend {
-    /// The order that our function takes, as JSON: the protocol's version 1, described in docs/globus.md.
+    /// The order that our function takes, as JSON: the protocol's version 1, described in docs/internals/protocol.md.
     func order(
         _ callback: Callback, path: StaticString, body: String, isStream: Bool, _ requestID: String, _ trace: TraceContext?
     ) -> String {
