@@ -150,18 +150,6 @@ enum RequestID {
         let source = worker.attachment(Source.self) { Source() }
         let milliseconds = mesh_realtime_ns() / 1_000_000
         let high = milliseconds << 16 | source.generator.next() >> 48
-        let low = source.generator.next()
-        return String(unsafeUninitializedCapacity: 36) { buffer in
-            buffer[0] = UInt8(ascii: "r")
-            buffer[1] = UInt8(ascii: "e")
-            buffer[2] = UInt8(ascii: "q")
-            buffer[3] = UInt8(ascii: "_")
-            for index in 0..<32 {
-                let word = index < 16 ? high : low
-                let nibble = UInt8(truncatingIfNeeded: word >> UInt64((15 - index % 16) * 4)) & 15
-                buffer[4 + index] = nibble < 10 ? 48 + nibble : 87 + nibble
-            }
-            return 36
-        }
+        return RequestNumber(high: high, low: source.generator.next()).text
     }
 }

@@ -125,6 +125,7 @@ public final class NodeAPI: HTTPHandler {
     }
 
     /// An inference request is over.
+    @inline(never)
     private func ended(_ call: Call, _ route: InferenceRoute, isSecure: Bool) {
         let now = call.worker.loop.now
         router.endTrace(
@@ -143,24 +144,28 @@ public final class NodeAPI: HTTPHandler {
             call.allowedOrigin = facts.policy.current.crossOrigin.allowed(origin)
             if exchange.request.head.method == .options { return try await answerPreflight(call, from: origin) }
         }
+        let entry = try enter(call)
+        if let role = entry.role { try await letIn(call, role, "\(entry.path)") }
+        if exchange.request.head.first(.contentEncoding) != nil { try refuseCompressed(exchange) }
+        guard let work = work(of: entry, call) else { return try await answer(entry.route, call) }
+        if try await !answerOnce(call, work) { try await infer(call, work) }
+    }
+
+    /// Finds a request's route, and checks that it is at this port and takes the request's method.
+    @inline(never)
+    private func enter(_ call: HTTPCall) throws(APIError) -> RouteEntry {
         let entry = try route(of: call)
         if call.isForUsers, entry.isForOperators {
             throw APIError(404, code: "unknown_route", "\(entry.path) is at this node's port for operators (`listen.admin`)")
         }
         call.route = entry.route
-        guard RouteTable.allows(entry, exchange.request.head.method) else {
+        guard RouteTable.allows(entry, call.exchange.request.head.method) else {
             throw APIError(
                 405, code: "method_not_allowed",
                 "\(OpenAPIDocument.path(of: entry)) takes \(RouteTable.allow(entry)) only", allow: RouteTable.allow(entry))
         }
         if entry.route.isInference { beginTrace(call) }
-        if let role = entry.role { try await letIn(call, role, "\(entry.path)") }
-        if exchange.request.head.first(.contentEncoding) != nil { try refuseCompressed(exchange) }
-        if let work = work(of: entry, call) {
-            if try await !answerOnce(call, work) { try await infer(call, work) }
-            return
-        }
-        try await answer(entry.route, call)
+        return entry
     }
 
     private func route(of call: HTTPCall) throws(APIError) -> RouteEntry {
@@ -185,6 +190,7 @@ public final class NodeAPI: HTTPHandler {
         return path.last == slash || zip(path, path.dropFirst()).contains { $0 == slash && $1 == slash }
     }
 
+    @inline(never)
     private func refuseCompressed(_ exchange: HTTPExchange) throws(APIError) {
         let codings = exchange.texts(.contentEncoding).joined(separator: ", ")
         guard !codings.isEmpty, codings.lowercased() != "identity" else { return }
@@ -195,6 +201,7 @@ public final class NodeAPI: HTTPHandler {
     }
 
     /// What a request asks a model for; nil: nothing.
+    @inline(never)
     private func work(of entry: RouteEntry, _ call: HTTPCall) -> InferenceWork? {
         if let route = entry.route.inference {
             return InferenceWork(route: route, form: entry.isPrefix ? .deployment(entry.name(in: call.path)) : .usual)
@@ -212,6 +219,7 @@ public final class NodeAPI: HTTPHandler {
 
     /// Answers all routes except inference. A function of its own, because inference requests run for minutes and each would otherwise hold the
     /// memory that these routes need.
+    @inline(never)
     private func answer(_ route: Route, _ call: HTTPCall) async throws(APIError) {
         let exchange = call.exchange
         switch route {
@@ -288,30 +296,35 @@ public final class NodeAPI: HTTPHandler {
     }
 
     /// Notes who calls, if they may.
-    func letIn(_ call: HTTPCall, _ role: Role, _ path: String) async throws(APIError) {
+    @inline(never)
+    func letIn(_ call: HTTPCall, _ role: Role, _ path: @autoclosure () -> String) async throws(APIError) {
         let caller: Caller
-        do throws(APIError) {
-            caller = try await identify(call)
-        } catch {
-            // Whoever shows no token at all has tried nothing.
-            if error.status == 403 || error.code == "invalid_token" {
-                facts.audit?.record(
-                    .refusal, actor: clientAddress(call.exchange)?.host ?? "unknown",
-                    subject: "API: \(error.code ?? "refused")",
-                    detail: error.message)
-            }
+        do throws(APIError) { caller = try await identify(call) } catch {
+            auditRefusal(of: call, error)
             throw error
         }
-        guard caller.role >= role else {
-            facts.audit?.record(
-                .refusal, actor: caller.user.identity.auditName, subject: "API: role_too_low",
-                detail: "\(path) needs the role \(role.name)")
-            throw APIError(
-                403, type: "permission_error", code: "role_too_low",
-                "\(path) needs the role \(role.name); this token has \(caller.role.name)")
-        }
+        guard caller.role >= role else { throw refuse(caller, lacking: role, at: path()) }
         call.caller = caller
         try checkBlocks(caller)
+    }
+
+    @inline(never)
+    private func auditRefusal(of call: HTTPCall, _ error: APIError) {
+        // A request without any token has tried nothing.
+        guard error.status == 403 || error.code == "invalid_token" else { return }
+        facts.audit?.record(
+            .refusal, actor: clientAddress(call.exchange)?.host ?? "unknown", subject: "API: \(error.code ?? "refused")",
+            detail: error.message)
+    }
+
+    @inline(never)
+    private func refuse(_ caller: Caller, lacking role: Role, at path: String) -> APIError {
+        facts.audit?.record(
+            .refusal, actor: caller.user.identity.auditName, subject: "API: role_too_low",
+            detail: "\(path) needs the role \(role.name)")
+        return APIError(
+            403, type: "permission_error", code: "role_too_low",
+            "\(path) needs the role \(role.name); this token has \(caller.role.name)")
     }
 
     func beginTrace(_ call: Call) {

@@ -10,6 +10,7 @@ public struct ShortText: Sendable, CustomStringConvertible {
         append(UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     }
 
+    @_disfavoredOverload
     public mutating func append(_ text: String) {
         var text = text
         text.withUTF8 { append($0) }
@@ -18,7 +19,7 @@ public struct ShortText: Sendable, CustomStringConvertible {
     public mutating func append(_ number: Int) {
         var divisor: UInt = 1
         while number.magnitude / divisor > 9 { divisor *= 10 }
-        if number < 0 { append("-" as StaticString) }
+        if number < 0 { append("-") }
         while divisor > 0 {
             append(byte: 48 + UInt8(number.magnitude / divisor % 10))
             divisor /= 10
@@ -41,9 +42,11 @@ public struct ShortText: Sendable, CustomStringConvertible {
     }
 
     /// The bytes are valid during the call only.
-    public func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
-        bytes.span.extracting(0..<count).withUnsafeBytes(body)
+    public func withBytes(_ body: (UnsafeRawBufferPointer) -> Void) {
+        withUnsafePointer(to: bytes) { body(UnsafeRawBufferPointer(start: $0, count: count)) }
     }
 
-    public var description: String { withBytes { String(decoding: $0, as: UTF8.self) } }
+    public var description: String {
+        withUnsafePointer(to: bytes) { String(decoding: UnsafeRawBufferPointer(start: $0, count: count), as: UTF8.self) }
+    }
 }

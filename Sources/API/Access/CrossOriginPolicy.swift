@@ -28,6 +28,7 @@ extension HTTPCall {
 
 extension NodeAPI {
     /// Answers what a browser asks before it sends a page's request: for any path, so that the page itself is told of a wrong one.
+    @inline(never)
     func answerPreflight(_ call: HTTPCall, from origin: String) async throws(APIError) {
         guard call.allowedOrigin != nil else {
             throw APIError(

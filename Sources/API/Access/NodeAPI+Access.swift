@@ -10,14 +10,22 @@ extension NodeAPI {
     /// Who makes a request.
     func identify(_ call: HTTPCall) async throws(APIError) -> Caller {
         let exchange = call.exchange
-        guard let range = bearerToken(exchange.request) else {
-            throw challenged(
-                APIError(
-                    401, type: "authentication_error", code: "missing_token",
-                    "this route needs a token: send it as `Authorization: Bearer TOKEN`"))
-        }
+        guard let range = bearerToken(exchange.request) else { throw missingToken() }
         let token = UnsafeRawBufferPointer(rebasing: exchange.headBytes[range])
         let found = await authenticator.identify(token, nowSeconds: Self.nowSeconds) { clientAddress(exchange) }
+        return try caller(of: exchange, found)
+    }
+
+    @inline(never)
+    private func missingToken() -> APIError {
+        challenged(
+            APIError(
+                401, type: "authentication_error", code: "missing_token",
+                "this route needs a token: send it as `Authorization: Bearer TOKEN`"))
+    }
+
+    @inline(never)
+    private func caller(of exchange: HTTPExchange, _ found: Authentication) throws(APIError) -> Caller {
         switch found {
         case .caller(let caller):
             if let key = caller.key, !key.allows(clientAddress(exchange)) {

@@ -1,42 +1,59 @@
 public import Routing
 public import Transport
 
-/// An error as a client is told of it, in OpenAI's shape.
+/// An error as its client gets it, in OpenAI's shape. It is one reference, because each `try` of an async function keeps room for one in
+/// the task's frames.
+@dynamicMemberLookup
 public struct APIError: Error, Sendable {
-    public var status: Int
-    public var type: String
-    public var code: String?
-    public var parameter: String?
-    public var message: String
-    public var retryAfterSeconds: Int?
-    /// The same more finely, where it is known so.
-    public var retryAfterMilliseconds: Int?
-    /// Clients that try again by themselves are told not to.
-    public var isFinal = false
-    /// When the model is expected to run; nil: nobody has told.
-    public var etaSeconds: Double?
-    /// No site runs the model: when one will is part of the answer, known or not.
-    public var tellsEta = false
-    /// A JSON object of what else there is to say, for which FIRST's shape has a place.
-    public var info = "{}"
-    /// Methods that the route has, for 405.
-    public var allow: String?
-    /// What `WWW-Authenticate` says (RFC 6750 §3, RFC 9728 §5.1); nil: `Bearer` for a 401, nothing for others.
-    public var challenge: String?
-    /// A JSON object whose members stand beside `error`: Globus's form of what a new login must bring.
-    var loginRequirements: String?
+    public struct Facts: Sendable {
+        public var status: Int
+        public var type: String
+        public var code: String?
+        public var parameter: String?
+        public var message: String
+        public var retryAfterSeconds: Int?
+        /// The same more finely, where it is known so.
+        public var retryAfterMilliseconds: Int?
+        /// Clients that try again by themselves are told not to.
+        public var isFinal = false
+        /// When the model is expected to run; nil: nobody has told.
+        public var etaSeconds: Double?
+        /// No site runs the model: when one will is part of the answer, known or not.
+        public var tellsEta = false
+        /// A JSON object of what else there is to say, for which FIRST's shape has a place.
+        public var info = "{}"
+        /// Methods that the route has, for 405.
+        public var allow: String?
+        /// What `WWW-Authenticate` says (RFC 6750 §3, RFC 9728 §5.1); nil: `Bearer` for a 401, nothing for others.
+        public var challenge: String?
+        /// A JSON object whose members stand beside `error`: Globus's form of what a new login must bring.
+        var loginRequirements: String?
+    }
+
+    private final class Box: Sendable {
+        let facts: Facts
+        init(_ facts: Facts) { self.facts = facts }
+    }
+
+    private var box: Box
+
+    public subscript<Value>(dynamicMember fact: WritableKeyPath<Facts, Value>) -> Value {
+        get { box.facts[keyPath: fact] }
+        set {
+            var facts = box.facts
+            facts[keyPath: fact] = newValue
+            box = Box(facts)
+        }
+    }
 
     public init(
         _ status: Int, type: String = "invalid_request_error", code: String?, parameter: String? = nil, _ message: String,
         retryAfterSeconds: Int? = nil, allow: String? = nil
     ) {
-        self.status = status
-        self.type = type
-        self.code = code
-        self.parameter = parameter
-        self.message = message
-        self.retryAfterSeconds = retryAfterSeconds
-        self.allow = allow
+        box = Box(
+            Facts(
+                status: status, type: type, code: code, parameter: parameter, message: message,
+                retryAfterSeconds: retryAfterSeconds, allow: allow))
     }
 
     init(_ failure: RoutingFailure) {
@@ -51,8 +68,8 @@ public struct APIError: Error, Sendable {
             failure.status, type: type, code: failure.kind.rawValue, parameter: failure.status < 500 ? "model" : nil,
             failure.message,
             retryAfterSeconds: failure.retryAfterSeconds)
-        etaSeconds = failure.etaSeconds
-        tellsEta = failure.kind == .noneRunning
+        self.etaSeconds = failure.etaSeconds
+        self.tellsEta = failure.kind == .noneRunning
         if failure.kind.isQuota { isOfQuota(failure) }
     }
 
@@ -81,29 +98,33 @@ public struct APIError: Error, Sendable {
     var body: String { body(.openAI) }
 
     func body(_ dialect: Dialect) -> String {
-        guard let loginRequirements else { return plainBody(dialect) }
+        guard let loginRequirements = self.loginRequirements else { return plainBody(dialect) }
         return "\(plainBody(dialect).dropLast()),\(loginRequirements.dropFirst())"
     }
 
     private func plainBody(_ dialect: Dialect) -> String {
         if dialect == .first { return firstBody }
-        let eta = tellsEta ? #","eta_seconds":\#(etaSeconds.map(JSONWriter.number) ?? "null")"# : ""
+        let facts = box.facts
+        let eta = facts.tellsEta ? #","eta_seconds":\#(facts.etaSeconds.map(JSONWriter.number) ?? "null")"# : ""
         return dialect.error(
-            status: status, type: type, code: code, parameter: parameter, message: message, more: eta)
+            status: facts.status, type: facts.type, code: facts.code, parameter: facts.parameter, message: facts.message,
+            more: eta)
     }
 
     /// Answers with this error.
+    @inline(never)
     public func send(_ sink: any ResponseSink, _ dialect: Dialect, fields: (any ResponseSink) -> Void) async {
-        await sink.respond(status: status, contentType: "application/json", body: body(dialect)) {
-            if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
-            if let retryAfterMilliseconds { $0.field("Retry-After-Ms", retryAfterMilliseconds) }
-            if isFinal { $0.field("X-Should-Retry", "false") }
-            if let allow { $0.field("Allow", allow) }
+        let facts = box.facts
+        await sink.respond(status: facts.status, contentType: "application/json", body: body(dialect)) {
+            if let seconds = facts.retryAfterSeconds { $0.field("Retry-After", seconds) }
+            if let milliseconds = facts.retryAfterMilliseconds { $0.field("Retry-After-Ms", milliseconds) }
+            if facts.isFinal { $0.field("X-Should-Retry", "false") }
+            if let allow = facts.allow { $0.field("Allow", allow) }
             // RFC 9110 §12.5.3.
-            if status == 415 { $0.field("Accept-Encoding", "identity") }
-            if let challenge {
+            if facts.status == 415 { $0.field("Accept-Encoding", "identity") }
+            if let challenge = facts.challenge {
                 $0.field("WWW-Authenticate", challenge)
-            } else if status == 401 {
+            } else if facts.status == 401 {
                 $0.field("WWW-Authenticate", "Bearer")
             }
             fields($0)

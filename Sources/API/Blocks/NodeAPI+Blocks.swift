@@ -5,6 +5,7 @@ import Transport
 
 extension NodeAPI {
     /// Refuses a caller whom this node's operator has blocked, whatever they ask for.
+    @inline(never)
     func checkBlocks(_ caller: Caller) throws(APIError) {
         guard let blocks = router.blocks.current else { return }
         let identity = caller.user.identity

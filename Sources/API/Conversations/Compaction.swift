@@ -5,6 +5,7 @@ import Transport
 
 extension NodeAPI {
     /// `POST /v1/responses/compact`: has the model sum a conversation up.
+    @inline(never)
     func compact(_ call: Call) async throws(APIError) {
         try await infer(call, .responses) { (draft, body) throws(APIError) in
             let request = try await self.wholeRequest(call, &draft, body)

@@ -4,6 +4,7 @@ import Transport
 
 extension NodeAPI {
     /// `POST /v1/responses/input_tokens`: counted as Anthropic's API has it, which every node knows.
+    @inline(never)
     func countInputTokens(_ call: Call) async throws(APIError) {
         try await infer(call, .countTokens) { (draft, body) throws(APIError) in
             let request = try await self.wholeRequest(call, &draft, body)

@@ -3,6 +3,7 @@ import Routing
 extension APIError {
     /// As FIRST says it.
     var firstBody: String {
+        let (code, message, info) = (self.code, self.message, self.info)
         guard code != "missing_token" else {
             return JSONWriter.object {
                 $0.field("detail", "Error: Missing ('Authorization': 'Bearer <your-access-token>') in request headers.")
@@ -15,6 +16,7 @@ extension APIError {
     /// The same error under FIRST's code, where it has one, and its status for whoever may not: scripts go by both. What FIRST has one
     /// word for, but this node several, is told apart in `info`.
     var inFirstsWords: APIError {
+        let (status, code) = (self.status, self.code)
         var error = self
         switch (status, code) {
         case (401, "missing_token"): break
@@ -31,7 +33,7 @@ extension APIError {
         if status >= 429, error.code != code {
             error.info = JSONWriter.object {
                 $0.field("reason", code)
-                if tellsEta { $0.field("eta_seconds", etaSeconds) }
+                if self.tellsEta { $0.field("eta_seconds", self.etaSeconds) }
             }
         }
         return error

@@ -103,7 +103,7 @@ extension APIError {
     /// What FIRST says of a body with such faults.
     init(_ faults: [FirstControl.Fault]) {
         self.init(422, code: "invalid_request", "Invalid FIRST control fields.")
-        info = JSONWriter.object {
+        self.info = JSONWriter.object {
             $0.key("errors")
             $0.array { list in
                 for fault in faults {

@@ -6,6 +6,7 @@ extension NodeAPI {
     /// Runs a request as `/v1/…` does, at the one cluster that its URL names.
     ///
     /// - Parameter place: nil: wherever it is best run.
+    @inline(never)
     func inferAsFirst(_ call: Call, _ route: InferenceRoute, at place: FirstPlace?) async throws(APIError) {
         do throws(APIError) {
             try await infer(call, route) { (draft, body) throws(APIError) in

@@ -10,6 +10,7 @@ extension NodeAPI {
     /// Answers a request that has an `Idempotency-Key` by the one run that all requests with it share.
     ///
     /// - Returns: false where it is to be answered as any other.
+    @inline(never)
     func answerOnce(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) -> Bool {
         let exchange = call.exchange
         guard exchange.request.head.first(.idempotencyKey) != nil, let requests = facts.idempotency,

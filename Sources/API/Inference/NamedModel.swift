@@ -3,6 +3,7 @@ import Transport
 
 extension NodeAPI {
     /// Runs a request whose path names the model, as Azure's do: the path counts, whatever the body says.
+    @inline(never)
     func infer(_ call: Call, _ route: InferenceRoute, by model: String) async throws(APIError) {
         try await infer(call, route) { (draft, body) throws(APIError) in
             do throws(JSONSyntaxError) {

@@ -12,7 +12,19 @@ extension NodeAPI {
     ) async throws(APIError) {
         // Of a route that asks a model as one of several things.
         if call.trace == nil { beginTrace(call) }
-        let (request, routes, tokens) = try await request(call, route, prepare: prepare)
+        var draft = try draft(of: call)
+        let body: Range<Int>
+        do throws(HTTPSyntaxError) {
+            body = try await call.readBody(limit: facts.bodyLimit)
+        } catch { throw APIError(error) }
+        guard !body.isEmpty else {
+            throw APIError(400, code: "empty_body", "the request has no body; it takes a JSON object with a \"model\"")
+        }
+        if control.awaitsFirstView { await awaitFirstView(call, route, body) }
+        try await prepare(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
+        // By whatever path it came.
+        if route == .responses { try await prepareResponse(call, &draft, body) }
+        let (request, routes, tokens) = try request(call, route, body, draft)
         let prompt = request.needs.promptTokens
         // Last of all: what is taken has to be settled, and the body may lie elsewhere once another node was asked.
         let quotas = try await takeQuotas(call, model: routes.id, project: request.project, tokens)
@@ -27,42 +39,40 @@ extension NodeAPI {
         throw APIError(failure)
     }
 
-    /// Reads a request, and learns what it needs and who has its model.
-    ///
-    /// - Returns: also the tokens that it is expected to take.
-    private func request(
-        _ call: Call, _ route: InferenceRoute,
-        prepare: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void
-    ) async throws(APIError) -> (InferenceRequest, ModelRoutes, TokenEstimate) {
+    /// What a request's head asks for, checked before its body is read.
+    @inline(never)
+    private func draft(of call: Call) throws(APIError) -> InferenceDraft {
         let client = call.client
         let now = call.worker.loop.now
         let deadline = try deadline(client, now: now)
+        let patience = client.head.first(.meshDeadline) == nil ? min(deadline, now &+ router.timeouts.start) : deadline
         let resumes = try resumes(client)
         var needs = try siteFields(client)
         try admit(call.caller, &needs, dataClasses: try dataClasses(client))
-        let project = try project(of: call)
-        let body: Range<Int>
-        do throws(HTTPSyntaxError) {
-            body = try await call.readBody(limit: facts.bodyLimit)
-        } catch { throw APIError(error) }
-        guard !body.isEmpty else {
-            throw APIError(400, code: "empty_body", "the request has no body; it takes a JSON object with a \"model\"")
-        }
-        if control.awaitsFirstView { await awaitFirstView(call, route, body) }
-        var draft = InferenceDraft(needs: needs)
-        try await prepare(&draft, UnsafeRawBufferPointer(rebasing: client.bytes[body]))
-        let prepared = draft.body.map { MadeBody($0) }
-        defer { withExtendedLifetime(prepared) {} }
-        let own = prepared?.bytes ?? UnsafeRawBufferPointer(rebasing: client.bytes[body])
-        // By whatever path it came.
-        switch route {
-        case .messages, .countTokens: try check(messages: own, route)
-        case .responses: try await prepareResponse(call, &draft, own)
-        default: break
-        }
-        needs = draft.needs
-        let made = route == .responses ? draft.body.map { MadeBody($0) } : prepared
+        return InferenceDraft(
+            needs: needs, deadline: deadline, patience: patience, resumes: resumes, project: try project(of: call))
+    }
+
+    @inline(never)
+    private func prepareResponse(_ call: Call, _ draft: inout InferenceDraft, _ body: Range<Int>) async throws(APIError) {
+        let made = draft.body.map { MadeBody($0) }
+        defer { withExtendedLifetime(made) {} }
+        try await prepareResponse(call, &draft, made?.bytes ?? UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
+    }
+
+    /// Scans a request's body, and learns what it needs and who has its model.
+    ///
+    /// - Returns: also the tokens that it is expected to take.
+    @inline(never)
+    private func request(
+        _ call: Call, _ route: InferenceRoute, _ body: Range<Int>, _ draft: InferenceDraft
+    ) throws(APIError) -> (InferenceRequest, ModelRoutes, TokenEstimate) {
+        let client = call.client
+        var needs = draft.needs
+        let made = draft.body.map { MadeBody($0) }
+        defer { withExtendedLifetime(made) {} }
         let bytes = made?.bytes ?? UnsafeRawBufferPointer(rebasing: client.bytes[body])
+        if route == .messages || route == .countTokens { try check(messages: bytes, route) }
         let scan: InferenceBody
         do throws(JSONSyntaxError) {
             scan = try route.scan(bytes, contentTypes: client.texts(.contentType))
@@ -99,9 +109,9 @@ extension NodeAPI {
         try checkKey(call.caller, model: routes.id)
         let request = InferenceRequest(
             call.inFlight, route: route, body: body, modelRange: modelRange, needs: needs, requestID: call.requestID,
-            user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: deadline)
+            user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: draft.deadline)
         request.isStream = scan.stream
-        if client.text(.meshDeadline) == nil { request.patience = min(deadline, now &+ router.timeouts.start) }
+        request.patience = draft.patience
         request.mostAnswerTokens = min(scan.maxTokens ?? Self.longAnswerTokens, Self.longAnswerTokens)
         request.trace = call.trace
         if made != nil || !draft.rewriters.isEmpty { request.replace(body: made, rewriters: draft.rewriters) }
@@ -109,13 +119,13 @@ extension NodeAPI {
         request.dialect = call.dialect
         if let dialect = draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id
-        request.project = project
+        request.project = draft.project
         if scan.isFlexible || call.batch != nil { request.priority = .batch }
         request.mayWait = call.batch != .comesAgain
         if call.batch != nil {
             request.isRetried = { [isLast = call.isLastTry] in LineVerdict($0).retries(isLastTry: isLast) }
         }
-        request.resumes = resumes
+        request.resumes = draft.resumes
         request.isShared = call.isShared
         request.lengths = lengths
         if router.keepsAccounts || router.quotas?.isEmpty == false { request.asksForUsage(scan, bytes) }
@@ -148,6 +158,7 @@ extension NodeAPI {
     static let longAnswerTokens = 4096
 
     /// A backend's own last word, as it said it.
+    @inline(never)
     private func pass(_ answer: (status: Int, contentType: String, body: [UInt8]), _ failure: RoutingFailure, _ call: Call)
         async
     {
@@ -300,6 +311,11 @@ extension NodeAPI {
 /// What a route of its own kind makes of a request before it is routed like any other.
 struct InferenceDraft {
     var needs: RequestNeeds
+    /// Monotonic nanoseconds until which the client waits for its answer, and for a model that is being started.
+    fileprivate(set) var deadline: UInt64
+    fileprivate(set) var patience: UInt64
+    fileprivate(set) var resumes: Bool
+    fileprivate(set) var project: String?
     /// Sent in place of the client's body; nil: that is sent on.
     var body: [UInt8]?
     /// What is done to the answer on its way.

@@ -36,14 +36,28 @@ public final class ModelMetrics: Sendable {
     public init(me: NodeID) { self.me = me }
 
     /// Counts requests that are over.
-    public func take(_ records: [RequestRecord]) { for record in records { take(record) } }
-
-    func take(_ account: RequestRecord) {
-        if account.entry == me {
-            let name = Name(model: account.model, site: account.server?.siteName ?? account.failedSite ?? "none")
-            Self.meter(entered, name).add(account)
+    public func take(_ records: [RequestRecord]) {
+        var (lastEntered, lastServed) = (LastMeter(), LastMeter())
+        for record in records {
+            if record.entry == me {
+                let site = record.server?.siteName ?? record.failedSite ?? "none"
+                lastEntered.meter(entered, Name(model: record.model, site: site)).add(record)
+            }
+            if record.server == me { lastServed.meter(served, Name(model: record.model, site: me.site)).add(record) }
         }
-        if account.server == me { Self.meter(served, Name(model: account.model, site: me.site)).add(account) }
+    }
+
+    /// Neighbouring requests mostly have the same name, and comparing it is cheaper than hashing it.
+    private struct LastMeter {
+        private var name = Name.other
+        private var last: Meter?
+
+        mutating func meter(_ table: borrowing Locked<[Name: Meter]>, _ name: Name) -> Meter {
+            if let last, name == self.name { return last }
+            let meter = ModelMetrics.meter(table, name)
+            (self.name, last) = (name, meter)
+            return meter
+        }
     }
 
     private static func meter(_ table: borrowing Locked<[Name: Meter]>, _ name: Name) -> Meter {

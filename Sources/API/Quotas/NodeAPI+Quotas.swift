@@ -11,6 +11,7 @@ extension NodeAPI {
     ///
     /// - Returns: to be settled when it is over; nil: no quota meets it.
     /// - Throws: 429, as clients of OpenAI's and Anthropic's expect it.
+    @inline(never)
     func takeQuotas(
         _ call: Call, model: String, project: String?, _ tokens: TokenEstimate
     ) async throws(APIError) -> QuotaHold? {
@@ -62,15 +63,15 @@ extension APIError {
     init(_ refusal: QuotaRefusal) {
         self.init(
             429, type: refusal.type, code: refusal.code, refusal.message, retryAfterSeconds: refusal.retryAfterSeconds)
-        retryAfterMilliseconds = refusal.retryAfterMilliseconds
-        isFinal = Self.isFinal(retryAfterSeconds: refusal.retryAfterSeconds)
+        self.retryAfterMilliseconds = refusal.retryAfterMilliseconds
+        self.isFinal = Self.isFinal(retryAfterSeconds: refusal.retryAfterSeconds)
     }
 
     /// Another site's quota has no room: told as one of this node's own.
     mutating func isOfQuota(_ failure: RoutingFailure) {
-        parameter = nil
-        if failure.kind == .quotaSpent { type = failure.kind.rawValue }
-        isFinal = Self.isFinal(retryAfterSeconds: failure.retryAfterSeconds)
+        self.parameter = nil
+        if failure.kind == .quotaSpent { self.type = failure.kind.rawValue }
+        self.isFinal = Self.isFinal(retryAfterSeconds: failure.retryAfterSeconds)
     }
 
     /// The SDKs wait for as long as they are told up to a minute; beyond it they would try again every few seconds, in vain.

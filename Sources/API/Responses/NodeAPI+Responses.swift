@@ -7,6 +7,7 @@ import Transport
 extension NodeAPI {
     /// What is kept of responses is this node's own affair. Servers are never asked to keep anything, and never given the name of something
     /// that is kept.
+    @inline(never)
     func prepareResponse(
         _ call: Call, _ draft: inout InferenceDraft, _ body: UnsafeRawBufferPointer
     ) async throws(APIError) {

@@ -43,13 +43,18 @@ public struct MeshView: Sendable, Equatable {
         self.nodes = nodes
     }
 
-    public subscript(id: NodeID) -> NodeView? {
+    public subscript(id: NodeID) -> NodeView? { index(of: id).map { nodes[$0] } }
+
+    /// Copies less than the subscript, for those who ask at each request.
+    public func isDraining(_ id: NodeID) -> Bool { index(of: id).flatMap { nodes[$0].identity?.draining } ?? false }
+
+    private func index(of id: NodeID) -> Int? {
         var low = 0
         var high = nodes.count
         while low < high {
             let middle = (low + high) / 2
             if nodes[middle].id < id { low = middle + 1 } else { high = middle }
         }
-        return low < nodes.count && nodes[low].id == id ? nodes[low] : nil
+        return low < nodes.count && nodes[low].id == id ? low : nil
     }
 }

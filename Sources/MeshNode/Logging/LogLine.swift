@@ -11,7 +11,7 @@ struct LogLine: Sendable {
         case number(Int)
     }
 
-    typealias Fields = [(name: String, value: Value)]
+    typealias Fields = [(name: StaticString, value: Value)]
 
     let json: Bool
     /// Who speaks, `site/node`.
@@ -61,7 +61,7 @@ struct LogLine: Sendable {
     }
 
     /// - Parameter name: of letters alone.
-    func add(_ name: String, _ text: String, _ line: inout TextBuffer) {
+    func add(_ name: StaticString, _ text: String, _ line: inout TextBuffer) {
         begin(name, &line)
         if text.isPlainWord {
             if json { line.append(byte: UInt8(ascii: "\"")) }
@@ -78,12 +78,12 @@ struct LogLine: Sendable {
         }
     }
 
-    func add(_ name: String, _ number: Int, _ line: inout TextBuffer) {
+    func add(_ name: StaticString, _ number: Int, _ line: inout TextBuffer) {
         begin(name, &line)
         line.append(number)
     }
 
-    private func begin(_ name: String, _ line: inout TextBuffer) {
+    private func begin(_ name: StaticString, _ line: inout TextBuffer) {
         if json { line.append(#",""#) } else { line.append(byte: UInt8(ascii: " ")) }
         line.append(name)
         if json { line.append(#"":"#) } else { line.append(byte: UInt8(ascii: "=")) }
@@ -103,7 +103,12 @@ extension String {
     /// Whether it needs neither quotes nor escapes, as most values do not.
     fileprivate var isPlainWord: Bool {
         var text = self
-        return text.withUTF8 { !$0.isEmpty && $0.allSatisfy { $0 > 0x22 && $0 < 0x7F && $0 != 0x3D && $0 != 0x5C } }
+        return text.withUTF8 { bytes in
+            // Without a branch for each byte, so that the compiler can take many at a time.
+            var special: UInt8 = 0
+            for byte in bytes { special |= (byte &- 0x23 >= 0x5C ? 1 : 0) | (byte == 0x3D ? 1 : 0) | (byte == 0x5C ? 1 : 0) }
+            return !bytes.isEmpty && special == 0
+        }
     }
 }
 

@@ -39,8 +39,11 @@ final class AnswerNotes {
 
     /// What was found in it; nil: nobody has asked since the last piece.
     private var found: Told?
-    private var head: [UInt8] = []
-    private var tail: [UInt8] = []
+    /// The first `headBytes` of the answer, then at least its last `tailBytes`; allocated for the first answer.
+    private var memory: UnsafeMutableRawPointer?
+    private var tailCount = 0
+    /// So that the tail is not moved for each piece of a stream.
+    private static let tailRoom = tailBytes + 512
     /// Bytes of the answer.
     private(set) var bytes = 0
     /// Monotonic nanoseconds of its first piece; 0: none has come.
@@ -48,10 +51,18 @@ final class AnswerNotes {
     /// Events with some text, which is near the number of tokens.
     var pieces = 0
 
+    deinit { memory?.deallocate() }
+
+    private var head: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: memory, count: min(bytes, Self.headBytes)) }
+
+    private var tail: UnsafeRawBufferPointer {
+        let count = min(tailCount, Self.tailBytes)
+        return UnsafeRawBufferPointer(start: memory.map { $0 + Self.headBytes + tailCount - count }, count: count)
+    }
+
     /// Another answer begins.
     func begin() {
-        head.removeAll(keepingCapacity: true)
-        tail.removeAll(keepingCapacity: true)
+        tailCount = 0
         bytes = 0
         firstAt = 0
         pieces = 0
@@ -62,32 +73,36 @@ final class AnswerNotes {
     var hasAnswer: Bool { firstAt != 0 }
 
     func saw(_ part: UnsafeRawBufferPointer, now: UInt64) {
-        guard !part.isEmpty else { return }
+        guard let source = part.baseAddress, !part.isEmpty else { return }
         if firstAt == 0 { firstAt = max(now, 1) }
+        let head = memory ?? .allocate(byteCount: Self.headBytes + Self.tailRoom, alignment: 16)
+        memory = head
+        if bytes < Self.headBytes {
+            (head + bytes).copyMemory(from: source, byteCount: min(part.count, Self.headBytes - bytes))
+        }
+        let (tail, added) = (head + Self.headBytes, min(part.count, Self.tailBytes))
+        if tailCount + added > Self.tailRoom {
+            let kept = Self.tailBytes - added
+            tail.copyMemory(from: tail + tailCount - kept, byteCount: kept)
+            tailCount = kept
+        }
+        (tail + tailCount).copyMemory(from: source + part.count - added, byteCount: added)
+        tailCount += added
         bytes &+= part.count
         found = nil
-        if head.count < Self.headBytes {
-            head.append(contentsOf: UnsafeRawBufferPointer(rebasing: part.prefix(Self.headBytes - head.count)))
-        }
-        let last = UnsafeRawBufferPointer(rebasing: part.suffix(Self.tailBytes))
-        // Not at each piece of a stream: what is moved is as long as what is kept.
-        if tail.count + last.count > 2 * Self.tailBytes {
-            tail.removeFirst(max(0, tail.count + last.count - Self.tailBytes))
-        }
-        tail.append(contentsOf: last)
     }
 
     var told: Told {
         if let found { return found }
-        var told = tail.withUnsafeBytes { Self.counts(UnsafeRawBufferPointer(rebasing: $0.suffix(Self.tailBytes))) }
+        var told = Self.counts(tail)
         // Anthropic's streams tell of the prompt at their beginning.
         if told.inputTokens == nil || told.outputTokens == nil {
-            let first = head.withUnsafeBytes(Self.counts)
+            let first = Self.counts(head)
             told.inputTokens = told.inputTokens ?? first.inputTokens
             told.outputTokens = told.outputTokens ?? first.outputTokens
             told.cachedTokens = told.cachedTokens ?? first.cachedTokens
         }
-        told.finish = find { ToldMember.word("\"finish_reason\":", in: $0) ?? ToldMember.word("\"stop_reason\":", in: $0) }
+        told.finish = Self.finish(tail) ?? Self.finish(head)
         found = told
         return told
     }
@@ -107,9 +122,7 @@ final class AnswerNotes {
             cachedTokens: read ?? usage[.cachedTokens])
     }
 
-    /// What is told last counts.
-    private func find<Value>(_ look: (UnsafeRawBufferPointer) -> Value?) -> Value? {
-        tail.withUnsafeBytes { look(UnsafeRawBufferPointer(rebasing: $0.suffix(Self.tailBytes))) }
-            ?? head.withUnsafeBytes(look)
+    private static func finish(_ bytes: UnsafeRawBufferPointer) -> String? {
+        ToldMember.word("\"finish_reason\":", in: bytes) ?? ToldMember.word("\"stop_reason\":", in: bytes)
     }
 }

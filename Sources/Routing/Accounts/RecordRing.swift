@@ -27,12 +27,16 @@ package final class RecordRing: @unchecked Sendable {
 
     var isEmpty: Bool { put.load(ordering: .sequentiallyConsistent) == taken.load(ordering: .relaxed) }
 
+    /// Whether `put` would succeed. Only the event loop that owns the ring may ask.
+    var hasRoom: Bool { put.load(ordering: .relaxed) - taken.load(ordering: .acquiring) < capacity }
+
     /// Adds a record. Only the event loop that owns the ring may call this.
     ///
     /// - Returns: false if the ring is full.
-    package func put(_ record: RequestRecord) -> Bool {
+    @discardableResult
+    package func put(_ record: consuming RequestRecord) -> Bool {
+        guard hasRoom else { return false }
         let place = put.load(ordering: .relaxed)
-        guard place - taken.load(ordering: .acquiring) < capacity else { return false }
         (slots + place & (capacity - 1)).initialize(to: record)
         put.store(place + 1, ordering: .sequentiallyConsistent)
         return true
@@ -42,6 +46,7 @@ package final class RecordRing: @unchecked Sendable {
     package func take(into records: inout [RequestRecord]) {
         let end = put.load(ordering: .acquiring)
         var place = taken.load(ordering: .relaxed)
+        records.reserveCapacity(records.count + end - place)
         while place < end {
             records.append((slots + place & (capacity - 1)).move())
             place += 1

@@ -34,9 +34,9 @@ public final class RequestJournal: Sendable {
     public func bring(to reader: @escaping Reader) { state.withLock { $0.readers.append(reader) } }
 
     /// Adds the record of a request that ran on `worker`. Never blocks.
-    func put(_ record: RequestRecord, from worker: WorkerContext) {
+    func put(_ record: consuming RequestRecord, from worker: WorkerContext) {
         let ring = worker.attachment(WorkerRing.self) { WorkerRing(newRing()) }.ring
-        if !ring.put(record) { putAside(record) }
+        if ring.hasRoom { ring.put(record) } else { putAside(record) }
         wake()
     }
 

@@ -30,6 +30,7 @@ extension Router {
     }
 
     /// A request has run here: what is known of that goes with the last part of its answer, if it gave any.
+    @inline(never)
     func noteRun(of request: InferenceRequest, by model: LocalModel) {
         guard signsRecords, journal != nil, request.inFlight.notes.hasAnswer else { return }
         let told = request.inFlight.notes.told
@@ -40,6 +41,7 @@ extension Router {
     }
 
     /// A node has given an answer, or some of it.
+    @inline(never)
     func tookPart(in request: InferenceRequest, _ attempt: Attempt) {
         guard request.inFlight.notes.hasAnswer else { return }
         switch attempt {
@@ -89,28 +91,23 @@ extension Router {
             tokens: TokenCount(isEstimated: false),
             milliseconds: milliseconds(request, request.loop.now), outcome: outcome, status: status)
         if let failure { record.failedSite = receipt.failedSite(failure) }
-        guard !request.inFlight.parts.isEmpty else { return journal.put(record, from: request.worker) }
-        for (index, part) in request.inFlight.parts.enumerated() {
-            record.server = part.server
-            record.variant = variantText(part.server, routes)
-            record.tokens = part.tokens
-            record.firstTokenMilliseconds = milliseconds(request, part.firstAt)
-            record.isDirect = part.isDirect
-            record.isContinuation = part.isContinuation
-            record.run = part.run
-            record.wentOn = index < request.inFlight.parts.count - 1
-            record.outcome = record.wentOn ? .interrupted : outcome
-            // What it was given to go on with is none of the user's prompt.
-            if part.isContinuation { record.tokens.input = 0 }
-            journal.put(record, from: request.worker)
-            if record.wentOn { record.earlierServers.append(part.isDirect ? me : part.server) }
+        let parts = request.inFlight.parts
+        for index in parts.indices {
+            record.take(parts[index], variant: variantText(parts[index].server, routes))
+            record.firstTokenMilliseconds = milliseconds(request, parts[index].firstAt)
+            guard index < parts.count - 1 else { break }
+            var interrupted = record
+            (interrupted.wentOn, interrupted.outcome) = (true, .interrupted)
+            journal.put(interrupted, from: request.worker)
+            record.earlierServers.append(parts[index].isDirect ? me : parts[index].server)
         }
+        journal.put(record, from: request.worker)
     }
 
     /// A request of another node's user has run here.
+    @inline(never)
     func account(for request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
-        guard let journal, let peer = request.inFlight.peer, let part = request.inFlight.parts.last
-        else { return }
+        guard let journal, let peer = request.inFlight.peer, let part = request.inFlight.parts.last else { return }
         let outcome: RequestRecord.Outcome =
             switch attempt {
             case .answered: .answered
@@ -148,6 +145,20 @@ extension Router {
     /// From when a request came.
     private func milliseconds(_ request: InferenceRequest, _ until: UInt64) -> Int {
         Int((until &- min(request.inFlight.startedAt, until)) / 1_000_000)
+    }
+}
+
+extension RequestRecord {
+    /// Makes it the record of one node's part of the answer.
+    fileprivate mutating func take(_ part: AnswerPart, variant: String) {
+        server = part.server
+        self.variant = variant
+        tokens = part.tokens
+        isDirect = part.isDirect
+        isContinuation = part.isContinuation
+        run = part.run
+        // What it was given to go on with is none of the user's prompt.
+        if part.isContinuation { tokens.input = 0 }
     }
 }
 

@@ -28,6 +28,7 @@ struct ToldUsage {
     init(_ bytes: UnsafeRawBufferPointer) {
         var depth = 0
         var at = 0
+        guard let base = bytes.baseAddress else { return }
         while at < bytes.count {
             switch bytes[at] {
             case UInt8(ascii: "{"): depth += 1
@@ -36,13 +37,22 @@ struct ToldUsage {
                 if depth <= 0 { return }
             case UInt8(ascii: "\""):
                 let start = at + 1
-                at = start
-                while at < bytes.count, bytes[at] != UInt8(ascii: "\"") { at += bytes[at] == UInt8(ascii: "\\") ? 2 : 1 }
-                if at < bytes.count { note(start..<at, bytes) }
+                repeat {
+                    guard let quote = memchr(base + at + 1, 0x22, bytes.count - at - 1) else { return }
+                    at = UnsafeRawPointer(quote) - base
+                } while Self.isEscaped(at, bytes)
+                note(start..<at, bytes)
             default: break
             }
             at += 1
         }
+    }
+
+    /// Whether an odd number of backslashes stands before a byte in a string.
+    private static func isEscaped(_ at: Int, _ bytes: UnsafeRawBufferPointer) -> Bool {
+        var first = at
+        while bytes[first - 1] == UInt8(ascii: "\\") { first -= 1 }
+        return (at - first) % 2 == 1
     }
 
     /// Keeps the number behind a name, if both are what they should be.

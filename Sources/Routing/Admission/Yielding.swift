@@ -12,8 +12,11 @@ final class Yielding {
     private static let lookEvery: UInt64 = 200_000_000
 
     /// nil where the request is none that can come again: its client has some of the answer before the rest.
-    init?(_ request: InferenceRequest, at gate: Gate) {
-        guard request.yields, !request.isStream, !request.sink.headIsOut else { return nil }
+    static func of(_ request: InferenceRequest, at gate: Gate) -> Yielding? {
+        request.yields && !request.isStream && !request.sink.headIsOut ? Yielding(request, at: gate) : nil
+    }
+
+    private init(_ request: InferenceRequest, at gate: Gate) {
         self.gate = gate
         self.request = request
         gate.runsYieldable()

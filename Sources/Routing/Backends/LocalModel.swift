@@ -15,6 +15,7 @@ public final class InferenceServer: Sendable {
     let credential: Credential?
     /// Set where the server is a FIRST gateway.
     let gateway: FirstGateway?
+    var isGateway: Bool { if case .some = gateway { true } else { false } }
     let spoken = SpokenRoutes()
     private let learned = Locked<[String: Abilities]>([:])
     private let hasSlept = Atomic<Bool>(false)
@@ -36,7 +37,7 @@ public final class InferenceServer: Sendable {
     /// `Authorization` towards the server; nil without a key.
     var authorization: String? { credential?.authorization }
 
-    var rules: AnswerRules { gateway == nil ? .openAI : .first }
+    var rules: AnswerRules { isGateway ? .first : .openAI }
 
     func tell(_ message: String) { log(message) }
 
@@ -136,10 +137,10 @@ public final class LocalModel: Sendable {
     }
 
     public var variant: Variant { served.variant }
-    /// The same, as records share it.
     /// Whether its date has passed. Nodes that know no dates still ask for it.
     var isRetired: Bool { (served.variant.retirement?.at).map { $0 <= Router.nowSeconds } ?? false }
 
+    /// `variant` as an object that records share.
     var served: ServedVariant { current.withLock { $0 } }
 
     /// Takes what was seen of the server; true if anything changed.

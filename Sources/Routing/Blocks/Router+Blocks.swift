@@ -35,6 +35,7 @@ extension Router {
     static var nowSeconds: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
 
     /// Why an attempt came to nothing where a block, or trust withdrawn, ended it; nil where it was something else.
+    @inline(never)
     func ended(_ error: TransportError?, _ inFlight: InFlightRequest, site: String) -> RoutingFailure? {
         if let block = inFlight.block { return RoutingFailure(block, at: me) }
         guard error?.code == .revoked else { return nil }
@@ -44,6 +45,7 @@ extension Router {
     }
 
     /// The client went away, or its request was ended for it.
+    @inline(never)
     func lost(_ inFlight: InFlightRequest) -> Attempt {
         if !inFlight.isAbandoned, let failure = ended(nil, inFlight, site: me.site) { return .failed(failure) }
         return .clientGone

@@ -68,7 +68,7 @@ extension RequestNeeds {
     /// Sites in their order, where the policy is `pinned`.
     public var order: [String]? {
         get { pins?.values.order }
-        set { pinned.order = newValue }
+        set { if pins != nil || newValue != nil { pinned.order = newValue } }
     }
 
     /// Sites it may run at; nil: any.

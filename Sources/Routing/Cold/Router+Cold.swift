@@ -14,6 +14,7 @@ extension Router {
     ///
     /// - Parameter none: why it was to be had nowhere.
     /// - Returns: as `tryCandidates`.
+    @inline(never)
     func tryOnceStarted(
         _ request: InferenceRequest, _ model: String, _ none: RoutingFailure, _ progress: inout Progress,
         _ fields: (any ResponseSink, AnswerOrigin?) -> Void

@@ -22,6 +22,7 @@ final class OriginalWording {
 
 extension InferenceRequest {
     /// Puts it into words that the server of a model takes, until `restoreWording`.
+    @inline(never)
     func adapt(to model: LocalModel) throws(RoutingFailure) {
         self.model = model
         if route.isTranslated {
@@ -31,6 +32,7 @@ extension InferenceRequest {
         }
     }
 
+    @inline(never)
     func restoreWording() {
         model = nil
         guard let original else { return }
@@ -138,14 +140,11 @@ extension Router {
     /// Has a server of this node's own asked once more, in other words, where it has refused a request for its words.
     ///
     /// - Returns: nil: its answer stands, and was not read.
+    @inline(never)
     func reword(
         after status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
         fields: (any ResponseSink) -> Void
     ) async -> OwnAnswer? {
-        guard status >= 400 else {
-            if let original = request.original, !original.trial.isEmpty { request.model?.refused.learn(original.trial) }
-            return nil
-        }
         guard [400, 422, 500, 501].contains(status), server.gateway == nil, let model = request.model else { return nil }
         if request.original == nil, request.route == .chat, request.orderMessages() {
             request.original?.trial = .messageOrder

@@ -99,5 +99,5 @@ public struct HeaderForwarding: Sendable, Equatable {
 
 extension InferenceServer {
     /// A FIRST gateway belongs to another facility.
-    var party: HeaderForwarding.Party { gateway == nil ? .ownServer : .otherSite }
+    var party: HeaderForwarding.Party { isGateway ? .otherSite : .ownServer }
 }

@@ -100,7 +100,7 @@ public final class InFlightRequest {
     /// It goes to a node, or to none.
     func goes(to node: NodeID?) {
         target = node
-        guard attemptEnding != nil, ending == nil else { return }
+        guard case .some = attemptEnding, case .none = ending else { return }
         attemptEnding = nil
         cancellation.clearInterruption()
     }

@@ -4,6 +4,7 @@ extension Relay {
     /// Keeps the head back until the first bytes of the stream have come: until then another site can be tried. They are in `scratch`.
     ///
     /// - Returns: nil when they have come.
+    @inline(never)
     func holdFirstPart() async -> Attempt? {
         do throws(TransportError) {
             if let part = try await firstPart() {
@@ -40,6 +41,7 @@ extension Relay {
     /// what it would be without a stream, and another site can be tried.
     ///
     /// - Returns: nil when the stream is good so far: what was read is in `scratch`.
+    @inline(never)
     func holdFirstEvent(_ watch: StreamWatch, _ decorate: (any ResponseSink) -> Void) async -> Attempt? {
         var boundaries = EventBoundaryScanner()
         while true {

@@ -9,7 +9,7 @@ extension Relay {
             request.sink.answersWithEvents = true
             return
         }
-        if let place { try await request.sink.write(place) }
+        if let place = request.place { try await request.sink.write(place) }
     }
 
     /// Takes back the answer's head where the client does not have it.
@@ -20,6 +20,7 @@ extension Relay {
     /// A client that has the head of a stream cannot be given another answer: a refusal is told in an event, unless
     /// another site holds a longer prompt. Anything else that is no
     /// stream may be one at another site.
+    @inline(never)
     func tellRefusal() async -> Attempt {
         var body: [UInt8] = []
         do throws(TransportError) {
@@ -28,7 +29,7 @@ extension Relay {
                 body.append(contentsOf: part)
             }
         } catch { return failed(error) }
-        let goesLonger = body.withUnsafeBytes { mayGoLonger && ContextRefusal.isOne(status: source.status, $0) }
+        let goesLonger = body.withUnsafeBytes { request.mayGoLonger && ContextRefusal.isOne(status: source.status, $0) }
         if goesLonger {
             return .failed(body.withUnsafeBytes { ContextRefusal.failure(status: source.status, $0, site: site) })
         }

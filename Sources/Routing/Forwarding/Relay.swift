@@ -10,29 +10,19 @@ struct Relay<Source: AnswerSource> {
     let source: Source
     /// Site that runs the request, for the error event.
     let site: String
-    /// Nanoseconds between two pieces of the answer.
-    let stall: UInt64
-    /// Monotonic nanoseconds.
-    let deadline: UInt64
     /// Knows why an attempt was ended where a block did it.
     let router: Router
-    /// In whose words the client is told of what goes wrong.
-    let dialect: Dialect
     /// Set where it is one of this node's own.
-    var server: InferenceServer?
-    /// Set where another site may go on with a stream that breaks.
-    var answer: AnswerSoFar?
+    let server: InferenceServer?
     /// For the first byte of a stream; nil: no other than for the next.
-    var wait: FirstByteWait?
-    /// A refusal for the prompt's length is not passed on yet: another place holds more.
-    var mayGoLonger = false
-    /// Where it is kept how long the user's answers are; 0: nowhere.
-    var lengths: UInt64 = 0
-    /// What a client whose answer's head went out before a place was found is told of the place.
-    var place: String?
-    /// The client did not ask for what its stream took, and does not get it.
-    var dropsUsage = false
+    let wait: FirstByteWait?
 
+    /// Nanoseconds between two pieces of the answer.
+    var stall: UInt64 { router.timeouts.stall }
+    var deadline: UInt64 { request.deadline }
+    var dialect: Dialect { request.dialect }
+    /// The client did not ask for what its stream took, and does not get it.
+    var dropsUsage: Bool { request.usageSplice != nil }
     var loop: Loop { request.loop }
     var nextDeadline: UInt64 { min(loop.now &+ stall, deadline) }
 
@@ -41,7 +31,7 @@ struct Relay<Source: AnswerSource> {
     /// - Parameter decorate: writes our own fields into the head.
     func run(decorate: (any ResponseSink) -> Void) async -> Attempt {
         let isStream = source.status == 200 && source.isEventStream
-        if let answer, answer.hasBegun { return await relayRest(of: answer, isStream: isStream) }
+        if let answer = request.answer, answer.hasBegun { return await relayRest(of: answer, isStream: isStream) }
         if request.sink.headIsOut {
             guard isStream else { return await tellRefusal() }
         } else {
@@ -52,13 +42,14 @@ struct Relay<Source: AnswerSource> {
             request.sink.field("Cache-Control", "no-cache")
             request.sink.field("X-Accel-Buffering", "no")
         }
-        if let answer { return await relayEvents(of: answer, decorate) }
+        if let answer = request.answer { return await relayEvents(of: answer, decorate) }
         return await relayEvents(decorate)
     }
 
     // MARK: One piece
 
     /// Gathers a small answer and sends it with its head in one go; a large one is passed on as it comes.
+    @inline(never)
     private func relayBody() async -> Attempt {
         let announced = source.announcedLength
         request.inFlight.scratch.removeAll()
@@ -83,14 +74,15 @@ struct Relay<Source: AnswerSource> {
                 return failed(TransportError(.endOfStream, "it ended too early"))
             }
             source.lastHasCome()
-            if mayGoLonger, ContextRefusal.isOne(status: source.status, request.inFlight.scratch.readable) {
+            if request.mayGoLonger, ContextRefusal.isOne(status: source.status, request.inFlight.scratch.readable) {
                 let failure = ContextRefusal.failure(status: source.status, request.inFlight.scratch.readable, site: site)
                 request.inFlight.scratch.removeAll()
                 request.sink.retractAnswer()
                 return .failed(failure)
             }
-            if lengths != 0, source.status == 200, let tokens = request.inFlight.notes.told.outputTokens {
-                router.lengths.add(min(tokens, AnswerNotes.mostTokens(in: request.inFlight.scratch.count)), to: lengths)
+            if request.lengths != 0, source.status == 200, let tokens = request.inFlight.notes.told.outputTokens {
+                router.lengths.add(
+                    min(tokens, AnswerNotes.mostTokens(in: request.inFlight.scratch.count)), to: request.lengths)
             }
             request.sink.endFields(.length(request.inFlight.scratch.count))
         } else {
@@ -133,7 +125,7 @@ struct Relay<Source: AnswerSource> {
     /// A stream has come whole.
     func wrote(_ tokens: Int) {
         source.ended(tokens: tokens)
-        if lengths != 0, tokens > 0 { router.lengths.add(tokens, to: lengths) }
+        if request.lengths != 0, tokens > 0 { router.lengths.add(tokens, to: request.lengths) }
     }
 
     func finish() async -> Attempt {
@@ -143,6 +135,7 @@ struct Relay<Source: AnswerSource> {
 
     func ended(_ error: TransportError) -> RoutingFailure? { router.ended(error, request.inFlight, site: site) }
 
+    @inline(never)
     func failed(_ error: TransportError) -> Attempt {
         if request.isAbandoned { return .clientGone }
         if let failure = ended(error) { return .failed(failure) }
@@ -152,6 +145,7 @@ struct Relay<Source: AnswerSource> {
     // MARK: Events
 
     /// Passes on whole events, each as soon as it is whole; says in an event of its own when the stream breaks.
+    @inline(never)
     private func relayEvents(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
         request.inFlight.scratch.removeAll()
         var watch = StreamWatch(server?.rules ?? .openAI)
@@ -243,9 +237,12 @@ struct Relay<Source: AnswerSource> {
         }
     }
 
-    /// nil unless the client has a connection of its own.
+    /// nil unless the client has a connection of its own, and gets the events as they come.
+    @inline(never)
     private func makeForwarder() -> EventForwarder? {
-        guard let client = request.sink as? HTTPExchange else { return nil }
+        guard request.wording.rewriters.isEmpty, let client = request.sink as? HTTPExchange else { return nil }
+        // The request stays there until the stream ends, and nothing points into it now.
+        client.stream.input.shrinkToFit()
         return EventForwarder(
             to: client, notes: request.inFlight.notes, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
     }
@@ -260,6 +257,7 @@ struct Relay<Source: AnswerSource> {
     }
 
     /// Ends a broken stream.
+    @inline(never)
     private func interrupt(_ reason: String, code: String, _ observer: StreamObserver) async -> Attempt {
         request.inFlight.scratch.removeAll()
         do throws(TransportError) {

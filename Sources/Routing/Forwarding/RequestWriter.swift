@@ -32,6 +32,7 @@ enum RequestWriter {
     /// Sends head and body, or the head alone when it asks for `100 Continue`.
     ///
     /// - Returns: true if the body still waits for the peer's word.
+    @inline(never)
     static func send(
         _ request: InferenceRequest, to connection: HTTPClientConnection,
         _ destination: Destination, _ headers: HeaderForwarding
@@ -106,6 +107,7 @@ enum RequestWriter {
         }
     }
 
+    @inline(never)
     private static func start(
         _ request: InferenceRequest, _ connection: HTTPClientConnection, _ destination: Destination
     ) {
@@ -133,6 +135,7 @@ enum RequestWriter {
     }
 
     /// The client's fields that concern the receiver. Never its token, its cookies, or anything that speaks between nodes.
+    @inline(never)
     private static func copyFields(
         of client: RequestBytes, to connection: HTTPClientConnection, _ trace: RequestTrace?, _ headers: HeaderForwarding,
         _ receiver: HeaderForwarding.Party

@@ -7,6 +7,7 @@ extension Router {
     ///
     /// They come from the view as it is now, and one of them must be such that the choice would pick it first: it was not running
     /// before, or is new, or has come back. A place that turned this request away is none: it would do so again.
+    @inline(never)
     func placesNow(
         after spent: ModelRoutes, _ request: InferenceRequest, _ progress: inout Progress, now: UInt64
     ) -> ModelRoutes? {

@@ -12,21 +12,27 @@ extension Router {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         let since = request.loop.now
-        let refused = await enter(model, request, queues: queues, from: me.siteName)
+        let refused =
+            enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: me.siteName)
         request.trace?.queued(since: since, now: request.loop.now)
         if let refused { return refused }
         return await run(request, model, Slot(of: request.hasSlot ? model.gate : nil), queues: queues, fields: fields)
     }
 
-    /// Lets a request run at a model; nil when it may. Where it has a slot then (`hasSlot`), that is to be given back: make a `Slot` of it at once.
+    /// Lets a request run at a model if it need not wait. Where it has a slot then (`hasSlot`), that is to be given back: make a `Slot` of it
+    /// at once.
+    func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
+        request.hasSlot = !request.route.countsOnly
+        return !request.hasSlot || model.gate.tryEnter(request.priority, orRefuses: !queues)
+    }
+
+    /// After `enterNow` has failed: waits for a slot, or refuses. nil: the request has one.
     ///
     /// - Parameter entry: the site that it came to.
-    func enter(_ model: LocalModel, _ request: InferenceRequest, queues: Bool, from entry: String) async -> Attempt? {
+    @inline(never)
+    func queue(_ request: InferenceRequest, at model: LocalModel, _ queues: Bool, from entry: String) async -> Attempt? {
         let gate = model.gate
         let inFlight = request.inFlight
-        request.hasSlot = !request.route.countsOnly
-        guard request.hasSlot else { return nil }
-        if gate.tryEnter(request.priority, orRefuses: !queues) { return nil }
         guard queues || gate.isClosed else { return .refused(retryAfterSeconds: gate.retryAfterSeconds) }
         let admission = request.admission(at: entry)
         do throws(Gate.Refusal) {
@@ -78,6 +84,7 @@ extension Router {
     }
 
     /// Tells about how many tokens a prompt has, where its server could count them only by an answer and is busy with others.
+    @inline(never)
     private func answerEstimate(_ request: InferenceRequest, fields: (any ResponseSink) -> Void) async -> Attempt {
         await request.sink.respond(
             status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
@@ -91,7 +98,7 @@ extension Router {
         switch model.backend {
         case .server(let server):
             request.inFlight.runs(with: slot)
-            let yielding = Yielding(request, at: model.gate)
+            let yielding = Yielding.of(request, at: model.gate)
             var reported = false
             let attempt = await attempt(
                 request, server.upstream, .server(server, model: model.upstreamModel), site: me.site, peer: nil,
@@ -104,6 +111,7 @@ extension Router {
     }
 
     /// Measures how long a stream's first token takes, and how fast the others come. An answer that comes whole says nothing of that.
+    @inline(never)
     private func clock(_ request: InferenceRequest, _ model: LocalModel) -> FirstTokenClock? {
         guard request.isStream else { return nil }
         return FirstTokenClock(
@@ -111,6 +119,7 @@ extension Router {
     }
 
     /// Sends a request to another node's mesh port.
+    @inline(never)
     func send(
         _ request: InferenceRequest, model: String, to upstream: Upstream, _ candidate: Candidate,
         queues: Bool, fields: (any ResponseSink) -> Void
@@ -130,6 +139,7 @@ extension Router {
     func isOwnSite(_ candidate: Candidate) -> Bool { candidate.node.siteName == me.siteName }
 
     /// One request on one connection, and again on a fresh one if the kept one turned out closed.
+    @inline(never)
     private func attempt(
         _ request: InferenceRequest, _ upstream: Upstream, _ destination: RequestWriter.Destination,
         site: String, peer: Candidate?, load: LiveLoad?, time: FirstByteTime, queues: Bool, reported: inout Bool,
@@ -143,7 +153,7 @@ extension Router {
         var carriersLeft = upstream.isCarried ? 2 : 0
         let own: InferenceServer? = if case .server(let server, _) = destination { server } else { nil }
         while true {
-            if let failure = await prepare(own, request) { return failure }
+            if let credential = own?.credential, let failure = await prepare(credential, request) { return failure }
             let connection: HTTPClientConnection
             do throws(TransportError) {
                 connection = try await worker.pool.acquire(
@@ -175,7 +185,7 @@ extension Router {
                 } else {
                     status = try await converse(request, connection, destination, wait)
                 }
-                if let own {
+                if let own, status >= 400 {
                     let answer = await settle(
                         status, connection, own, request, shown: shown, mayRepeat: !repeated,
                         fields: fields)
@@ -187,6 +197,8 @@ extension Router {
                         continue
                     case .settled(let attempt): return attempt
                     }
+                } else if own != nil, let trial = request.original?.trial, !trial.isEmpty {
+                    request.model?.refused.learn(trial)
                 }
                 return await take(
                     status, connection, request, site: site, own: own, load: load, reported: &reported,
@@ -219,13 +231,13 @@ extension Router {
     ) async -> Attempt {
         let worker = request.worker
         if let load, note(connection, load, now: worker.loop.now) { reported = status < 300 }
-        if let early = await judge(status, connection, site: site) {
+        if status >= 400, let early = await judge(status, connection, site: site) {
             worker.pool.release(connection, for: request.cancellation)
             return early
         }
         if status == 200 { wait.wholeCame(now: worker.loop.now) }
         // A stream may go on for minutes: what the request was sent from is not needed meanwhile.
-        if connection.isEventStream, connection.stream.output.isEmpty { connection.stream.output.release() }
+        if connection.isEventStream { connection.stream.output.shrinkToFit() }
         let attempt = await relay(
             TimedAnswer(source: connection, loop: worker.loop, clock: clock, inFlight: request.inFlight),
             request, site: site, own: own, wait: wait, fields: fields)
@@ -245,28 +257,19 @@ extension Router {
         own: InferenceServer?, wait: FirstByteWait?, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         func run(_ source: some AnswerSource) async -> Attempt {
-            let relay = Relay(
-                request: request, source: source, site: site, stall: timeouts.stall, deadline: request.deadline,
-                router: self, dialect: request.dialect, server: own, answer: request.answer, wait: wait,
-                mayGoLonger: request.mayGoLonger, lengths: request.lengths, place: request.place,
-                dropsUsage: request.usageSplice != nil)
-            return await relay.run(decorate: fields)
+            await Relay(request: request, source: source, site: site, router: self, server: own, wait: wait).run(
+                decorate: fields)
         }
         request.inFlight.notes.begin()
         let delivered = request.answer?.tokensDelivered ?? 0
-        let attempt: Attempt
-        if source.status >= 400 {
-            attempt = await run(RewrittenAnswer(source, [ErrorRewriter(request.dialect)]))
-        } else if request.wording.rewriters.isEmpty {
-            attempt = await run(source)
-        } else {
-            attempt = await run(RewrittenAnswer(source, request.wording.rewriters))
-        }
+        let rewriters = source.status >= 400 ? [ErrorRewriter(request.dialect)] : request.wording.rewriters
+        let attempt = rewriters.isEmpty ? await run(source) : await run(RewrittenAnswer(source, rewriters))
         if let answer = request.answer { request.inFlight.notes.pieces = answer.tokensDelivered - delivered }
         if source.status < 300 { tookPart(in: request, attempt) }
         return attempt
     }
 
+    @inline(never)
     func failed(
         _ error: TransportError, _ site: String, _ request: InferenceRequest, isUnreached: Bool = false
     ) -> Attempt {
@@ -304,6 +307,7 @@ extension Router {
     }
 
     /// The certificate at the other end must be the node that was meant.
+    @inline(never)
     func checkPeer(_ stream: Stream, is expected: NodeID) throws(TransportError) {
         guard let found = stream.peerIdentity as? NodeID, found == expected else {
             throw TransportError(.tls, "another node answers where \(expected) was expected")
@@ -311,6 +315,7 @@ extension Router {
     }
 
     /// Takes the load that a peer's answer carries; false if it carries none.
+    @inline(never)
     func note(_ connection: HTTPClientConnection, _ load: LiveLoad, now: UInt64) -> Bool {
         guard let range = connection.head.first(named: "meshnode-load", in: connection.headBytes),
             let report = LoadReport(UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
@@ -320,6 +325,7 @@ extension Router {
     }
 
     /// Answers that are not for the client yet: refusals, and failures that another site may make good.
+    @inline(never)
     private func judge(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {
         if status == 503, let why = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[why])

@@ -3,6 +3,7 @@ import Transport
 
 extension Router {
     /// Writes down how a request ended: counters, accounts, trace and receipt.
+    @inline(never)
     func record(_ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ progress: inout Progress) {
         let isRetried = failure.map { request.isRetried?($0) == true } ?? false
         if let failure {

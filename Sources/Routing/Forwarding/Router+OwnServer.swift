@@ -13,38 +13,39 @@ extension Router {
     }
 
     /// Sees to it that there is a token for a server that wants one.
-    func prepare(_ server: InferenceServer?, _ request: InferenceRequest) async -> Attempt? {
-        guard let server, let credential = server.credential else { return nil }
+    @inline(never)
+    func prepare(_ credential: Credential, _ request: InferenceRequest) async -> Attempt? {
         await credential.prepare()
         if request.isAbandoned { return .clientGone }
-        guard server.authorization == nil else { return nil }
+        guard credential.authorization == nil else { return nil }
         return .failed(
             RoutingFailure(.unreachable, status: 502, "site \(me.site) has no token for its server just now"))
     }
 
-    /// Looks at an answer of one of this node's own servers before any of it has gone to the client.
+    /// Looks at an error of one of this node's own servers before any of it has gone to the client.
     ///
     /// - Parameters:
     ///   - shown: the `Authorization` it was sent.
     ///   - mayRepeat: the request was not repeated yet.
+    @inline(never)
     func settle(
         _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
         shown: String?,
         mayRepeat: Bool, fields: (any ResponseSink) -> Void
     ) async -> OwnAnswer {
         if let answer = await reword(after: status, connection, server, request, fields: fields) { return answer }
-        guard status >= 400, server.credential != nil || server.gateway != nil else { return .passOn }
+        guard server.credential != nil || server.isGateway else { return .passOn }
         if status == 401, let credential = server.credential {
             let body = await readError(connection)
             if mayRepeat, await credential.renew(refused: shown) { return .again }
-            if server.gateway == nil {
+            if !server.isGateway {
                 let why = "the server of site \(me.site) refuses the site's own key"
                 server.tell("\(why): \(FirstError(status: 401, body: body).message.prefix(300))")
                 return .settled(.failed(RoutingFailure(.unreachable, status: 502, why)))
             }
             return await settle(FirstError(status: status, body: body), nil, server, request, fields: fields)
         }
-        guard server.gateway != nil else { return .passOn }
+        guard server.isGateway else { return .passOn }
         let seconds = connection.head.first(.retryAfter).flatMap {
             Int(String(decoding: connection.headBytes[$0], as: UTF8.self))
         }

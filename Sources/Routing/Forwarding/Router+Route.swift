@@ -2,6 +2,9 @@ import CLinux
 import Gossip
 public import Transport
 
+// A task keeps the frames of its async functions for as long as a stream lasts, and every temporary of inlined code is part of them. So
+// what does not wait, or runs seldom, stands in functions that are `@inline(never)`.
+
 extension Router {
     /// Runs a request at the best place, and answers the client.
     ///
@@ -12,31 +15,37 @@ extension Router {
         _ request: InferenceRequest, at routes: ModelRoutes,
         fields: (any ResponseSink, AnswerOrigin?) -> Void
     ) async -> RoutingFailure? {
-        policies.apply(to: &request.needs, model: routes.id)
-        if !request.mayWait, request.needs.policy == .best { request.needs.policy = .spread }
-        let trails = request.worker.attachment(TrailPool.self) { TrailPool() }
-        var progress = Progress(trails.take())
-        progress.receipt.begin(
-            requestID: request.requestID, user: request.user, entry: me, needs: request.needs, candidates: routes.candidates,
-            at: mesh_realtime_ns(), now: request.loop.now)
-        progress.receipt.isShared = request.isShared
-        request.inFlight.begin(
-            user: request.needs.user, key: request.key, model: routes.id, startedAt: request.startedAt)
+        var progress = begin(request, at: routes)
         defer { request.inFlight.end() }
-        request.answer = answerSoFar(of: request)
-        retries.began()
         var failure = await tryCandidates(request, routes, &progress, fields)
         if let none = failure, none.kind == .noneRunning {
             failure = await tryOnceStarted(request, routes.id, none, &progress, fields)
         }
         let site = progress.receipt.tries > 0 ? progress.receipt.site : nil
         record(request, routes, failure, &progress)
-        trails.put(&progress.receipt)
+        trails(request.worker).put(&progress.receipt)
         guard let failure, failure.kind != .clientGone else { return nil }
         guard request.sink.headIsOut else { return failure }
         do throws(TransportError) { try await request.sink.say(LateFailure(failure, site: site), request.dialect) } catch {}
         return nil
     }
+
+    @inline(never)
+    private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> Progress {
+        policies.apply(to: &request.needs, model: routes.id)
+        if !request.mayWait, request.needs.policy == .best { request.needs.policy = .spread }
+        var progress = Progress(trails(request.worker).take())
+        progress.receipt.begin(
+            requestID: request.requestID, user: request.user, entry: me, needs: request.needs, candidates: routes.candidates,
+            at: mesh_realtime_ns(), now: request.loop.now)
+        progress.receipt.isShared = request.isShared
+        request.inFlight.begin(user: request.needs.user, key: request.key, model: routes.id, startedAt: request.startedAt)
+        request.answer = answerSoFar(of: request)
+        retries.began()
+        return progress
+    }
+
+    private func trails(_ worker: WorkerContext) -> TrailPool { worker.attachment(TrailPool.self) { TrailPool() } }
 
     /// What one request has been through.
     struct Progress {
@@ -60,154 +69,206 @@ extension Router {
         init(_ receipt: ReceiptTrail) { self.receipt = receipt }
     }
 
+    /// The choice of one attempt.
+    private struct Plan {
+        let index: Int
+        /// The choice would have the request wait for a slot there.
+        let choiceQueues: Bool
+        /// It does: batch lines may not.
+        let queues: Bool
+        let origin: AnswerOrigin
+        let hedge: Hedge?
+        /// Monotonic nanoseconds.
+        let began: UInt64
+
+        func origin(now: UInt64) -> AnswerOrigin { hedge?.origin(origin, now: now) ?? origin }
+    }
+
+    /// What follows an attempt.
+    private enum Next {
+        /// nil: the client was answered.
+        case end(RoutingFailure?)
+        case tryAnother
+        /// The stream broke at this candidate, and another may go on with it.
+        indirect case resume(Candidate, StreamBreak)
+    }
+
+    @inline(never)
     func tryCandidates(
-        _ request: InferenceRequest, _ routes: ModelRoutes,
-        _ progress: inout Progress,
+        _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress,
         _ fields: (any ResponseSink, AnswerOrigin?) -> Void
     ) async -> RoutingFailure? {
         var routes = routes
         let loop = request.loop
-        let random = random(request.worker)
         while true {
-            if request.isAbandoned { return RoutingFailure(.clientGone, status: 499, "the client went away") }
-            if let failure = meetBlocks(request) { return failure }
-            if loop.now >= request.deadline {
-                return progress.lastFailure ?? .deadline
-            }
-            guard
-                let step = progress.receipt.next(
-                    &progress.journey, choice, for: request.needs, now: loop.now, random: &random.generator)
-            else {
+            if let failure = obstacle(to: request, progress) { return failure }
+            guard let plan = plan(request, routes, &progress) else {
                 if let now = placesNow(after: routes, request, &progress, now: loop.now) {
                     routes = now
                     continue
                 }
-                if case .ended(let failure) = await tryDirectly(request, routes, &progress, fields) {
-                    return failure
-                }
-                return progress.lastFailure ?? explainNone(routes, request.needs)
+                if case .ended(let failure) = await tryDirectly(request, routes, &progress, fields) { return failure }
+                return progress.lastFailure ?? explainNone(routes, request)
             }
-            request.trace?.tries(progress.receipt)
-            let queues = step.queues && request.mayWait
-            let candidates = routes.candidates
-            let first = candidates[step.index]
-            if request.mayWait {
-                let due = choice.claimProbes(
-                    beside: step, of: progress.journey, candidates, for: request.needs, now: loop.now)
-                if due != 0 { probe(due, of: routes, from: request.worker) }
-            }
-            progress.receipt.tries += 1
-            progress.receipt.site = first.node.siteName
-            progress.receipt.reason = step.reason
-            let origin = AnswerOrigin(
-                site: first.node.siteName, variant: first.variantText, reason: step.reason,
-                tries: progress.receipt.tries,
-                candidates: candidates.count, ageSeconds: first.load.sample().ageSeconds(now: loop.now))
-            request.hasElsewhere = hasElsewhere(request, than: step.index, candidates, progress.journey, now: loop.now)
-            request.mayGoLonger = !progress.wentLonger && routes.mayHoldMore(than: first)
-            if request.sink.headIsOut { request.place = origin.comment }
-            let began = loop.now
-            let hedge = request.sink.headIsOut ? nil : hedge(request, step, routes, progress.journey)
-            hedge?.exchange(&progress.receipt)
-            request.hedge = hedge
-            var attempt: Attempt
-            switch routes.targets[step.index] {
+            let attempt: Attempt
+            switch routes.targets[plan.index] {
             case .local(let model):
-                request.inFlight.goes(to: nil)
-                attempt = await runHere(request, model, queues: queues) {
-                    fields($0, hedge?.origin(origin, now: loop.now) ?? origin)
-                }
+                attempt = await runHere(request, model, queues: plan.queues) { fields($0, plan.origin(now: loop.now)) }
             case .peer(let upstream):
-                attempt = await send(request, model: routes.id, to: upstream, first, queues: queues) {
-                    fields($0, hedge?.origin(origin, now: loop.now) ?? origin)
+                let candidate = routes.candidates[plan.index]
+                attempt = await send(request, model: routes.id, to: upstream, candidate, queues: plan.queues) {
+                    fields($0, plan.origin(now: loop.now))
                 }
             }
-            request.hedge = nil
-            let index = hedge?.settle(&progress, &attempt, now: loop.now) ?? step.index
-            let candidate = candidates[index]
-            progress.receipt.ended(attempt, now: loop.now)
-            switch attempt {
-            case .answered:
-                progress.receipt.outcome = "answered"
-                affinities.served(request.needs.affinity, by: candidate.tag)
-                counters.answered.increment()
-                if candidate.isLocal { counters.ranHere.increment() } else { counters.ranElsewhere.increment() }
-                return nil
-            case .interrupted(let why):
-                progress.receipt.outcome = "interrupted: \(why)"
-                // What our own operator ended says nothing against the place.
-                if request.inFlight.block == nil { blame(candidate, why, now: loop.now, began: began) }
-                counters.interrupted.increment()
-                return nil
-            case .broken(let broken):
-                if request.inFlight.block == nil { blame(candidate, broken.message, now: loop.now, began: began) }
+            switch next(after: attempt, plan, request, routes, &progress) {
+            case .end(let failure): return failure
+            case .tryAnother: continue
+            case .resume(let candidate, let broken):
                 return await carryOn(request, routes, from: candidate, broken, &progress)
-            case .clientGone:
-                if case .local(let model) = routes.targets[index] { progress.runsOn = model.outlivesClients }
-                return RoutingFailure(.clientGone, status: 499, "the client went away")
-            case .refused(let seconds):
-                progress.retryAfterSeconds = min(progress.retryAfterSeconds ?? seconds, seconds)
-                if step.queues {
-                    // Even its queue is full, or it does not wait in any: there is nothing better.
-                    progress.journey.failed(index)
-                    progress.turnedAway.append(candidate.node)
-                    progress.lastFailure = RoutingFailure(
-                        .overloaded, status: 503, "every site that serves \(routes.id) is full just now",
-                        retryAfterSeconds: progress.retryAfterSeconds)
-                    if !request.mayWait { return progress.lastFailure }
-                } else {
-                    progress.journey.refused(index)
-                    // Batches are refused where a slot is left free for others: that is no contradiction.
-                    if request.priority == .interactive { candidate.load.refused(now: loop.now) }
-                    progress.receipt.bounces += 1
-                    counters.bounces.increment()
-                }
-            case .failed(let failure):
-                if loop.now >= request.deadline {
-                    if wasSilent(candidate, request, began: began, queues: queues, now: loop.now) {
-                        blame(candidate, failure.message, now: loop.now, began: began)
-                    }
-                    return .deadline
-                }
-                // It waited in line as long as anyone may: another line would not be shorter.
-                if queues, failure.kind == .overloaded, failure.answer == nil { return failure }
-                progress.journey.failed(index, isUnreached: failure.isUnreached)
-                if failure.isUnreached { progress.unreached |= 1 << UInt64(index) }
-                if failure.isStale {
-                    progress.lastFailure = progress.lastFailure ?? failure
-                    progress.turnedAway.append(candidate.node)
-                    candidate.load.refused(now: loop.now)
-                    continue
-                }
-                progress.failed(failure)
-                if failure.kind == .contextTooShort, failure.answer != nil {
-                    // Nothing is amiss with the place: the request goes, once, where more fits in.
-                    progress.wentLonger = true
-                    progress.turnedAway.append(candidate.node)
-                    request.needs.isTooLong(for: candidate)
-                    continue
-                }
-                // It would fail likewise everywhere.
-                if failure.kind == .unsupported, failure.answer != nil { return failure }
-                // A server whose queue is full is well: the request goes elsewhere, and the next one may find room.
-                if failure.kind == .overloaded {
-                    progress.turnedAway.append(candidate.node)
-                    counters.failovers.increment()
-                    continue
-                }
-                // A site that refuses one user serves others well, and what our own operator ended says nothing against it.
-                if failure.kind.isPolicy || failure.kind == .userBlocked || failure.kind == .unsupported
-                    || failure.kind.isQuota || request.inFlight.block != nil
-                {
-                    progress.turnedAway.append(candidate.node)
-                    continue
-                }
-                blame(candidate, failure.isUnreached ? nil : failure.message, now: loop.now, began: began)
-                counters.failovers.increment()
-                // Where nothing was reached, going elsewhere is no more work for anyone.
-                if !failure.isUnreached, !retries.take(now: loop.now) { return failure }
             }
         }
+    }
+
+    /// Why no further attempt is made; nil: one may be.
+    @inline(never)
+    private func obstacle(to request: InferenceRequest, _ progress: borrowing Progress) -> RoutingFailure? {
+        if request.isAbandoned { return RoutingFailure(.clientGone, status: 499, "the client went away") }
+        if let failure = meetBlocks(request) { return failure }
+        return request.loop.now >= request.deadline ? progress.lastFailure ?? .deadline : nil
+    }
+
+    /// Chooses the next candidate, and prepares the request for it; nil: none is left.
+    @inline(never)
+    private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress) -> Plan? {
+        let (now, random) = (request.loop.now, random(request.worker))
+        let step = progress.receipt.next(&progress.journey, choice, for: request.needs, now: now, random: &random.generator)
+        guard let step else { return nil }
+        request.trace?.tries(progress.receipt)
+        let candidates = routes.candidates
+        let candidate = candidates[step.index]
+        if request.mayWait {
+            let due = choice.claimProbes(beside: step, of: progress.journey, candidates, for: request.needs, now: now)
+            if due != 0 { probe(due, of: routes, from: request.worker) }
+        }
+        let site = candidate.node.siteName
+        progress.receipt.tries += 1
+        progress.receipt.site = site
+        progress.receipt.reason = step.reason
+        let origin = AnswerOrigin(
+            site: site, variant: candidate.variantText, reason: step.reason, tries: progress.receipt.tries,
+            candidates: candidates.count, ageSeconds: candidate.load.sample().ageSeconds(now: now))
+        request.hasElsewhere = hasElsewhere(request, than: step.index, candidates, progress.journey, now: now)
+        request.mayGoLonger = !progress.wentLonger && routes.mayHoldMore(than: candidate)
+        if request.sink.headIsOut { request.place = origin.comment }
+        let hedge = request.sink.headIsOut ? nil : hedge(request, step, routes, progress.journey)
+        hedge?.exchange(&progress.receipt)
+        request.hedge = hedge
+        if case .local = routes.targets[step.index] { request.inFlight.goes(to: nil) }
+        return Plan(
+            index: step.index, choiceQueues: step.queues, queues: step.queues && request.mayWait, origin: origin,
+            hedge: hedge, began: now)
+    }
+
+    /// Records how an attempt ended, and decides what follows.
+    @inline(never)
+    private func next(
+        after attempt: Attempt, _ plan: Plan, _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress
+    ) -> Next {
+        var attempt = attempt
+        let now = request.loop.now
+        request.hedge = nil
+        let index = plan.hedge?.settle(&progress, &attempt, now: now) ?? plan.index
+        let candidate = routes.candidates[index]
+        progress.receipt.ended(attempt, now: now)
+        switch attempt {
+        case .answered:
+            progress.receipt.outcome = "answered"
+            affinities.served(request.needs.affinity, by: candidate.tag)
+            counters.answered.increment()
+            if candidate.isLocal { counters.ranHere.increment() } else { counters.ranElsewhere.increment() }
+            return .end(nil)
+        case .interrupted(let why):
+            progress.receipt.outcome = "interrupted: \(why)"
+            // What our own operator ended says nothing against the place.
+            if request.inFlight.block == nil { blame(candidate, why, now: now, began: plan.began) }
+            counters.interrupted.increment()
+            return .end(nil)
+        case .broken(let broken):
+            if request.inFlight.block == nil { blame(candidate, broken.message, now: now, began: plan.began) }
+            return .resume(candidate, broken)
+        case .clientGone:
+            if case .local(let model) = routes.targets[index] { progress.runsOn = model.outlivesClients }
+            return .end(RoutingFailure(.clientGone, status: 499, "the client went away"))
+        case .refused(let seconds):
+            progress.retryAfterSeconds = min(progress.retryAfterSeconds ?? seconds, seconds)
+            if plan.choiceQueues {
+                // Even its queue is full, or it does not wait in any: there is nothing better.
+                progress.journey.failed(index)
+                progress.turnedAway.append(candidate.node)
+                progress.lastFailure = RoutingFailure(
+                    .overloaded, status: 503, "every site that serves \(routes.id) is full just now",
+                    retryAfterSeconds: progress.retryAfterSeconds)
+                return request.mayWait ? .tryAnother : .end(progress.lastFailure)
+            }
+            progress.journey.refused(index)
+            // Batches are refused where a slot is left free for others: that is no contradiction.
+            if request.priority == .interactive { candidate.load.refused(now: now) }
+            progress.receipt.bounces += 1
+            counters.bounces.increment()
+            return .tryAnother
+        case .failed(let failure): return next(after: failure, at: index, candidate, plan, request, &progress)
+        }
+    }
+
+    /// Decides what follows a failure of which the client has seen nothing.
+    private func next(
+        after failure: RoutingFailure, at index: Int, _ candidate: Candidate, _ plan: Plan, _ request: InferenceRequest,
+        _ progress: inout Progress
+    ) -> Next {
+        let now = request.loop.now
+        if now >= request.deadline {
+            if wasSilent(candidate, request, began: plan.began, queues: plan.queues, now: now) {
+                blame(candidate, failure.message, now: now, began: plan.began)
+            }
+            return .end(.deadline)
+        }
+        // It was queued for as long as anyone may be: another queue would not be shorter.
+        if plan.queues, failure.kind == .overloaded, failure.answer == nil { return .end(failure) }
+        progress.journey.failed(index, isUnreached: failure.isUnreached)
+        if failure.isUnreached { progress.unreached |= 1 << UInt64(index) }
+        if failure.isStale {
+            progress.lastFailure = progress.lastFailure ?? failure
+            progress.turnedAway.append(candidate.node)
+            candidate.load.refused(now: now)
+            return .tryAnother
+        }
+        progress.failed(failure)
+        if failure.kind == .contextTooShort, failure.answer != nil {
+            // Nothing is wrong with the place: the request goes, once, where more fits in.
+            progress.wentLonger = true
+            progress.turnedAway.append(candidate.node)
+            request.needs.isTooLong(for: candidate)
+            return .tryAnother
+        }
+        // It would fail likewise everywhere.
+        if failure.kind == .unsupported, failure.answer != nil { return .end(failure) }
+        // A server whose queue is full is well: the request goes elsewhere, and the next one may find room.
+        if failure.kind == .overloaded {
+            progress.turnedAway.append(candidate.node)
+            counters.failovers.increment()
+            return .tryAnother
+        }
+        // A site that refuses one user serves others well, and what our own operator ended says nothing against it.
+        if failure.kind.isPolicy || failure.kind == .userBlocked || failure.kind == .unsupported || failure.kind.isQuota
+            || request.inFlight.block != nil
+        {
+            progress.turnedAway.append(candidate.node)
+            return .tryAnother
+        }
+        blame(candidate, failure.isUnreached ? nil : failure.message, now: now, began: plan.began)
+        counters.failovers.increment()
+        // Where nothing was reached, going elsewhere is no more work for anyone.
+        return failure.isUnreached || retries.take(now: now) ? .tryAnother : .end(failure)
     }
 
     /// Whether a block stands against the request as a whole: asked once it is in the registry, where later blocks find it.
@@ -233,6 +294,7 @@ extension Router {
     }
 
     /// The last resort: the endpoint of a site whose nodes cannot be reached.
+    @inline(never)
     private func tryDirectly(
         _ request: InferenceRequest, _ routes: ModelRoutes,
         _ progress: inout Progress, _ fields: (any ResponseSink, AnswerOrigin?) -> Void
@@ -281,7 +343,9 @@ extension Router {
     }
 
     /// No candidate may serve it: the most telling reason.
-    private func explainNone(_ routes: ModelRoutes, _ needs: RequestNeeds) -> RoutingFailure {
+    @inline(never)
+    private func explainNone(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure {
+        let needs = request.needs
         let exclusions = routes.candidates.compactMap { choice.exclusion(of: $0, for: needs) }
         let serving = zip(routes.candidates, exclusions).map { "\($0.node.siteName): \($1)" }.joined(separator: "; ")
         if exclusions.allSatisfy({ if case .siteNotAllowed = $0 { true } else { false } }) {

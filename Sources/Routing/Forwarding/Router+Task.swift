@@ -7,6 +7,7 @@ extension Router {
     /// Runs a request that has its slot as a task of Globus Compute.
     ///
     /// - Parameter slot: given back when the request ends; by a function that nobody can stop, when its task does.
+    @inline(never)
     func runTask(
         _ request: InferenceRequest, _ model: LocalModel, _ backend: GlobusBackend, _ slot: consuming Slot,
         fields: (any ResponseSink) -> Void

@@ -39,6 +39,7 @@ extension Router {
     /// Sends a request, and waits until it or, where that is late, a second attempt has its first byte.
     ///
     /// One task waits on both connections. The one that loses is closed, which frees its slot: whoever serves it sees its client leave.
+    @inline(never)
     func race(
         _ request: InferenceRequest, _ connection: HTTPClientConnection,
         _ destination: RequestWriter.Destination, _ wait: FirstByteWait, _ hedge: Hedge
@@ -142,6 +143,7 @@ extension Router {
     private static let dialling: UInt64 = 250_000_000
 
     /// Goes on with the second attempt alone.
+    @inline(never)
     func goOn(
         with flight: Hedge.Flight, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {

@@ -4,6 +4,7 @@ import Transport
 
 extension Router {
     /// Our word to a candidate's site on who makes a request, by the key of the link that it travels over; nil where the user or the way to sign is not known.
+    @inline(never)
     func assertion(
         of request: InferenceRequest, for candidate: Candidate, over stream: Stream
     ) -> [UInt8]? {
@@ -31,6 +32,7 @@ extension Router {
     }
 
     /// What comes of an answer in which a site refuses the user, or does not believe our word on who that is.
+    @inline(never)
     func forbidden(_ connection: HTTPClientConnection, _ why: Range<Int>, site: String) async -> RoutingFailure {
         let reason = String(decoding: connection.headBytes[why].prefix(64), as: UTF8.self)
         let status = connection.head.status

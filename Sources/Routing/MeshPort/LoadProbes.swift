@@ -13,7 +13,7 @@ extension MeshPort {
                 return await answer(exchange, 404, "no_such_model", "this node does not have that model")
             }
             await exchange.respond(
-                status: 200, contentType: "text/plain", body: Self.report(model).text.withBytes { Array($0) })
+                status: 200, contentType: "text/plain", body: Self.report(model).text.description)
         } catch { await answer(exchange, error.status, "bad_body", error.reason) }
     }
 }

@@ -14,6 +14,7 @@ extension MeshPort {
     /// let pass.
     ///
     /// - Parameter link: with the peer's federation, where that is another: its rule stands beside the model's own.
+    @inline(never)
     func admit(
         _ exchange: HTTPExchange, to model: LocalModel, from peer: NodeID, link: LinkedFederation? = nil
     ) async -> Admission {

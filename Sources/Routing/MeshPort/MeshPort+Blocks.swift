@@ -10,6 +10,7 @@ extension MeshPort {
     }
 
     /// Refuses with the block's own code, which the entry node understands.
+    @inline(never)
     func refuse(_ exchange: HTTPExchange, _ block: Block, _ model: LocalModel?) async {
         router.counters.refusals.increment()
         let failure = RoutingFailure(block, at: router.me)

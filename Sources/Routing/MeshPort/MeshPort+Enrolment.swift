@@ -2,6 +2,7 @@ import Transport
 
 extension MeshPort {
     /// Answers one who is no node yet.
+    @inline(never)
     func enrol(_ exchange: HTTPExchange, _ enrolment: any Enrolment) async {
         let address = exchange.stream.remoteAddress
         if let seconds = strangers.refuses(address?.host ?? "", now: exchange.worker.loop.now) {

@@ -3,6 +3,7 @@ import Transport
 
 extension MeshPort {
     /// A node of another federation: it may ask what it is offered, and use that; nothing else here is for it.
+    @inline(never)
     func handleLinked(_ exchange: HTTPExchange, _ peer: NodeID, of federation: String) async {
         guard let link = linked.first(where: { $0.federation == federation }) else {
             exchange.closesAfter = true

@@ -7,6 +7,7 @@ extension MeshPort {
     static let overQuota: StaticString = "over_quota"
 
     /// Has a peer's request find room in this site's quotas for peers; nodes of the site itself are none.
+    @inline(never)
     func takeQuotas(
         _ request: InferenceRequest, of user: RequestUser?, from peer: NodeID, _ exchange: HTTPExchange
     ) async throws(QuotaRefusal) -> QuotaHold? {
@@ -21,6 +22,7 @@ extension MeshPort {
     }
 
     /// Refuses before queueing, as for want of a slot: earlier versions take it for that, later ones tell their client the reason.
+    @inline(never)
     func refuse(_ exchange: HTTPExchange, _ model: LocalModel, _ refusal: QuotaRefusal) async {
         router.counters.refusals.increment()
         let body = Dialect.openAI.error(

@@ -123,6 +123,17 @@ public final class MeshPort: HTTPHandler {
             return await answer(exchange, 405, "method_not_allowed", "the mesh port takes POST only")
         }
         if let other = peer.federation { return await handleLinked(exchange, peer, of: other) }
+        if let route = exchange.withPath(Self.inferenceRoute) { return await serve(exchange, route, peer) }
+        await answerOwnRoute(exchange, peer)
+    }
+
+    private static func inferenceRoute(_ path: UnsafeRawBufferPointer) -> InferenceRoute? {
+        InferenceRoute.allCases.first { equal(path, $0.path) }
+    }
+
+    /// Answers what nodes ask each other for themselves.
+    @inline(never)
+    private func answerOwnRoute(_ exchange: HTTPExchange, _ peer: NodeID) async {
         if exchange.withPath({ Self.equal($0, Self.shortGossipPath) || Self.equal($0, Self.gossipPath) }) {
             return await exchangeGossip(exchange, peer)
         }
@@ -135,9 +146,6 @@ public final class MeshPort: HTTPHandler {
         if exchange.withPath({ Self.equal($0, Self.startPath) }) { return await start(exchange, peer) }
         if exchange.withPath({ Self.equal($0, Self.parkPath) }) { return await park(exchange, peer) }
         if exchange.withPath({ Self.equal($0, Self.carryPath) }) { return await carry(exchange, peer) }
-        for route in InferenceRoute.allCases where exchange.withPath({ Self.equal($0, route.path) }) {
-            return await serve(exchange, route, peer)
-        }
         for route in routes where exchange.withPath({ Self.equal($0, route.path) }) {
             return await answer(exchange, by: route, peer)
         }
@@ -185,6 +193,7 @@ public final class MeshPort: HTTPHandler {
     /// Decides from the head alone; only then is the body taken.
     ///
     /// - Parameter link: with the peer's federation, where that is another.
+    @inline(never)
     func serve(
         _ exchange: HTTPExchange, _ route: InferenceRoute, _ peer: NodeID, link: LinkedFederation? = nil
     ) async {
@@ -210,7 +219,7 @@ public final class MeshPort: HTTPHandler {
             return await refuse(exchange, nil, "no_such_model")
         }
         // What is not offered is not there.
-        guard link?.offers(model.variant) ?? true else { return await refuse(exchange, nil, "no_such_model") }
+        guard link?.offers(model.served.variant) ?? true else { return await refuse(exchange, nil, "no_such_model") }
         inFlight.begin(user: nil, model: model.id, from: peer, startedAt: exchange.startedAt)
         router.counters.runningForOthers.add(1, ordering: .relaxed)
         defer {
@@ -220,9 +229,7 @@ public final class MeshPort: HTTPHandler {
         guard case .admitted(let user) = await admit(exchange, to: model, from: peer, link: link) else { return }
         inFlight.isOf(user)
         if let block = meetBlocks(inFlight) { return await refuse(exchange, block, model) }
-        guard model.variant.state == .running else { return await refuse(exchange, model, "not_running") }
-        guard model.variant.policy != "local" else { return await refuse(exchange, model, "local_only") }
-        if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
+        if let reason = reasonToRefuse(model) { return await refuse(exchange, model, reason) }
         let request = told.request(
             inFlight, route, model: model.id, user: user, from: peer, startedAt: exchange.startedAt, now: worker.loop.now)
         request.trace = trace
@@ -233,7 +240,9 @@ public final class MeshPort: HTTPHandler {
         var ran = false
         defer { quotas?.settle(ran ? inFlight.tokensUsed(prompt: request.needs.promptTokens) : nil) }
         let since = worker.loop.now
-        let refused = await router.enter(model, request, queues: told.mayQueue, from: peer.siteName)
+        let refused =
+            router.enterNow(model, request, queues: told.mayQueue)
+            ? nil : await router.queue(request, at: model, told.mayQueue, from: peer.siteName)
         trace?.queued(since: since, now: worker.loop.now)
         if let refused {
             switch refused {
@@ -284,7 +293,17 @@ public final class MeshPort: HTTPHandler {
         }
     }
 
+    /// Why other nodes get nothing of a model just now; nil: they do.
+    @inline(never)
+    private func reasonToRefuse(_ model: LocalModel) -> String? {
+        let served = model.served
+        if served.variant.state != .running { return "not_running" }
+        if served.variant.policy == "local" { return "local_only" }
+        return router.view.mesh.isDraining(router.me) ? "draining" : nil
+    }
+
     /// Takes the body of a request that has its slot.
+    @inline(never)
     private func read(
         _ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest
     ) async throws(RoutingFailure) {
@@ -308,6 +327,7 @@ public final class MeshPort: HTTPHandler {
         request.needs.promptTokens = scan.estimatedPromptTokens
     }
 
+    @inline(never)
     func refuse(_ exchange: HTTPExchange, _ model: LocalModel?, _ why: String, retryAfterSeconds: Int? = nil) async {
         router.counters.refusals.increment()
         let body = #"{"error":{"message":"refused before queueing","type":"server_error","param":null,"code":"\#(why)"}}"#
@@ -318,6 +338,7 @@ public final class MeshPort: HTTPHandler {
         }
     }
 
+    @inline(never)
     func answer(
         _ exchange: HTTPExchange, _ status: Int, _ code: String, _ message: String, _ model: LocalModel? = nil,
         retryAfterSeconds: Int? = nil

@@ -118,6 +118,7 @@ struct PeerFields: Equatable {
     ///   - inFlight: begun.
     ///   - user: as it was proven; otherwise whoever the entry node says.
     ///   - startedAt: when it came, monotonic nanoseconds, as `now`.
+    @inline(never)
     func request(
         _ inFlight: InFlightRequest, _ route: InferenceRoute, model: String, user: RequestUser?, from peer: NodeID,
         startedAt: UInt64, now: UInt64

@@ -7,6 +7,7 @@ extension Router {
     /// - Parameters:
     ///   - time: what it takes there.
     ///   - queues: the request may stand in line there first.
+    @inline(never)
     func firstByteWait(
         _ request: InferenceRequest, _ time: FirstByteTime, queues: Bool, now: UInt64
     ) -> FirstByteWait {
@@ -66,6 +67,7 @@ extension Router {
     }
 
     /// What becomes of a wait that was too long.
+    @inline(never)
     func givenUp(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
         wait.givenUp(now: now)
         counters.firstBytesLate.increment()

@@ -3,6 +3,7 @@ import Transport
 /// Streams that another site may go on with: nothing is told to the client when they break.
 extension Relay {
     /// Relays the events of the site that answers first.
+    @inline(never)
     func relayEvents(of answer: AnswerSoFar, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
         request.inFlight.scratch.removeAll()
         let watch = StreamWatch(server?.rules ?? .openAI)
@@ -11,6 +12,7 @@ extension Relay {
     }
 
     /// Relays the events of a site that goes on with an answer.
+    @inline(never)
     func relayRest(of answer: AnswerSoFar, isStream: Bool) async -> Attempt {
         request.inFlight.scratch.removeAll()
         guard isStream else {
@@ -71,7 +73,7 @@ extension Relay {
     }
 
     private func finish(_ answer: AnswerSoFar) async -> Attempt {
-        if lengths != 0 { router.lengths.add(answer.tokens, to: lengths) }
+        if request.lengths != 0 { router.lengths.add(answer.tokens, to: request.lengths) }
         return await finish()
     }
 

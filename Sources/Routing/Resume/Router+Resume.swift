@@ -13,6 +13,7 @@ extension Router {
     }
 
     /// Has an answer that broke at one candidate gone on with at others; the client is told where, or that it ends.
+    @inline(never)
     func carryOn(
         _ request: InferenceRequest, _ routes: ModelRoutes,
         from origin: Candidate, _ broken: StreamBreak, _ progress: inout Progress

@@ -2,6 +2,7 @@ public import Transport
 
 extension Router {
     /// A request has come; nil: nothing is traced, and what its head says of a trace is passed on as it is.
+    @inline(never)
     public func beginTrace(_ client: RequestBytes, requestID: String, startedAt: UInt64, on worker: WorkerContext)
         -> RequestTrace?
     {
@@ -9,6 +10,7 @@ extension Router {
     }
 
     /// It is over, whatever came of it.
+    @inline(never)
     public func endTrace(
         _ trace: RequestTrace?, status: Int, isSecure: Bool, now: UInt64, requestID: String, route: InferenceRoute,
         user: String?

@@ -8,8 +8,8 @@ public enum RouteTarget: Sendable {
     case peer(Upstream)
 }
 
-/// One model name and all that can serve it: the candidates and, at the same index, where each is.
-public struct ModelRoutes: Sendable {
+/// One model name and all that can serve it: the candidates and, at the same index, where each is. An object, since every request holds it.
+public final class ModelRoutes: Sendable {
     /// The id in the catalog; the name asked for may be an alias.
     public let id: String
     public let candidates: [Candidate]

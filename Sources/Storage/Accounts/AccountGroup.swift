@@ -55,11 +55,20 @@ struct AccountGroup {
         if row.isEstimated { flags.insert(.isEstimated) }
         if row.firstTokenMilliseconds != nil { flags.insert(.hasFirstToken) }
         if row.requests == 1, row.failures == 0 { flags.insert(.isOne) }
-        let texts: Texts = [
-            row.user, row.subject, row.key ?? "", row.project ?? "", row.model, row.variant, row.route, row.outcome,
-        ]
         var changes: UInt8 = 0
-        for index in texts.indices where texts[index] != self.texts[index] { changes |= 1 << UInt8(index) }
+        func note(_ text: String, at index: Int) {
+            guard text != texts[index] else { return }
+            texts[index] = text
+            changes |= 1 << UInt8(index)
+        }
+        note(row.user, at: 0)
+        note(row.subject, at: 1)
+        note(row.key ?? "", at: 2)
+        note(row.project ?? "", at: 3)
+        note(row.model, at: 4)
+        note(row.variant, at: 5)
+        note(row.route, at: 6)
+        note(row.outcome, at: 7)
         bytes.append(flags.rawValue)
         bytes.append(changes)
         for index in texts.indices where changes & 1 << UInt8(index) != 0 { bytes.append(packed: texts[index]) }
@@ -76,7 +85,6 @@ struct AccountGroup {
         bytes.append(packed: UInt64(clamping: row.milliseconds))
         bytes.append(packed: UInt64(clamping: row.status))
         if let milliseconds = row.firstTokenMilliseconds { bytes.append(packed: UInt64(clamping: milliseconds)) }
-        self.texts = texts
         lastAt = row.at
         since = min(since, row.at)
         until = max(until, row.at)
@@ -131,56 +139,5 @@ struct AccountGroup {
 
         /// A number as `AccountShelf.bounded` allows it: no sum of them overflows.
         private mutating func count() -> Int? { packed.number().map { Int(AccountShelf.bounded(Int(clamping: $0))) } }
-    }
-}
-
-/// A request's id as this program makes them: `req_` and 32 hexadecimal digits, of which 12 are the milliseconds since 1970.
-struct RequestNumber: Equatable {
-    var high: UInt64
-    var low: UInt64
-
-    var milliseconds: UInt64 { high >> 16 }
-
-    init(high: UInt64, low: UInt64) {
-        self.high = high
-        self.low = low
-    }
-
-    /// nil: another program made it.
-    init?(_ text: String) {
-        var text = text
-        let number: RequestNumber? = text.withUTF8 { bytes in
-            guard bytes.count == 36, bytes.starts(with: "req_".utf8) else { return nil }
-            guard let high = Self.word(bytes.extracting(4..<20)), let low = Self.word(bytes.extracting(20..<36)) else {
-                return nil
-            }
-            return RequestNumber(high: high, low: low)
-        }
-        guard let number else { return nil }
-        self = number
-    }
-
-    /// The value of 16 hexadecimal digits in lower case.
-    private static func word(_ digits: UnsafeBufferPointer<UInt8>) -> UInt64? {
-        var word: UInt64 = 0
-        for digit in digits {
-            // Without a branch on digit or letter, which nothing could predict.
-            let value = digit & 15 &+ 9 &* (digit &>> 6)
-            guard value < 16, digit == 48 &+ value &+ 39 &* ((value &+ 6) &>> 4) else { return nil }
-            word = word &<< 4 | UInt64(value)
-        }
-        return word
-    }
-
-    var text: String {
-        String(unsafeUninitializedCapacity: 36) { buffer in
-            for (index, byte) in "req_".utf8.enumerated() { buffer[index] = byte }
-            for index in 0..<32 {
-                let word = index < 16 ? high : low
-                let digit = UInt8(truncatingIfNeeded: word >> UInt64(60 - index % 16 * 4)) & 15
-                buffer[4 + index] = digit < 10 ? 48 + digit : 87 + digit
-            }
-            return 36
-        }
     }
 }

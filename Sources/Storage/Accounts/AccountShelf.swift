@@ -114,6 +114,7 @@ public actor AccountShelf {
         guard !rows.isEmpty else { return }
         var newest = try AccountGroups.newest(database)
         var insert = RowWriter(try database.statement(insertion))
+        var last = (user: "", institution: "")
         for row in rows {
             newest += 1
             let server = row.server ?? ""
@@ -121,7 +122,9 @@ public actor AccountShelf {
                 (row.entry == me ? AccountScope.entered.bit : 0) | (server == me ? AccountScope.served.bit : 0)
             // Only what two nodes of one federation had part in is compared.
             let isShared =
-                row.entry != server && !server.isEmpty && !row.isDirect && !row.entry.contains(":") && !server.contains(":")
+                row.entry != server && !server.isEmpty && !row.isDirect && !row.entry.utf8.contains(UInt8(ascii: ":"))
+                && !server.utf8.contains(UInt8(ascii: ":"))
+            if row.user != last.user { last = (row.user, row.institution) }
             insert.bind(1, row.requestID)
             insert.bind(2, row.entry)
             insert.bind(3, server)
@@ -129,7 +132,7 @@ public actor AccountShelf {
             try insert.bind(5, Int64(clamping: row.at))
             insert.bind(6, row.user)
             insert.bind(7, row.subject)
-            insert.bind(8, row.institution)
+            insert.bind(8, last.institution)
             insert.bind(9, row.key ?? "")
             insert.bind(10, row.project ?? "")
             insert.bind(11, row.model)

@@ -1,4 +1,5 @@
 /// Compares with a text in lower case, ASCII letters folded.
+@inlinable
 public func equalsFolded(_ bytes: UnsafeRawBufferPointer, _ lowercased: StaticString) -> Bool {
     bytes.count == lowercased.utf8CodeUnitCount && beginsFolded(bytes, lowercased)
 }

@@ -33,6 +33,7 @@ extension HTTPExchange {
         stream.output.append("\r\n")
     }
 
+    @_disfavoredOverload
     public func field(_ name: StaticString, _ value: String) {
         var value = value
         value.withUTF8 { field(name, UnsafeRawBufferPointer($0)) }

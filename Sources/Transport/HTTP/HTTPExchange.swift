@@ -85,8 +85,8 @@ public final class HTTPExchange {
             if let first = target.first, first != UInt8(ascii: "/"), first != UInt8(ascii: "*") {
                 target = Self.afterAuthority(target)
             }
-            let end = target.firstIndex(of: UInt8(ascii: "?")) ?? target.count
-            return body(UnsafeRawBufferPointer(rebasing: target[..<end]))
+            guard let start = target.baseAddress, let mark = memchr(start, 0x3F, target.count) else { return body(target) }
+            return body(UnsafeRawBufferPointer(start: start, count: UnsafeRawPointer(mark) - start))
         }
     }
 

@@ -73,15 +73,6 @@ enum EightBytes {
         return false
     }
 
-    /// The high bit of each byte at which a JSON string is no longer plain ASCII: a quote, a backslash, a control, or a
-    /// byte from 0x80. Bytes above the first one found may be marked wrongly.
-    @inline(__always)
-    static func endsPlainText(_ word: UInt64) -> UInt64 {
-        let quote = word ^ ones &* 0x22, backslash = word ^ ones &* 0x5C
-        // One mask at the end for all four questions.
-        return ((quote &- ones) & ~quote | (backslash &- ones) & ~backslash | (word &- ones &* 0x20) & ~word | word) & highs
-    }
-
     /// The high bit of each byte that is no ASCII letter and no hyphen; exact in every byte.
     @inline(__always)
     static func notLetterOrHyphen(_ word: UInt64) -> UInt64 {
@@ -89,6 +80,24 @@ enum EightBytes {
         let letters = (lowered &+ ones &* (0x80 - 0x61)) & ~(lowered &+ ones &* (0x7F - 0x7A))
         let hyphens = ~(((word ^ ones &* 0x2D) & ~highs) &+ ones &* 0x7F)
         return ~(letters | hyphens) & highs | word & highs
+    }
+}
+
+/// Sixteen bytes in one vector register.
+enum SixteenBytes {
+    /// How many of them come before the first at which a JSON string is no longer plain ASCII: a quote, a backslash, a control, or a
+    /// byte from 0x80.
+    @inline(__always)
+    static func countPlainText(_ pointer: UnsafePointer<UInt8>) -> Int {
+        typealias Bytes = SIMD16<Int8>
+        let bytes = UnsafeRawPointer(pointer).loadUnaligned(as: Bytes.self)
+        // Bytes from 0x80 are negative.
+        let stops =
+            (bytes .== Bytes(repeating: 0x22)) .| (bytes .== Bytes(repeating: 0x5C)) .| (bytes .< Bytes(repeating: 0x20))
+        let words = unsafeBitCast(stops, to: SIMD2<UInt64>.self)
+        let (low, high) = (UInt64(littleEndian: words.x), UInt64(littleEndian: words.y))
+        if low | high == 0 { return 16 }
+        return low != 0 ? low.trailingZeroBitCount &>> 3 : 8 &+ high.trailingZeroBitCount &>> 3
     }
 }
 

@@ -37,7 +37,7 @@ public struct HTTPHead: ~Copyable {
 
     public init(_ kind: Kind) {
         self.kind = kind
-        fields.reserveCapacity(32)
+        fields.reserveCapacity(16)
     }
 
     /// Whether the connection may carry another message, by version and Connection field (RFC 9112 §9.3). That a response

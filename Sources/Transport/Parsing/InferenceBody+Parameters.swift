@@ -1,3 +1,5 @@
+import Glibc
+
 extension InferenceBody {
     /// Members in which users write what they ask, name themselves, or say how the answer is to be sent: no parameters of the answer.
     /// `docs/provenance.md` lists them for those who compute a record's digest again.
@@ -66,7 +68,11 @@ extension InferenceBody {
 
     private static func isParameter(_ walker: JSONWalker, _ key: Range<Int>, _ body: UnsafeRawBufferPointer) -> Bool {
         // Written with escapes it may be one of them too.
-        guard !body[key].contains(0x5C) else { return !notParameters.contains(JSONScanner.text(body, in: key)) }
-        return key.count >= 32 || !notParametersByLength[key.count].contains { walker.isWord(key, $0) }
+        guard memchr(walker.pointer + key.lowerBound, 0x5C, key.count) == nil else {
+            return !notParameters.contains(JSONScanner.text(body, in: key))
+        }
+        let first = walker.pointer[key.lowerBound]
+        return key.count >= 32
+            || !notParametersByLength[key.count].contains { $0.utf8Start[0] == first && walker.isWord(key, $0) }
     }
 }

@@ -7,19 +7,10 @@ extension JSONWalker {
         at &+= 1
         let start = at
         while true {
-            // Sixteen, then eight bytes at a time while none is a quote, a backslash, a control or outside ASCII.
             while at &+ 16 <= end {
-                let first = EightBytes.load(pointer + at), second = EightBytes.load(pointer + at + 8)
-                if EightBytes.endsPlainText(first) | EightBytes.endsPlainText(second) != 0 { break }
-                at &+= 16
-            }
-            while at &+ 8 <= end {
-                let stops = EightBytes.endsPlainText(EightBytes.load(pointer + at))
-                if stops != 0 {
-                    at &+= stops.trailingZeroBitCount &>> 3
-                    break
-                }
-                at &+= 8
+                let plain = SixteenBytes.countPlainText(pointer + at)
+                at &+= plain
+                if plain < 16 { break }
             }
             guard at < end else { throw fail("the JSON ends inside a string") }
             let byte = pointer[at]

@@ -71,7 +71,17 @@ public struct ByteBuffer: ~Copyable {
     /// Gives an empty buffer's block back to its thread. One that has grown keeps its memory, since it is likely to need that much again.
     @inline(__always)
     public mutating func releaseBlock() {
-        if isEmpty, capacity == BlockCache.blockBytes { release() }
+        if isEmpty, capacity <= BlockCache.blockBytes { release() }
+    }
+
+    /// Keeps only as much memory as the bytes need, for a buffer that will hold them for long. They move.
+    public mutating func shrinkToFit() {
+        guard let held = base, count <= capacity / 2 else { return }
+        guard !isEmpty else { return release() }
+        let smaller = UnsafeMutableRawPointer.allocate(byteCount: count, alignment: 16)
+        memcpy(smaller, held + start, count)
+        Self.free(held, capacity: capacity)
+        (base, start, end, capacity) = (smaller, 0, count, count)
     }
 
     private mutating func empty() {
@@ -119,6 +129,8 @@ public struct ByteBuffer: ~Copyable {
         bytes.withUnsafeBytes { append($0) }
     }
 
+    /// Disfavored, so that a literal is a `StaticString`, which is copied by a few instructions.
+    @_disfavoredOverload
     public mutating func append(_ text: String) {
         var text = text
         text.withUTF8 { append(UnsafeRawBufferPointer($0)) }

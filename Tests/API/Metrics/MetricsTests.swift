@@ -43,9 +43,9 @@ struct MetricsTests {
     @Test("A request counts where it came to and where it ran")
     func sides() {
         let metrics = ModelMetrics(me: Self.me)
-        metrics.take(account("home"))
-        metrics.take(account("away", server: Self.other))
-        metrics.take(account("theirs", entry: Self.other))
+        metrics.take([account("home")])
+        metrics.take([account("away", server: Self.other)])
+        metrics.take([account("theirs", entry: Self.other)])
         let lines = lines(metrics)
         let entered = "meshnode_inference_requests_total"
         #expect(lines.contains("\(entered){model=\"home\",site=\"a\",outcome=\"answered\"} 1"))
@@ -66,8 +66,8 @@ struct MetricsTests {
         first.outcome = .interrupted
         var second = account("m", server: Self.other)
         second.isContinuation = true
-        metrics.take(first)
-        metrics.take(second)
+        metrics.take([first])
+        metrics.take([second])
         let requests = lines(metrics).filter { $0.hasPrefix("meshnode_inference_requests_total{") }
         #expect(requests == ["meshnode_inference_requests_total{model=\"m\",site=\"b\",outcome=\"answered\"} 1"])
         let output = lines(metrics).filter { $0.hasPrefix("meshnode_output_tokens_total{") }
@@ -77,7 +77,7 @@ struct MetricsTests {
     @Test("However many models other sites name, there are so many series")
     func limit() {
         let metrics = ModelMetrics(me: Self.me)
-        for number in 0..<1000 { metrics.take(account("m\(number)", server: Self.other)) }
+        for number in 0..<1000 { metrics.take([account("m\(number)", server: Self.other)]) }
         let requests = lines(metrics).filter { $0.hasPrefix("meshnode_inference_requests_total{") }
         #expect(requests.count == ModelMetrics.namesAllowed + 1)
         let others = 1000 - ModelMetrics.namesAllowed
