@@ -1,15 +1,22 @@
 """Nodes that were off for long, whose clock is wrong, or that nobody can call."""
 
 import contextlib
+import http.client
+import json
 import os
 import pathlib
+import signal
 import subprocess
+import time
 
 import pytest
 from harness import PROGRAM, run
 from joining import Wire, inference
 from processes import wait_for
 from sites import DAY, SECONDS, Site
+
+# For so long after its start a node waits for other nodes.
+FIRST_VIEW_SECONDS = 5
 
 
 @pytest.fixture(scope="module")
@@ -113,8 +120,29 @@ def test_the_first_requests_after_a_start_are_answered(home: Site, member: Site)
 def test_a_site_that_has_not_answered_yet_is_no_404(home: Site, member: Site):
     home.stop()
     assert member.start().chat("m@member").status_code == 200
-    for answer in (member.client.get("/v1/models/m@home"), member.chat("m@home")):
+    answers = [member.client.get("/v1/models/m@home"), member.chat("m@home")]
+    member.client.headers["Mesh-Site"] = "home"
+    for answer in [*answers, member.chat("m")]:
         assert answer.status_code == 503 and "retry-after" in answer.headers
+
+
+def test_requests_wait_for_the_first_view(home: Site, member: Site):
+    def send(method: str, path: str, body: str | None = None) -> http.client.HTTPConnection:
+        connection = http.client.HTTPConnection(member.api.removeprefix("http://"), timeout=SECONDS)
+        connection.request(method, path, body, {"Authorization": f"Bearer {member.token}", "Mesh-Site": "home"})
+        return connection
+
+    home.process.send_signal(signal.SIGSTOP)
+    began = time.monotonic()
+    member.start().await_model("m")
+    listing = send("GET", "/v1/models")
+    chat = send("POST", "/v1/completions", json.dumps({"model": "m", "prompt": "Hello.", "max_tokens": 2}))
+    ready = member.client.get("/readyz")
+    home.process.send_signal(signal.SIGCONT)
+    sites = {site["site"] for site in json.load(listing.getresponse())["data"][0]["sites"]}
+    seen = ready.status_code, sites, chat.getresponse().status
+    # On a busy machine the node may have stopped waiting, as it should.
+    assert seen == (503, {"home", "member"}, 200) or time.monotonic() - began > FIRST_VIEW_SECONDS
 
 
 def test_invite_finds_the_founders_token_and_warns_of_loopback(tmp_path: pathlib.Path, home: Site):

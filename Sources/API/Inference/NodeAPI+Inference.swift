@@ -20,7 +20,7 @@ extension NodeAPI {
         guard !body.isEmpty else {
             throw APIError(400, code: "empty_body", "the request has no body; it takes a JSON object with a \"model\"")
         }
-        if control.awaitsFirstView { await awaitFirstView(call, route, body) }
+        if control.awaitsFirstView { await awaitFirstView(call, route, body, sites: draft.needs.sites) }
         try await prepare(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
         // By whatever path it came.
         if route == .responses { try await prepareResponse(call, &draft, body) }
@@ -83,6 +83,7 @@ extension NodeAPI {
         do throws(UnmetDemand) { try route.check(scan) } catch { throw APIError(error) }
         let name = JSONScanner.text(bytes, in: modelRange)
         let routes = try resolve(name, &needs, for: call)
+        if needs.sites != nil { try refuseUnheardSites(routes, needs.sites) }
         needs.model = routes.id
         needs.capabilities = route.capability.union(capabilities(scan))
         if scan.hasImages, !routes.candidates.contains(where: { $0.able.contains(.images) }) {
@@ -134,13 +135,13 @@ extension NodeAPI {
 
     /// Holds a request for a model that this node does not know until it has heard what the others have.
     @inline(never)
-    private func awaitFirstView(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>) async {
+    private func awaitFirstView(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>, sites: [String]?) async {
         let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
         guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
         let name = JSONScanner.text(bytes, in: range)
         let ownSite = "@\(router.me.site)"
         let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name
-        while control.awaitsFirstView, currentRoutes(of: model) == nil {
+        while control.awaitsFirstView, currentRoutes(of: model)?.isOffered(at: sites) != true {
             await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
         }
     }

@@ -7,6 +7,7 @@ extension NodeAPI {
     func listModels(_ call: HTTPCall) async throws(APIError) {
         var needs = RequestNeeds(model: "")
         try admit(call.caller, &needs)
+        await awaitFirstView(on: call.exchange.worker.loop)
         let view = router.view
         guard let showsAll = Bool(call.exchange.query("all") ?? "false") else {
             throw APIError(400, code: "invalid_parameter", parameter: "all", "all takes true or false")
