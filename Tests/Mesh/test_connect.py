@@ -227,6 +227,19 @@ def test_the_port_is_kept_unless_somebody_has_taken_it(sites: Mesh, user: User):
         assert first.url not in configured() and first.key not in configured()
 
 
+def test_it_follows_a_port_change_on_a_machine_with_the_same_home(local: Local):
+    shared = local.user.home / ".config/meshnode/connect.json"
+    # While the port is held here, it cannot follow.
+    with socket.create_server(("127.0.0.1", 0)) as holder:
+        port = holder.getsockname()[1]
+        shared.write_text(json.dumps({"port": port, "key": "mlocal_new", "clientFiles": []}))
+        assert local.status()["url"] == local.url
+    url = f"http://127.0.0.1:{port}"
+    wait_for("the new address", lambda: local.status()["url"] == url, SECONDS)
+    assert httpx.get(f"{url}/v1/models", headers={"Authorization": "Bearer mlocal_new"}, timeout=SECONDS).is_success
+    assert local.chat().status_code == 401
+
+
 def test_the_login_is_renewed_until_it_ends(tmp_path: pathlib.Path, user: User, monkeypatch: pytest.MonkeyPatch):
     world, laptop = Clock(tmp_path, name="world"), Clock(tmp_path, name="laptop")
     user.environment |= laptop.environment

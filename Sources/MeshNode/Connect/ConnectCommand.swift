@@ -34,7 +34,20 @@ enum ConnectCommand {
             return await worker.run { await connector.status(on: $0) }
         }
         try announce(address, status, invocation, files)
-        withExtendedLifetime(lock) { while Signals.wait() == SIGCHLD {} }
+        withExtendedLifetime(lock) { followAddress(files, connector) }
+    }
+
+    /// A shared file system does not report what another machine writes, so the file is read this often.
+    private static let followMilliseconds = 3000
+
+    /// Runs until a signal ends the process. An old port stays open, so that no other user gets what running tools send there.
+    private static func followAddress(_ files: ConnectFiles, _ connector: Connector) {
+        while (Signals.wait(milliseconds: followMilliseconds) ?? SIGCHLD) == SIGCHLD {
+            guard let (address, socket) = files.follow(from: connector.address) else { continue }
+            connector.address = address
+            Blocking.run { await connector.worker.serve(socket, HTTPService(handler: connector)) }
+            Output.note("another machine has changed the port and the key: now at \(address.url); restart your tools")
+        }
     }
 
     /// Without its roots it would start, and could use no HTTPS node.

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import Glibc
 import Transport
 import Trust
 
@@ -12,6 +13,10 @@ struct LocalAddress: Codable, Sendable {
 
     var url: String { "http://127.0.0.1:\(port)" }
     var socket: SocketAddress { SocketAddress(bytes: [127, 0, 0, 1], port: port) }
+    /// Whether another user listens on the port.
+    var isForeign: Bool { SocketOwner.isForeign(socket, remote: SocketAddress(bytes: [127, 0, 0, 1], port: 0)) }
+
+    func isSame(as other: LocalAddress) -> Bool { port == other.port && key == other.key }
 }
 
 /// What `meshnode connect` remembers of a federation, so that it starts while the first node is away.
@@ -42,10 +47,18 @@ struct ConnectFiles: Sendable {
 
     /// The address of the user's running process.
     var running: LocalAddress? {
-        guard isLocked, let address,
-            !SocketOwner.isForeign(address.socket, remote: SocketAddress(bytes: [127, 0, 0, 1], port: 0))
-        else { return nil }
+        guard isLocked, let address = addressHere ?? address, !address.isForeign else { return nil }
         return address
+    }
+
+    /// Where this machine's process listens. Another machine may have changed the shared address since.
+    private var addressHere: LocalAddress? { read(ofThisMachine("address")) }
+
+    /// On a full disk the shared address stands in for it.
+    private func recordHere(_ address: LocalAddress) {
+        guard addressHere?.isSame(as: address) != true else { return }
+        let path = ofThisMachine("address")
+        if (try? write(encode(address), to: path)) == nil { unlink(path) }
     }
 
     private func read<Value: Decodable>(_ path: String) -> Value? {
@@ -65,11 +78,15 @@ struct ConnectFiles: Sendable {
     /// Listens on the user's port. If somebody else has it, who may have been sent the key, takes a new port and a new key.
     func listen() throws(CommandFailure) -> (LocalAddress, ListeningSocket) {
         let old = address
-        if let old, let socket = try? ListeningSocket.bind(old.socket, count: 1) { return (old, socket) }
+        if let old, let socket = bind(old) { return (old, socket) }
         for _ in 0..<100 {
             let new = LocalAddress(clientFiles: old?.clientFiles ?? [])
             guard let socket = try? ListeningSocket.bind(new.socket, count: 1) else { continue }
-            try write(encode(new), to: addressFile)
+            do { try write(encode(new), to: addressFile) } catch {
+                socket.close()
+                throw error
+            }
+            recordHere(new)
             if let old {
                 Output.note(
                     "another program holds port \(old.port): taking port \(new.port) and a new key; restart your tools")
@@ -78,6 +95,22 @@ struct ConnectFiles: Sendable {
             return (new, socket)
         }
         throw CommandFailure(exitCode: 1, message: "no free port was found on 127.0.0.1")
+    }
+
+    /// Listens on the shared address if another machine has changed it: the user's tools on this one have it too.
+    ///
+    /// - Returns: nil if it is unchanged, or cannot be taken just now.
+    func follow(from current: LocalAddress) -> (LocalAddress, ListeningSocket)? {
+        guard let shared = address, !shared.isSame(as: current) else { return nil }
+        if let socket = bind(shared) { return (shared, socket) }
+        // Two processes of this user on one network must not drive each other from port to port.
+        return shared.isForeign ? try? listen() : nil
+    }
+
+    private func bind(_ address: LocalAddress) -> ListeningSocket? {
+        guard let socket = try? ListeningSocket.bind(address.socket, count: 1) else { return nil }
+        recordHere(address)
+        return socket
     }
 
     private func update(_ path: String, from old: LocalAddress, to new: LocalAddress) {

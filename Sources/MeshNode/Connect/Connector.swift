@@ -44,7 +44,7 @@ final class Connector: HTTPHandler {
     let federation: KnownFederation
     let tokens: ConnectTokens
     let log = Logger(level: .info, json: false, source: "connect")
-    private let address: LocalAddress
+    private let currentAddress: Locked<LocalAddress>
     private let files: ConnectFiles
     private let recent = Locked<[ConnectStatus.Request]>([])
 
@@ -56,11 +56,16 @@ final class Connector: HTTPHandler {
         _ address: LocalAddress, _ federation: KnownFederation, _ tokens: ConnectTokens, _ files: ConnectFiles,
         on worker: Worker
     ) {
-        self.address = address
+        currentAddress = Locked(address)
         self.federation = federation
         self.tokens = tokens
         self.files = files
         self.worker = worker
+    }
+
+    var address: LocalAddress {
+        get { currentAddress.withLock { $0 } }
+        set { currentAddress.withLock { $0 = newValue } }
     }
 
     func chooser(on context: WorkerContext) -> NodeChooser {
@@ -109,7 +114,9 @@ final class Connector: HTTPHandler {
     /// The key keeps web pages out, and the socket's owner other users who have seen the key.
     private func admit(_ exchange: HTTPExchange) throws(APIError) {
         if exchange.attachment == nil {
-            guard let client = exchange.stream.remoteAddress, !SocketOwner.isForeign(client, remote: address.socket) else {
+            guard let client = exchange.stream.remoteAddress, let own = exchange.stream.localAddress,
+                !SocketOwner.isForeign(client, remote: own)
+            else {
                 exchange.closesAfter = true
                 throw APIError(
                     403, type: "permission_error", code: "other_user", "this port is another user's: run meshnode connect")

@@ -26,11 +26,16 @@ enum SetupCommand {
             if let local { (local.key, "that of meshnode connect") } else {
                 try keys.ready(for: user, now: Int64(time(nil)))
             }
-        if var local {
+        if let local {
+            var shared = files.address ?? local
+            guard shared.isSame(as: local) else {
+                throw CommandFailure(
+                    exitCode: 1, message: "meshnode connect is moving to port \(shared.port): try again in a few seconds")
+            }
             try keys.store(key)
-            local.clientFiles = Set(local.clientFiles + [keys.path] + client.files(with: target, key: key).map(\.path))
+            shared.clientFiles = Set(shared.clientFiles + [keys.path] + client.files(with: target, key: key).map(\.path))
                 .sorted()
-            try files.write(encode(local), to: files.addressFile)
+            try files.write(encode(shared), to: files.addressFile)
         }
         Output.write("key: \(about); kept in \(keys.path)\n")
         target.key = key
