@@ -44,7 +44,7 @@ def key_secret(made: dict) -> bytes:
 def tell(configuration: pathlib.Path, statements: list[str]) -> None:
     """Lays what the federation's operator said where the node reads it at its start."""
     state = pathlib.Path(json.loads(configuration.read_text())["stateDirectory"])
-    (state / "statements.jws").write_text("".join(f"{statement}\n" for statement in statements))
+    (state / "statements.jws").write_text("\n".join(statements) + "\n")
 
 
 @contextlib.contextmanager

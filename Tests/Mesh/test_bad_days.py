@@ -144,9 +144,11 @@ def test_an_empty_database_is_damaged(place: Place):
     with place.running():
         place.chat()
     emptied = list(place.state.glob("*.db"))
-    for path in emptied:
-        os.truncate(path, 0)
+    assert "damaged" not in place.log()
+    for path in [*emptied, place.state / "statements.jws"]:
+        path.write_bytes(b"")
     with place.running():
+        wait_for("the log says so", lambda: "statements.jws is damaged" in place.log(), SECONDS)
         assert place.ask("/mesh/health").json()["nodes"][0]["isolated"]
     assert len(emptied) > 4 and all(list(place.state.glob(f"{path.name}.damaged-*")) for path in emptied)
 

@@ -18,6 +18,10 @@ struct StatementStore: Sendable {
 
     /// Puts what is stored into the ledger. What does not hold any more is left out; a damaged line costs that line.
     func load(into ledger: TrustLedger, now: Int64) {
+        var status = stat()
+        if stat(path, &status) == 0, status.st_size == 0 {
+            log.warning("\(path) is damaged: it has 0 bytes. Revocations are unknown until peers bring them again")
+        }
         var refused = 0
         for token in tokens() {
             do throws(StatementRefusal) {
@@ -36,8 +40,13 @@ struct StatementStore: Sendable {
         let others = held.map(\.token).filter { !current.contains($0) }
         let all = bundles.suffix(Self.bundlesKept - 1) + current + others
         do throws(TrustError) {
-            try PublicFile.write(path, Array(all.map { $0 + [newline] }.joined()))
+            try PublicFile.write(path, Self.content(Array(all)))
         } catch { log.error("what the federation's operator said could not be stored: \(error)") }
+    }
+
+    /// The bytes of a file with these statements. There is at least a line end, since a file of 0 bytes is damage.
+    static func content(_ tokens: [[UInt8]]) -> [UInt8] {
+        Array(tokens.joined(separator: [UInt8(ascii: "\n")])) + [UInt8(ascii: "\n")]
     }
 
     private let newline = UInt8(ascii: "\n")

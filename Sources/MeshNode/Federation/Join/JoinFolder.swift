@@ -49,7 +49,7 @@ struct JoinFolder {
         guard let leaf = chain.first else { throw TrustError(.unusableCertificate, "no certificate was given") }
         try SecretFile.makeDirectory(stateDirectory)
         try PublicFile.write(rootsFile, ledger.bundle.roots.flatMap(\.pem))
-        try PublicFile.write(statementsFile, ledger.held.flatMap { $0.token + [UInt8(ascii: "\n")] })
+        try PublicFile.write(statementsFile, StatementStore.content(ledger.held.map(\.token)))
         try leaf.write(pemFile: certificateFile, issuers: Array(chain.dropFirst()))
     }
 
