@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import time
@@ -65,6 +66,26 @@ def test_a_node_that_was_revoked_while_off_is_refused(home: Site, member: Site):
     home.start()
     member.await_log("member/n1 was revoked")
     assert (member.folder / "node.pem").read_text() == before
+
+
+def test_an_authority_renews_nobody_before_it_has_heard_a_peer(tmp_path: pathlib.Path, server: str, home: Site,
+                                                               member: Site):
+    with Site(tmp_path, "second", server, home) as second:
+        for name in ("issuer.pem", "issuer.key"):
+            shutil.copy(home.folder / name, second.folder)
+        issuer = 'trust: { issuer: { certificateFile: "issuer.pem", keyFile: "issuer.key" },'
+        second.configuration.write_text(second.configuration.read_text().replace("trust: {", issuer))
+        second.start()
+        wait_for("home knows it", lambda: "second/n1" in (home.folder / "state/authorities").read_text(), SECONDS)
+        holiday(10, home, member)
+        second.ask("federation", "revoke", "member/n1", "--reason", "stolen")
+        second.kill()
+        second.clock.set(10 * DAY)
+        home.start()
+        member.start().await_log("has not heard what second/n1 may have revoked")
+        second.start()
+        member.await_log("stolen")
+        assert "certificate renewed" not in member.log.read_text()
 
 
 def test_past_the_limit_the_command_in_the_log_helps(home: Site, member: Site):

@@ -125,6 +125,11 @@ struct Recovery: Sendable {
         let expiredSeconds = PeerGate.now - leaf.notAfter
         try require(expiredSeconds >= 0, "the certificate has not expired by the authority's clock: check both clocks")
         try require(expiredSeconds < renewalDays * 86_400, "the certificate expired more than \(renewalDays) days ago")
+        let others = keeper.otherAuthorities.names
+        try require(
+            others.isEmpty || keeper.agreesWithPeer,
+            "the authority has not heard what \(others.listed) may have revoked: start that node, or revoke it if it is gone"
+        )
         try require(keeper.hasHeardOfRevocations, "the authority has just started")
         try Node.admit(node, keeper.router.blocks)
         // An old key, from a backup perhaps, must not take the name of a node that has a newer one.

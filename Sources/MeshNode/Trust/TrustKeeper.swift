@@ -17,6 +17,7 @@ actor TrustKeeper {
     nonisolated let audit: AuditLog
     nonisolated let issuer: RegistrationAuthority?
     nonisolated let recovery: Recovery
+    nonisolated let otherAuthorities: KnownAuthorities
     nonisolated let startedAt = mesh_monotonic_ns()
     let mesh: MeshShell
     let workers: [Worker]
@@ -43,6 +44,7 @@ actor TrustKeeper {
         issuer: RegistrationAuthority?, recovery: Recovery, audit: AuditLog, log: Logger
     ) {
         self.recovery = recovery
+        otherAuthorities = KnownAuthorities(directory: recovery.stateDirectory)
         self.trust = trust
         self.router = router
         self.mesh = mesh
@@ -67,6 +69,7 @@ actor TrustKeeper {
             issuer?.reload(trust.gate)
             if ledger.expire(now: PeerGate.now) { await changed(bundle: false) }
             exchangeWhereDifferent()
+            if issuer != nil { noteAuthorities() }
             renewIfDue()
             for worker in workers { await worker.endExpiredConnections(now: PeerGate.now) }
             sayOwnRefusal()
@@ -99,6 +102,23 @@ actor TrustKeeper {
     /// Whether peers have had the time to bring what was revoked while this node was off.
     nonisolated var hasHeardOfRevocations: Bool {
         recovery.addresses.isEmpty || mesh_monotonic_ns() - startedAt > NodeState.settlingNanoseconds
+    }
+
+    /// Whether a peer that is alive holds the same statements as this node.
+    nonisolated var agreesWithPeer: Bool {
+        let digest = ledger.digest
+        return router.view.mesh.nodes.contains { node in
+            guard node.id != me, node.id.federation == nil, node.state == .alive, let identity = node.identity else {
+                return false
+            }
+            return identity.ledger ?? "" == digest
+        }
+    }
+
+    private func noteAuthorities() {
+        do throws(TrustError) {
+            try otherAuthorities.update(from: router.view.mesh, me: me, ledger: ledger)
+        } catch { log.warning("the list of registration authorities is kept in memory only: \(error)") }
     }
 
     /// Once a minute: names wrong clocks. A node that reaches no peer compares its own, since a wrong one fails every handshake.
