@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -110,6 +111,12 @@ def test_a_wrong_clock_is_named_at_every_node(tmp_path: pathlib.Path, server: st
         for site in (home, third):
             wait_for(f"{site.name} names it", lambda: "clock of member/n1 is" in site.ask("status"), SECONDS)
         wait_for("it knows itself", lambda: "clock" in member.ask("status"), SECONDS)
+
+
+def test_a_new_node_whose_clock_is_behind_says_how_far(member: Site):
+    member.clock.set(-630)
+    refused = run("serve", "--config", member.configuration, environment=member.clock.environment, seconds=SECONDS)
+    assert refused.returncode == 1 and re.search(r"clock says .*, at least \d+ min behind", refused.stderr)
 
 
 def test_a_site_that_nobody_reaches_says_so_and_offers_nothing(tmp_path: pathlib.Path, server: str, home: Site):

@@ -57,9 +57,11 @@ final class MeshTrust: Sendable {
         } catch {
             // A node that was revoked starts all the same, to say so where its operators look.
             guard case .revoked = error else {
+                let behind = Lifetime.text(seconds: RenewalSchedule(identity.certificate).issuedAt - PeerGate.now)
                 let clock =
                     PeerGate.now < identity.certificate.notBefore
-                    ? "; this machine's clock says \(TrustKeeper.text(PeerGate.now))" : ""
+                    ? "; this machine's clock says \(TrustKeeper.text(PeerGate.now)), at least \(behind) behind "
+                        + "the issuer's: set it right (timedatectl)" : ""
                 throw CommandFailure(
                     exitCode: 1, message: "certificate \(files.certificateFile) cannot be used: \(error)\(clock)")
             }
