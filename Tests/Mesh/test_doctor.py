@@ -242,6 +242,7 @@ def test_the_firewall_request(tmp_path: pathlib.Path):
     result = run("doctor", "--config", configuration, "--firewall")
     assert result.returncode == 0
     assert "mesh.example.org" in result.stdout and "mesh.two.example:8201" in result.stdout
+    assert max(map(len, result.stdout.splitlines())) <= 100
     request = json.loads(run("doctor", "--config", configuration, "--firewall", "--json").stdout)
     assert request["exempt"] == ["mesh.example.org:8201", "mesh.two.example:8201"]
 

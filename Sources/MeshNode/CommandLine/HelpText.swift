@@ -25,9 +25,9 @@ enum HelpText {
 
     /// What `meshnode COMMAND --help` shows.
     static func command(_ command: CommandSpecification) -> String {
-        var text = "meshnode \(command.name.rawValue): \(command.summary)\n\n"
-        text += "Usage: meshnode \(usage(command))\(command.options.isEmpty ? "" : " [OPTIONS]")\n"
-        if !command.discussion.isEmpty { text += "\n\(command.discussion)\n" }
+        var text = wrap("meshnode \(command.name.rawValue): \(command.summary)") + "\n\n"
+        text += wrap("Usage: meshnode \(usage(command))\(command.options.isEmpty ? "" : " [OPTIONS]")") + "\n"
+        if !command.discussion.isEmpty { text += "\n\(wrap(command.discussion))\n" }
         if !command.positionals.isEmpty {
             text += "\nArguments:\n\(table(command.positionals.map { ($0.name, $0.summary) }))\n"
         }
@@ -68,8 +68,15 @@ enum HelpText {
                 row.name.count + 2 > width
                 ? "\n" + String(repeating: " ", count: width + 2)
                 : String(repeating: " ", count: width - row.name.count)
-            return "  \(row.name)\(gap)\(row.summary)"
+            return "  \(row.name)\(gap)\(wrap(row.summary, indent: width + 2))"
         }.joined(separator: "\n")
+    }
+
+    /// Breaks the long lines of a text that begins in the column `indent`.
+    private static func wrap(_ text: String, indent: Int = 0) -> String {
+        text.split(separator: "\n", omittingEmptySubsequences: false)
+            .flatMap { String($0).wrapped(at: Width.ofProse - indent) }
+            .joined(separator: "\n" + "".padded(to: indent))
     }
 
     private static let widestColumn = 30

@@ -13,7 +13,8 @@ enum DoctorCommand {
         let asJSON = invocation.flag(.json)
         if invocation.flag(.firewall) {
             let request = FirewallRequest(configuration)
-            return Output.write(asJSON ? try encode(request) : request.text)
+            let columns: Int? = invocation.flag(.wide) ? nil : min(Width.columns ?? .max, Width.ofProse)
+            return Output.write(asJSON ? try encode(request) : request.text(columns: columns))
         }
         let palette = Palette.output
         var doctor = Doctor(configuration) { finding in

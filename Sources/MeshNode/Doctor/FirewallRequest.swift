@@ -162,11 +162,11 @@ struct FirewallRequest: Encodable {
     }
 
     /// For people, to be sent on as it is.
-    var text: String {
+    func text(columns: Int?) -> String {
         func table(_ rows: [Row]) -> String {
             var table = Table(["FROM", "TO", "PORT", "PROTOCOL", "PURPOSE"])
             for row in rows { table.add([row.source, row.host, String(row.port), row.network, row.purpose]) }
-            return table.isEmpty ? "none\n" : table.text
+            return table.isEmpty ? "none\n" : table.text(.plain, columns: columns)
         }
         return """
             Firewall request for the MeshNode \(node)
@@ -175,7 +175,8 @@ struct FirewallRequest: Encodable {
             \(table(outbound))
             Inbound:
             \(table(inbound))
-            Must not be opened by TLS inspection (both sides prove themselves by certificates; an opened connection is refused):
+            Must not be opened by TLS inspection
+            (both sides prove themselves by certificates; an opened connection is refused):
             \(exempt.map { "\($0)\n" }.joined())
             """
     }

@@ -162,6 +162,7 @@ private func invocation(_ line: String) throws -> Invocation {
                 #expect(text.contains(name))
             }
             #expect(text.hasSuffix("\n") && !text.hasSuffix("\n\n"))
+            #expect(text.split(separator: "\n").filter { $0.count > 100 } == [])
         }
     }
 

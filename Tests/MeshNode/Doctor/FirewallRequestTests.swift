@@ -35,7 +35,8 @@ import Testing
                 "the compute nodes of the Globus Compute endpoints ai.anl.gov:443",
             ])
         #expect(request.exempt == ["mesh.ornl.gov:8201", "mesh.anl.gov:9443"])
-        for host in ["mesh.ornl.gov", "mesh.anl.gov:9443", "vllm.anl.gov"] { #expect(request.text.contains(host)) }
+        let text = request.text(columns: 100)
+        for host in ["mesh.ornl.gov", "mesh.anl.gov:9443", "vllm.anl.gov"] { #expect(text.contains(host)) }
     }
 
     /// A node that takes no calls asks for nothing inwards on its mesh port, and says what its proxy must let pass.

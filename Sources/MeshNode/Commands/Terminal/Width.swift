@@ -5,6 +5,9 @@ import Glibc
 enum Width {
     private static let limit = Locked<Int?>(nil)
 
+    /// Columns of texts that only people read, wherever they are written to.
+    static let ofProse = 100
+
     /// nil: a line for each row, however long, as programs at the end of a pipe expect.
     static var columns: Int? { limit.withLock { $0 } }
 
