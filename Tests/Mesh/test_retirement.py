@@ -129,6 +129,13 @@ def test_a_model_that_lives_on_at_another_site(tmp_path: pathlib.Path):
             assert ("deprecation" in answer.headers) == (answering == "new"), name
 
 
+def test_a_successor_that_no_site_offers_is_a_finding(tmp_path: pathlib.Path):
+    alpha = [model("new", aliases=["next"]), model("right", SOON, "next"), model("wrong", SOON, "nwe")]
+    with Mesh(topology(tmp_path, alpha=alpha), tmp_path) as mesh:
+        [finding] = [one for one in mesh.get("/mesh/health").json()["findings"] if one["model"]]
+        assert "names nwe as the successor of wrong, but no site offers it" in finding["what"]
+
+
 def test_the_date_passes_while_the_node_runs(tmp_path: pathlib.Path):
     clock = Clock(tmp_path)
     with Mesh(topology(tmp_path, alpha=[model("old", SOON, "new"), model("new")]), tmp_path, clock.environment) as mesh:

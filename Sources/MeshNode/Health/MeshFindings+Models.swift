@@ -38,6 +38,20 @@ extension MeshFindings {
         return found + Dictionary(grouping: failing) { $0.site ?? "" }.sorted { $0.key < $1.key }.map(siteFails)
     }
 
+    /// Successors that no site offers, most likely misspelt.
+    var successors: [Finding] {
+        let offered = Set(catalog.models.flatMap { [$0.id] + $0.sites.flatMap { $0.aliases ?? [] } })
+        return catalog.models.flatMap { model in
+            model.sites.compactMap { place -> Finding? in
+                guard let successor = place.successor, !offered.contains(successor) else { return nil }
+                return Finding.warn(
+                    "successor", "\(place.name) names \(successor) as the successor of \(model.id), but no site offers it",
+                    "correct successor there, or offer that model before \(place.retires ?? "the date")"
+                ).about(site: place.site, node: place.node, model: model.id)
+            }
+        }
+    }
+
     private func broken(_ model: String, at place: CatalogAnswer.Site) -> Finding {
         let why = place.stateReason.map { ": \($0)" } ?? ""
         return .warn(

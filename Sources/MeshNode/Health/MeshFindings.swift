@@ -28,7 +28,7 @@ struct MeshFindings {
     private static let heldEntries = 1000
 
     var all: [Finding] {
-        let found = nodes + forgottenNodes + links + certificates + models + machines + lostClocks + versions
+        let found = nodes + forgottenNodes + links + certificates + models + successors + machines + lostClocks + versions
         func harm(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
         return found.sorted { harm($0) > harm($1) }
     }

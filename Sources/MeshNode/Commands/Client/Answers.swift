@@ -57,6 +57,7 @@ struct CatalogAnswer: Decodable {
         var node: String
         var state: String
         var stateReason: String?
+        var aliases: [String]?
         var retires: String?
         var successor: String?
     }
