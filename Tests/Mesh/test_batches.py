@@ -160,6 +160,12 @@ def test_bad_lines_are_told_by_number(client: openai.OpenAI, second: str, code: 
     assert refused.value.code == code and words in refused.value.message
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
+def test_a_file_in_utf_16_is_refused_by_name(client: openai.OpenAI, encoding: str):
+    with pytest.raises(openai.BadRequestError, match="line 1: this line seems to be UTF-16"):
+        upload(client, "\r\n".join([line(0), line(1)]).encode(encoding))
+
+
 def test_limits(client: openai.OpenAI, batching: Mesh):
     file = upload(client, "\ufeff" + "\r\n".join(line(number) for number in range(3000)))
     with pytest.raises(openai.BadRequestError, match="line 3001: a batch has at most 3000 requests"):

@@ -30,6 +30,10 @@ struct BatchLine {
     init(_ line: UnsafeRawBufferPointer) throws(BatchFault) {
         var members = Members(line: line)
         do throws(JSONSyntaxError) { try JSONScanner.object(line, visitor: &members) } catch {
+            // A byte order mark, or the zero byte that ASCII has in UTF-16.
+            if line.starts(with: [0xFF, 0xFE]) || line.starts(with: [0xFE, 0xFF]) || line.prefix(2).contains(0) {
+                throw BatchFault("invalid_json_line", parameter: nil, "this line seems to be UTF-16: save the file as UTF-8")
+            }
             throw BatchFault(
                 error.field == nil ? "invalid_json_line" : "duplicate_field", parameter: error.field,
                 error.field == nil
