@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import re
+import socket
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -139,6 +140,16 @@ def test_submit_sends_the_file_as_it_is(node: OpenAIServer, tmp_path: pathlib.Pa
                             "metadata": {"for": "a=b", "who": "me"}}]
 
 
+def test_submit_says_that_the_node_takes_nothing():
+    with socket.create_server(("127.0.0.1", 0)) as silent, subprocess.Popen(
+            [PROGRAM, "batch", "submit", __file__, "--node", f"http://127.0.0.1:{silent.getsockname()[1]}"],
+            stderr=subprocess.PIPE, text=True, env={**os.environ, "MESHNODE_TOKEN": TOKEN}) as process:
+        try:
+            assert "if its disk is full" in process.stderr.readline()
+        finally:
+            process.kill()
+
+
 def test_submit_reads_standard_input(node: OpenAIServer):
     ended = subprocess.run([PROGRAM, "batch", "submit", "-", "--json", "--node", node.url], input=ANSWERS, capture_output=True,
                            timeout=30, env={**os.environ, "MESHNODE_TOKEN": TOKEN})
@@ -157,7 +168,7 @@ def test_what_the_node_finds_wrong_is_said_plainly(node: OpenAIServer, tmp_path:
     source = tmp_path / "in.jsonl"
     source.write_text("{}\n")
     node.refusal = "line 3: the custom_id a stands in line 1 too; line 7: this is no JSON"
-    assert batch(node, "submit", source, status=1).stderr == (
+    assert batch(node, "submit", source, status=1).stderr.endswith(
         "meshnode: the file was not taken:\n  line 3: the custom_id a stands in line 1 too\n  line 7: this is no JSON\n")
     assert "cannot be read" in batch(node, "submit", tmp_path / "nothing", status=2).stderr
     assert "KEY=VALUE" in batch(node, "submit", source, "--metadata", "x", status=2).stderr

@@ -103,6 +103,25 @@ final class BatchUpload: WebBodySource {
     }
 
     func clear() { progress.clear() }
+
+    /// Seconds without progress after which the user is told.
+    private static let quietSeconds = 5
+
+    /// Says once that the upload stands still, unless `isDone` is raised first. A node with a full disk holds it for minutes.
+    func reportStall(until isDone: Flag) {
+        startThread(name: "upload") { [self] in
+            var (before, seconds) = (0, 0)
+            while seconds < Self.quietSeconds {
+                sleep(1)
+                // Reading the input holds the lock, so a slow pipe does not count.
+                let sent = state.withLock { $0.sent }
+                if isDone.isRaised { return }
+                (before, seconds) = (sent, sent == before ? seconds + 1 : 0)
+            }
+            clear()
+            Output.note("still waiting for the node to take the file; if its disk is full, it waits up to 5 min for room")
+        }
+    }
 }
 
 /// The first line of a file that is not empty, found as the file goes by.

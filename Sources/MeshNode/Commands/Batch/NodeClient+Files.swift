@@ -15,6 +15,9 @@ extension NodeClient {
         request.source = upload
         request.timeoutSeconds = Self.fileSeconds
         request.stallSeconds = Self.stallSeconds
+        let isDone = Flag()
+        defer { isDone.raise() }
+        upload.reportStall(until: isDone)
         let answer: WebAnswer
         do throws(WebError) {
             answer = try Calls.send(request)
