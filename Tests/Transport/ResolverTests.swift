@@ -42,6 +42,19 @@ import Testing
         #expect(server.asked.withLock { $0.count } == 20)
     }
 
+    @Test(.timeLimit(.minutes(1))) func withoutAThreadALookUpFailsAndTheNextOneWorks() async throws {
+        let hasThreads = Locked(false)
+        let worker = try Worker(index: 0)
+        worker.start()
+        defer { worker.stop() }
+        let resolver = Resolver(
+            start: { body in hasThreads.withLock { $0 } && startThread(name: "test", body) },
+            lookUp: { _ in [[127, 0, 0, 7]] })
+        #expect(await resolve("host", resolver, worker, milliseconds: 3_600_000) == nil)
+        hasThreads.withLock { $0 = true }
+        #expect(await resolve("host", resolver, worker, milliseconds: 60_000) == "127.0.0.7")
+    }
+
     @Test func aKnownNameOutlastsItsNameServer() async throws {
         let (server, worker) = (NameServer(), try Worker(index: 0))
         worker.start()

@@ -10,6 +10,9 @@ public final class Resolver: Sendable {
     /// The addresses of a name; empty if it has none, nil if the name server did not answer.
     typealias LookUp = @Sendable (String) -> [[UInt8]]?
 
+    /// Runs its argument on a new thread; false if the system has none left.
+    typealias Start = @Sendable (@escaping @Sendable () -> Void) -> Bool
+
     public static let shared = Resolver(lookUp: systemAddresses)
 
     static let maximumThreads = 8
@@ -33,9 +36,14 @@ public final class Resolver: Sendable {
 
     private let state = Locked(State())
     private let lookUp: LookUp
+    private let start: Start
     private let cacheNanoseconds: UInt64
 
-    init(cacheNanoseconds: UInt64 = 30_000_000_000, lookUp: @escaping LookUp) {
+    init(
+        cacheNanoseconds: UInt64 = 30_000_000_000,
+        start: @escaping Start = { startThread(name: "resolver", stackBytes: 256 << 10, $0) }, lookUp: @escaping LookUp
+    ) {
+        self.start = start
         self.cacheNanoseconds = cacheNanoseconds
         self.lookUp = lookUp
     }
@@ -72,10 +80,7 @@ public final class Resolver: Sendable {
                 if state.entries.count >= Self.maximumNames {
                     state.entries = state.entries.filter { $0.value.askedAt != nil }
                 }
-                if state.threads < Self.maximumThreads, startThread(name: "resolver", stackBytes: 256 << 10, { self.work() })
-                {
-                    state.threads += 1
-                }
+                if state.threads < Self.maximumThreads, start({ self.work() }) { state.threads += 1 }
                 guard state.threads > 0, state.entries.count < Self.maximumNames else {
                     let isKnown = state.entries[host]?.addresses.isEmpty == false
                     return isKnown
