@@ -1,6 +1,7 @@
 import Base
 import Testing
 import Transport
+import Trust
 
 @testable import Globus
 
@@ -125,6 +126,26 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
         rig.time.pass(11)
         #expect(await rig.ask("new") == "alice@anl.gov")
         #expect(await rig.ask("known") == "alice@anl.gov")
+    }
+
+    @Test func aKnownUserGoesOnWhileGlobusAuthHangs() async throws {
+        let rig = try await Rig { good($0) }
+        defer { rig.stub.stop() }
+        guard case .active(let identity) = await rig.introspector.identify(Array("known".utf8)) else {
+            Issue.record("the token was not accepted")
+            return
+        }
+        let digest = try #require(SHA256Digest(hex: String(repeating: "a", count: 64)))
+        let (wall, later) = (AuthClock.start, UInt64(301_000_000_000))
+        var machine = IntrospectionMachine(TokenCacheSettings())
+        #expect(machine.arrived(digest, now: 0, wall: wall) == .ask)
+        #expect(machine.onSlowAnswer(digest, now: 0, wall: wall) == nil)
+        _ = machine.answered(digest, .success(identity), now: 0, wall: wall)
+        #expect(machine.arrived(digest, now: later, wall: wall) == .ask)
+        #expect(machine.arrived(digest, now: later, wall: wall) == .wait)
+        #expect(machine.onSlowAnswer(digest, now: later, wall: wall) == identity)
+        #expect(machine.arrived(digest, now: later, wall: wall) == .answer(.active(identity)))
+        #expect(machine.onSlowAnswer(digest, now: later, wall: identity.expiresAt) == nil)
     }
 
     @Test func aKnownUserGoesOnOnlyUntilTheEntryIsStale() async throws {

@@ -86,6 +86,12 @@ import Testing
         #expect(failure.isTransient == (kind == .workerLost || kind == .managerLost))
     }
 
+    @Test(arguments: [("Another instance of this endpoint is running. Refusing to start.", true), ("No such queue", false)])
+    func onlyARestartOfTheUserEndpointIsTransient(reason: String, isTransient: Bool) {
+        let failure = RemoteFailure(exceptionText: "Failed to start or unexpected error:\n  (MessageSystemExit) \(reason)")
+        #expect(failure.kind == .startFailed && failure.isTransient == isTransient)
+    }
+
     static let nested =
         #"{"error": {"message": "maximum context length is 8192 tokens } {\"", "type": "BadRequestError", "param": null, "code": 400}}"#
 
