@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 
 import anthropic
@@ -158,15 +159,20 @@ def test_it_leaves_a_node_that_is_cut_off(sites: Mesh, local: Local):
 
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["node dies", "network is silent"])
 def test_a_stream_goes_on_at_another_node(sites: Mesh, local: Local, how: signal.Signals):
-    request = {"model": "slow", "messages": MESSAGES, "max_tokens": 40, "temperature": 0}
-    whole = local.openai.chat.completions.create(**request).choices[0].message.content
-    stream = local.openai.chat.completions.create(**request, stream=True, extra_headers={"Mesh-Resume": "continue"})
+    ask = functools.partial(local.openai.chat.completions.create, model="slow", messages=MESSAGES, temperature=0)
+    began = time.monotonic()
+    # It would last for minutes, and is not read to its end.
+    stream = ask(max_tokens=2000, stream=True, extra_headers={"Mesh-Resume": "continue"})
     victim = sites.node(stream.response.headers["x-mesh-entry"].partition("/")[0])
     chunks = [next(stream) for _ in range(5)]
     os.kill(victim.pid, how)
-    chunks += stream
-    assert "".join(chunk.choices[0].delta.content or "" for chunk in chunks) == whole
-    assert len({chunk.id for chunk in chunks}) == 1 and local.status()["requests"][0]["tries"] > 1
+    # More than the model, at ten tokens a second, can have written until now.
+    chunks += [next(stream) for _ in range(int((time.monotonic() - began) * 10) + 5)]
+    stream.close()
+    assert len({chunk.id for chunk in chunks}) == 1
+    assert wait_for("its end is listed", lambda: local.status()["requests"], SECONDS)[0]["tries"] > 1
+    text = "".join(chunk.choices[0].delta.content or "" for chunk in chunks)
+    assert ask(max_tokens=len(chunks)).choices[0].message.content.startswith(text)
 
 
 def test_any_other_stream_says_that_it_broke(sites: Mesh, local: Local):
