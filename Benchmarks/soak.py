@@ -210,6 +210,8 @@ def main() -> int:
     problems = [f"{site}: {problem}" for site, measured in rows.items() for problem in growth(measured)]
     if outcomes["as expected"] + outcomes[WRONG_CLOCK] < 0.98 * outcomes.total():
         problems.append("more than 2 % of the requests failed")
+    if renewals < soak.days // 7:
+        problems.append(f"member renewed its certificate {renewals} times in {soak.days} days; one lasts 7")
     print("\n".join(problems) or "Nothing grew beyond its margin.")
     return 1 if problems else 0
 

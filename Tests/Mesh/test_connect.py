@@ -125,15 +125,27 @@ def test_a_thousand_requests_while_each_node_is_killed(tmp_path: pathlib.Path, u
     def is_whole() -> bool:
         return all(list(mesh.states(node, "quick").values()) == ["running"] * 3 for node in mesh.nodes)
 
+    def chat() -> httpx.Response:
+        """The status lists few requests, so each client looks as soon as another node answers it."""
+        answer = local.chat()
+        if (entry := answer.headers.get("x-mesh-entry")) != entries.get(threading.get_ident()):
+            entries[threading.get_ident()] = entry
+            tries.update(request["tries"] for request in local.status()["requests"])
+        return answer
+
+    entries, tries = {}, set()
     with Mesh(write_topology("connect.json5", tmp_path), tmp_path, restarts=True) as mesh:
         user.environment["MESHNODE_TOKEN"] = mesh.tokens["user"]
         with connected(user, "--node", mesh.nodes[0].api) as local, concurrent.futures.ThreadPoolExecutor(4) as pool:
             for victim in [mesh.node(local.entry()), *mesh.nodes]:
-                answers = [pool.submit(local.chat) for _ in range(250)]
-                answers[100].result()
-                os.kill(pid(victim), signal.SIGKILL)
+                doomed = pid(victim)
+                answers = [pool.submit(chat) for _ in range(100)]
+                killed = pool.submit(os.kill, doomed, signal.SIGKILL)
+                answers += [pool.submit(chat) for _ in range(150)]
+                killed.result()
                 assert [answer.result().text for answer in answers if answer.result().is_error] == []
                 wait_for("it is back", is_whole, SECONDS)
+    assert max(tries) > 1, "no kill met a request"
 
 
 def test_it_leaves_a_node_that_drains_or_refuses_the_user(sites: Mesh, local: Local):
