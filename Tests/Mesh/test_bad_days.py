@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import fcntl
 import json
 import os
 import pathlib
@@ -170,8 +171,10 @@ def test_a_slow_start_asks_systemd_for_time(tmp_path: pathlib.Path, place: Place
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(f"\0{tmp_path}")
         systemd.settimeout(SECONDS)
-        holder = sqlite3.connect(place.state / "keys.db")
-        holder.executescript("PRAGMA locking_mode=EXCLUSIVE; BEGIN EXCLUSIVE;")
+        # A lease holds up the node's open(2). The kernel tells its holder by a signal; SIGURG is ignored.
+        holder = (place.state / "keys.db").open("rb")
+        fcntl.fcntl(holder, fcntl.F_SETSIG, signal.SIGURG)
+        fcntl.fcntl(holder, fcntl.F_SETLEASE, fcntl.F_WRLCK)
         with serving(place.configuration, {"NOTIFY_SOCKET": f"@{tmp_path}"}):
             assert systemd.recv(1000).startswith(b"EXTEND_TIMEOUT_USEC=")
             holder.close()
