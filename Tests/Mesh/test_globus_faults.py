@@ -22,6 +22,8 @@ TOKEN = TOKENS["operator"]
 QUIET_SECONDS = 30
 START_SECONDS = 20
 REQUEST_SECONDS = 60
+# The models of the tests in which a task never starts.
+STALLING = ("new", "lost", "unstarted")
 
 
 class Site:
@@ -66,7 +68,8 @@ def site(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
     endless = "def vllm_inference_function(order):\n    import time\n    while True:\n        time.sleep(0.1)\n"
     large = "def vllm_inference_function(order):\n    return 'x' * (11 << 20)\n"
     pickled = "def vllm_inference_function(order):\n    import datetime\n    return datetime.datetime(2026, 1, 1)\n"
-    sources = {"raising": raising, "endless": endless, "large": large, "pickled": pickled}
+    sources = {"raising": raising, "endless": endless, "large": large, "pickled": pickled,
+               "unstarted": raising}
     ids = {name: f"4444444{index}-4444-4444-8444-444444444444" for index, name in enumerate(sources)}
     internal = folder / "internal"
     internal.write_text("an internal secret of these tests")
@@ -76,13 +79,16 @@ def site(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
         services = {"auth": globus.url, "groups": globus.url, "compute": globus.url}
         models = [{"id": name, "backend": {
             "kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": f"http://127.0.0.1:{stub.port}"},
-            "upstreamModel": CHAT_MODEL, "slots": 64}} for name in ("stubbed", "refused", "counted", "new", "locked", "keyless")]
+            "upstreamModel": CHAT_MODEL, "slots": 64}}
+            for name in ("stubbed", "refused", "counted", "crowded", "new", "lost", "locked", "keyless")]
         models[-1]["backend"]["server"]["keyEnvironment"] = "NO_SUCH_KEY"
-        # The emulation starts a Python for each task: sixteen at once take long on a busy machine.
-        models.append({"id": "crowded", "backend": {**models[0]["backend"], "startSeconds": 60}})
         models += [{"id": name, "backend": {
             "kind": "globusCompute", "endpoint": ENDPOINT, "style": "first", "function": ids[name], "apiPort": stub.port,
             "deadlineSeconds": 6 if name == "endless" else 60, "slots": 4}} for name in sources]
+        # The emulation starts a Python for each task, which takes long on a busy machine.
+        for model in models:
+            if model["id"] not in STALLING:
+                model["backend"]["startSeconds"] = REQUEST_SECONDS
         configuration = write_configuration(
             folder, identity, "tests", models=models,
             health={"intervalSeconds": 0.5},
@@ -197,12 +203,12 @@ def test_a_bad_key_is_the_sites_failure(site: Site, model: str, reason: str):
 def test_a_function_without_a_start_frame_is_judged_by_its_endpoint(site: Site):
     site.globus.fault(match={"route": "submit"}, lostTask=True, times=1)
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        waiting = pool.submit(site.chat, "raising")
+        waiting = pool.submit(site.chat, "unstarted")
         wait_for("the task", lambda: site.gauge("meshnode_globus_callbacks") == 1, START_SECONDS)
         site.globus.fault(endpoint=ENDPOINT, state="offline")
     assert waiting.result().status_code == 503 and "Retry-After" in waiting.result().headers
     site.globus.heal()
-    wait_for("the model is back", lambda: site.state("raising") == "running", QUIET_SECONDS)
+    wait_for("the model is back", lambda: site.state("unstarted") == "running", QUIET_SECONDS)
 
 
 def test_the_first_task_of_a_model_is_lost(site: Site):
@@ -264,7 +270,7 @@ def test_a_lost_task_ends_by_the_users_deadline(site: Site):
     began = time.monotonic()
     answer = httpx.post(
         f"{site.api}/v1/chat/completions", timeout=REQUEST_SECONDS,
-        json={"model": "stubbed", "messages": [{"role": "user", "content": "Hello."}]},
+        json={"model": "lost", "messages": [{"role": "user", "content": "Hello."}]},
         headers={"Authorization": f"Bearer {TOKEN}", "Mesh-Deadline": "2"})
     assert answer.status_code == 504, answer.text
     assert time.monotonic() - began >= 2
