@@ -20,8 +20,9 @@ def test_the_package_from_installation_to_purge(machine: Machine):
 
     # As docs/install.md has it; here the node founds a federation, since there is none to join. It finds the server that answers.
     shell(f"systemd-run --unit=server --quiet meshnode emulate inference --port 8000 --model {MODEL}")
-    shell("runuser -u meshnode -- env MESHNODE_PASSPHRASE=for-this-test-alone "
-          "meshnode federation create lab --site home --directory /var/lib/meshnode/lab --node-directory /etc/meshnode")
+    said = shell("runuser -u meshnode -- env MESHNODE_PASSPHRASE=for-this-test-alone meshnode federation create lab "
+                 "--site home --directory /var/lib/meshnode/lab --node-directory /etc/meshnode 2>&1")
+    assert "systemctl enable --now meshnode" in said
     assert run("readlink", "-f", "/etc/meshnode/state").strip() == "/var/lib/meshnode"
     run("systemctl", "enable", "--now", "meshnode.service")
     assert run("systemctl", "is-active", "meshnode.service", "meshnode.socket").split() == ["active", "active"]
