@@ -1,3 +1,4 @@
+import Base
 import Routing
 import Storage
 import Transport
@@ -96,7 +97,7 @@ extension NodeAPI {
 
     /// Milliseconds since 1970 of a time, or of how long ago.
     static func moment(_ text: String, nowSeconds: UInt64) -> UInt64? {
-        if let moment = UTCText.milliseconds(text) { return moment }
+        if let moment = Timestamp.milliseconds(text) { return moment }
         let units: [Character: UInt64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
         guard let unit = text.last.flatMap({ units[$0] }), let count = UInt64(text.dropLast()), count <= 1 << 32,
             text.first != "+"

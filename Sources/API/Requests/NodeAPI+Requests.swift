@@ -1,3 +1,4 @@
+import Base
 import Routing
 import Storage
 import Transport
@@ -45,7 +46,7 @@ extension NodeAPI {
                 list.object {
                     $0.field("entry", row.entry)
                     $0.field("server", row.server.flatMap { $0.isEmpty ? nil : $0 })
-                    $0.field("at", UTCText.text(milliseconds: row.at))
+                    $0.field("at", Timestamp.text(milliseconds: row.at))
                     $0.field("user", row.user)
                     $0.field("project", row.project)
                     $0.field("model", row.model)

@@ -1,3 +1,4 @@
+import Base
 import Routing
 import Storage
 import Transport
@@ -14,8 +15,8 @@ extension NodeAPI {
                 root.array { list in
                     for dispute in disputes {
                         list.object { item in
-                            item.field("foundAt", UTCText.text(milliseconds: dispute.foundAt))
-                            item.field("at", UTCText.text(milliseconds: dispute.at))
+                            item.field("foundAt", Timestamp.text(milliseconds: dispute.foundAt))
+                            item.field("at", Timestamp.text(milliseconds: dispute.at))
                             item.field("requestId", dispute.requestID)
                             item.field("model", dispute.model)
                             item.field("entry", dispute.entry)
@@ -48,7 +49,7 @@ extension NodeAPI {
                 root.array { list in
                     for statement in statements {
                         list.object { item in
-                            item.field("at", UTCText.text(milliseconds: statement.at))
+                            item.field("at", Timestamp.text(milliseconds: statement.at))
                             item.field("peer", statement.peer)
                             item.field("requests", statement.requests)
                             item.field("inputTokens", statement.inputTokens)

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Routing
 import Storage
@@ -53,7 +54,8 @@ extension NodeAPI {
 
     private func moment(_ name: String, _ exchange: HTTPExchange) throws(APIError) -> UInt64? {
         guard let text = exchange.query(name) else { return nil }
-        guard let moment = UTCText.milliseconds(text + "T00:00:00Z") ?? Self.moment(text, nowSeconds: Self.nowSeconds) else {
+        guard let moment = Timestamp.milliseconds(text + "T00:00:00Z") ?? Self.moment(text, nowSeconds: Self.nowSeconds)
+        else {
             throw invalidUsage(
                 name, "a day such as 2026-12-01, a time such as 2026-12-01T14:00:00Z, or how long ago: 90s, 30m, 24h, 7d")
         }

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import Transport
 
@@ -122,7 +123,7 @@ enum ConnectCommand {
         var requests = Table(["TIME", "REQUEST", "NODE", "STATUS", "TRIES", "TOOK"])
         for one in status.requests {
             requests.add([
-                Lifetime.moment(one.at), one.model ?? one.path, one.node ?? "-", "\(one.status)", "\(one.tries)",
+                Timestamp.text(seconds: one.at), one.model ?? one.path, one.node ?? "-", "\(one.status)", "\(one.tries)",
                 "\(one.milliseconds) ms",
             ])
         }

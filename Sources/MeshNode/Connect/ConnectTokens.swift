@@ -57,7 +57,7 @@ final class ConnectTokens: Sendable {
     func summary(for node: String) async -> String {
         guard given == nil else { return "a token that was given" }
         switch await read(node, renewing: false) {
-        case .success(let token): return "logged in; the token is renewed before \(Lifetime.moment(token.expires))"
+        case .success(let token): return "logged in; the token is renewed before \(Timestamp.text(seconds: token.expires))"
         case .failure(let failure): return failure.message
         }
     }

@@ -1,4 +1,5 @@
 import API
+import Base
 import CLinux
 import Transport
 import Trust
@@ -51,7 +52,7 @@ extension Doctor {
     }
 
     static func authority(_ root: Certificate, now: Int64, _ path: String) -> Finding {
-        let what = "\(path): \(root.subject), until \(Lifetime.moment(root.notAfter))"
+        let what = "\(path): \(root.subject), until \(Timestamp.text(seconds: root.notAfter))"
         if root.notAfter <= now { return .fail("authority", what, "take it out, and ask the federation for its new roots") }
         if root.notAfter - now < authorityDays * 86_400 {
             return .warn("authority", what, "ask the federation's operator for the rollover of the root")
@@ -81,7 +82,7 @@ extension Doctor {
             _ = try TLSContext(settings)
         } catch { return [.fail("tls", "\(error)", "look at tls.certificateFile and tls.keyFile")] }
         let left = certificate.notAfter - Int64(mesh_realtime_ns() / 1_000_000_000)
-        let what = "\(tls.certificateFile): until \(Lifetime.moment(certificate.notAfter))"
+        let what = "\(tls.certificateFile): until \(Timestamp.text(seconds: certificate.notAfter))"
         if left <= 0 { return [.fail("tls", what, "put a new certificate there: clients refuse this one")] }
         if FIPS.isOn, !certificate.hasApprovedKey {
             return [

@@ -1,4 +1,5 @@
 import API
+import Base
 import Transport
 import CLinux
 import Glibc
@@ -31,7 +32,7 @@ extension Doctor {
     static func clock() -> [Finding] {
         var microseconds = 0
         let state = mesh_clock_is_synchronised(&microseconds)
-        let now = Lifetime.moment(Int64(mesh_realtime_ns() / 1_000_000_000))
+        let now = Timestamp.text(seconds: Int64(mesh_realtime_ns() / 1_000_000_000))
         if state < 0 { return [.warn("clock", "\(now); the kernel does not tell whether anything keeps it right")] }
         let error = Double(microseconds) / 1e6
         guard state == 1 else {

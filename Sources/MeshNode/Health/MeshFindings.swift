@@ -1,4 +1,5 @@
 import API
+import Base
 
 /// What is wrong in a federation, as one node sees it: the worst first.
 struct MeshFindings {
@@ -15,7 +16,7 @@ struct MeshFindings {
         self.catalog = catalog
         self.health = health
         self.history = Dictionary(grouping: history) { [$0.site, $0.node, $0.model] }
-        now = Lifetime.seconds(ofMoment: mesh.at) ?? 0
+        now = Timestamp.seconds(mesh.at) ?? 0
     }
 
     /// Certificates renew themselves at half of their life, which is days: one that ends so soon did not.
@@ -76,7 +77,7 @@ struct MeshFindings {
         return history.values.compactMap { changes -> Finding? in
             guard let last = changes.last, last.model == nil, !known.contains("\(last.site)/\(last.node)"),
                 lost.contains(last.state == "gone" ? last.was : last.state),
-                let seconds = Lifetime.seconds(ofMoment: last.at), now - seconds < 7 * 86_400
+                let seconds = Timestamp.seconds(last.at), now - seconds < 7 * 86_400
             else { return nil }
             return Finding.warn(
                 "node", "\(last.site)/\(last.node) was lost and has not come back",
@@ -115,7 +116,7 @@ struct MeshFindings {
 
     private var certificates: [Finding] {
         places.filter(\.isThere).compactMap { place in
-            guard let text = place.node.certificateExpires, let end = Lifetime.seconds(ofMoment: text),
+            guard let text = place.node.certificateExpires, let end = Timestamp.seconds(text),
                 end - now < Self.certificateSeconds.few
             else { return nil }
             let left = end > now ? "ends in \(Lifetime.text(seconds: end - now))" : "has ended"

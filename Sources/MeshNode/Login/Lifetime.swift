@@ -1,6 +1,4 @@
-import CLinux
-import Glibc
-import Routing
+import Base
 
 /// How long something lasts, in words.
 enum Lifetime {
@@ -23,20 +21,7 @@ enum Lifetime {
         return count * unit
     }
 
-    /// RFC 3339 in UTC, to the second.
-    static func moment(_ seconds: Int64) -> String {
-        var moment = time_t(seconds)
-        var parts = tm()
-        guard gmtime_r(&moment, &parts) != nil else { return "\(seconds) s since 1970" }
-        var bytes = [CChar](repeating: 0, count: 64)
-        let count = strftime(&bytes, bytes.count, "%Y-%m-%dT%H:%M:%SZ", &parts)
-        return String(decoding: bytes[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
-    }
-
-    /// Seconds since 1970 of an RFC 3339 time in UTC.
-    static func seconds(ofMoment text: String) -> Int64? { UTCText.milliseconds(text).map { Int64($0 / 1000) } }
-
     static func sentence(of token: StoredToken, now: Int64) -> String {
-        "valid for \(text(seconds: token.expires - now)), until \(moment(token.expires))"
+        "valid for \(text(seconds: token.expires - now)), until \(Timestamp.text(seconds: token.expires))"
     }
 }

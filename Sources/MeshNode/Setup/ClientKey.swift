@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// The API key of the user's clients, in a file that shells can read: `. FILE` puts it into `MESHNODE_KEY`.
@@ -23,7 +24,7 @@ struct ClientKey {
         if let key = VariableSettings.value(of: Self.variable, in: text),
             let known = listed.first(where: { $0.id == Self.id(of: key) })
         {
-            let end = known.expiresAt.flatMap(Lifetime.seconds(ofMoment:))
+            let end = known.expiresAt.flatMap(Timestamp.seconds)
             if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.words(known))") }
         }
         let wanted = KeysCommand.Wanted(name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)

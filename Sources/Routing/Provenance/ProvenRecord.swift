@@ -1,3 +1,4 @@
+import Base
 import Globus
 public import Trust
 
@@ -94,7 +95,7 @@ extension ProvenRecord {
             return text
         }
         let (at, signedAt) = (try text("at"), try text("signedAt"))
-        guard let came = UTCText.milliseconds(at), let moment = UTCText.milliseconds(signedAt) else {
+        guard let came = Timestamp.milliseconds(at), let moment = Timestamp.milliseconds(signedAt) else {
             throw .wrong("the record's times are none")
         }
         let seconds = moment / 1000

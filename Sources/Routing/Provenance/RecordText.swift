@@ -64,7 +64,8 @@ public struct RecordText {
         requestID: String, at: UInt64, sharedMembers: String, inputTokens: Int?, outputTokens: Int?
     ) -> String {
         let (input, output) = (inputTokens?.description ?? "null", outputTokens?.description ?? "null")
-        return #"{"version":\#(version),"requestId":"\#(jsonEscaped(requestID))","at":"\#(UTCText.text(milliseconds: at))","#
+        return
+            #"{"version":\#(version),"requestId":"\#(jsonEscaped(requestID))","at":"\#(Timestamp.text(milliseconds: at))","#
             + #"\#(sharedMembers),"tokens":{"input":\#(input),"output":\#(output)}}"#
     }
 }

@@ -1,3 +1,4 @@
+import Base
 import Globus
 public import Trust
 
@@ -24,7 +25,7 @@ public enum SignedRecord {
         guard case .dictionary(let pairs)? = try? WireJSON.parse(record) else {
             throw TrustError(.malformedEncoding, "this is no record of a request")
         }
-        let signed = WireValue.dictionary(pairs + [WirePair("signedAt", .string(UTCText.text(milliseconds: now * 1000)))])
+        let signed = WireValue.dictionary(pairs + [WirePair("signedAt", .string(Timestamp.text(milliseconds: now * 1000)))])
         let token = try JWS.sign(
             payload: Array(WireJSON.write(signed, style: .compact).utf8), type: type, key: identity.key,
             keyID: Digest.hex(identity.certificate.thumbprint))

@@ -1,3 +1,5 @@
+import Base
+
 // As `GET /mesh/receipts` gives it: a key whose value is not known stands there with null.
 
 extension Receipt: Codable {
@@ -9,7 +11,7 @@ extension Receipt: Codable {
     public init(from decoder: any Decoder) throws {
         let fields = try decoder.container(keyedBy: CodingKeys.self)
         let at = try fields.decode(String.self, forKey: .at)
-        guard let milliseconds = UTCText.milliseconds(at) else {
+        guard let milliseconds = Timestamp.milliseconds(at) else {
             throw DecodingError.dataCorruptedError(forKey: .at, in: fields, debugDescription: "no point in time: \(at)")
         }
         id = try fields.decode(UInt64.self, forKey: .id)
@@ -32,7 +34,7 @@ extension Receipt: Codable {
         var fields = encoder.container(keyedBy: CodingKeys.self)
         try fields.encode(id, forKey: .id)
         try fields.encode(requestID, forKey: .requestID)
-        try fields.encode(UTCText.text(milliseconds: at), forKey: .at)
+        try fields.encode(Timestamp.text(milliseconds: at), forKey: .at)
         try fields.encode(model, forKey: .model)
         try fields.encode(user, forKey: .user)
         try fields.encode(entry, forKey: .entry)

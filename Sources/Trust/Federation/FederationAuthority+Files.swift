@@ -1,3 +1,4 @@
+import Base
 import Glibc
 
 extension FederationAuthority {
@@ -24,7 +25,7 @@ extension FederationAuthority {
         try root.write(pemFile: certificatePath(directory))
         if let bundle { try PublicFile.write(bundlePath(directory), bundle + [UInt8(ascii: "\n")]) }
         // A federation's name has no character that JSON would escape.
-        let described = #"{"name":"\#(federation)","created":"\#(utcText(now))"}"# + "\n"
+        let described = #"{"name":"\#(federation)","created":"\#(Timestamp.text(seconds: now))"}"# + "\n"
         try PublicFile.write(describedPath(directory), Array(described.utf8))
         return FederationAuthority(federation: federation, root: root, issuer: issuer, bundle: bundle)
     }

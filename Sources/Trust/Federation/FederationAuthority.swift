@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 import Glibc
 
@@ -152,7 +153,8 @@ public struct FederationAuthority: Sendable {
             throw TrustError(.unusableKey, "the key does not belong to the certificate of \(root.subject)")
         }
         guard now < root.notAfter else {
-            throw TrustError(.unusableCertificate, "\(root.subject) has expired on \(utcText(root.notAfter))")
+            throw TrustError(
+                .unusableCertificate, "\(root.subject) has expired on \(Timestamp.text(seconds: root.notAfter))")
         }
     }
 

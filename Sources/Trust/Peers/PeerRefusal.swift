@@ -1,3 +1,5 @@
+import Base
+
 /// Why a peer's certificate is not accepted: a case for each thing an operator would do something else about.
 public enum PeerRefusal: Error, Hashable, Sendable, CustomStringConvertible {
     /// The peer showed none.
@@ -36,8 +38,9 @@ public enum PeerRefusal: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .noCertificate: "the peer showed no certificate"
-        case .expired(let notAfter): "the certificate has expired on \(utcText(notAfter)): renew it"
-        case .notYetValid(let notBefore): "the certificate is not valid before \(utcText(notBefore)): compare the clocks"
+        case .expired(let notAfter): "the certificate has expired on \(Timestamp.text(seconds: notAfter)): renew it"
+        case .notYetValid(let notBefore):
+            "the certificate is not valid before \(Timestamp.text(seconds: notBefore)): compare the clocks"
         case .untrustedChain(let reason): "the certificate is not trusted by this federation: \(reason)"
         case .wrongUsage(let reason): "the certificate is not made for mesh links: \(reason)"
         case .noIdentity: "the certificate carries no URI that names a node"
@@ -53,7 +56,7 @@ public enum PeerRefusal: Error, Hashable, Sendable, CustomStringConvertible {
         case .outOfScope(let issuer, let node):
             "the certificate names \(node), and an issuer of it (\(issuer)) may not sign for that site"
         case .revoked(let at, let reason):
-            "the certificate was revoked on \(utcText(at)) by the federation's operator: \(printable(reason.utf8))"
+            "the certificate was revoked on \(Timestamp.text(seconds: at)) by the federation's operator: \(printable(reason.utf8))"
         case .unexpectedNode(let found, let expected): "the certificate is of the node \(found), not of \(expected)"
         }
     }

@@ -99,6 +99,4 @@ extension FederationLogin {
         "how long it lasts",
         arguments: [(0, "no time"), (59, "59 s"), (60, "1 min"), (3599, "59 min"), (169_979, "47 h 12 min")])
     func words(seconds: Int64, text: String) { #expect(Lifetime.text(seconds: seconds) == text) }
-
-    @Test("until when") func moment() { #expect(Lifetime.moment(1_794_000_000) == "2026-11-06T21:20:00Z") }
 }

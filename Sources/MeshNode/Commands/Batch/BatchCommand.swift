@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 import Glibc
 import Transport
@@ -78,7 +79,7 @@ enum BatchCommand {
         for batch in try decode(Batches.self, body).data {
             table.add([
                 batch.id, batch.status, short(batch.counts?.total), "\(batch.done)", short(batch.counts?.failed),
-                batch.endpoint ?? "-", batch.createdAt.map { Lifetime.moment($0) } ?? "-",
+                batch.endpoint ?? "-", batch.createdAt.map { Timestamp.text(seconds: $0) } ?? "-",
             ])
         }
         Output.write(

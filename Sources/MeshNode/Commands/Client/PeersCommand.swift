@@ -1,3 +1,4 @@
+import Base
 import CLinux
 
 /// `meshnode peers`: the nodes, the links from the one that is asked, and how long their certificates last.
@@ -11,7 +12,7 @@ enum PeersCommand {
     }
 
     static func text(_ mesh: TopologyAnswer, _ palette: Palette) -> String {
-        let now = Lifetime.seconds(ofMoment: mesh.at) ?? Int64(mesh_realtime_ns() / 1_000_000_000)
+        let now = Timestamp.seconds(mesh.at) ?? Int64(mesh_realtime_ns() / 1_000_000_000)
         var table = Table([
             "NODE", "STATE", "LINK", "ROUND TRIP", "LAST EXCHANGE", "VERSION", "CERTIFICATE ENDS IN", "MESH",
         ])
@@ -20,7 +21,7 @@ enum PeersCommand {
                 let name = "\(site.site)/\(node.node)"
                 let link = mesh.links.first { $0.to == name }
                 let isSelf = site.site == mesh.own.site && node.node == mesh.own.node
-                let end = node.certificateExpires.flatMap { Lifetime.seconds(ofMoment: $0) }
+                let end = node.certificateExpires.flatMap { Timestamp.seconds($0) }
                 table.add(
                     [
                         name, node.draining ? "\(node.state), draining" : node.state, isSelf ? "self" : link?.state ?? "-",

@@ -1,3 +1,4 @@
+import Base
 import Routing
 
 extension Receipt {
@@ -5,7 +6,7 @@ extension Receipt {
     var story: String {
         var text = "receipt \(id): request \(line(requestID))\n"
         text +=
-            "\(user.isEmpty ? "nobody" : line(user)) asked \(line(entry)) for \(line(model)) at \(UTCText.text(milliseconds: at))\n"
+            "\(user.isEmpty ? "nobody" : line(user)) asked \(line(entry)) for \(line(model)) at \(Timestamp.text(milliseconds: at))\n"
         text += "\(end)\n"
         guard let decision else { return text }
         if let sites = decision.request.sites {

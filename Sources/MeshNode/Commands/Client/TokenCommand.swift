@@ -1,3 +1,4 @@
+import Base
 import Glibc
 
 /// `meshnode token`: one access token on standard output, for `OPENAI_API_KEY=$(meshnode token)`.
@@ -26,7 +27,7 @@ enum TokenCommand {
             try encode(
                 Answer(
                     token: issued.token.accessToken, federation: issued.choice.federation, site: issued.choice.site.site,
-                    scope: issued.choice.site.scope, expires: Lifetime.moment(issued.token.expires),
+                    scope: issued.choice.site.scope, expires: Timestamp.text(seconds: issued.token.expires),
                     expiresInSeconds: issued.token.expires - now)))
     }
 }

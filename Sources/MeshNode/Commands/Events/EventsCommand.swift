@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Glibc
 import Transport
@@ -74,6 +75,6 @@ struct EventFilter: Sendable {
         guard event.id != nil else { return kinds == nil }
         if let kinds, !kinds.contains(event.kind) { return false }
         guard let since else { return true }
-        return event.fields?.at.flatMap { Lifetime.seconds(ofMoment: $0) }.map { $0 >= since } ?? false
+        return event.fields?.at.flatMap { Timestamp.seconds($0) }.map { $0 >= since } ?? false
     }
 }

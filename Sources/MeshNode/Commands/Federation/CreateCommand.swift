@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// `meshnode federation create NAME`: founds a federation.
@@ -40,7 +41,7 @@ enum CreateCommand {
     private static func say(_ authority: FederationAuthority, _ directory: String, _ invocation: Invocation) {
         Output.note(
             "federation \(authority.federation) in \(directory); root \(Digest.hex(authority.root.thumbprint)) (SHA-256), until "
-                + Lifetime.moment(authority.root.notAfter))
+                + Timestamp.text(seconds: authority.root.notAfter))
         if invocation.text(.keyURI) == nil, invocation.text(.caCertificate) == nil {
             Output.note(
                 "put root.key away, off this machine: it is needed when the root or the issuer is replaced, and else never")

@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// `meshnode federation sign`: certifies a node by hand, where the federation's issuer is kept.
@@ -35,7 +36,7 @@ enum SignCommand {
             if let out = invocation.text(.out) {
                 try PublicFile.write(out, text)
                 Output.note(
-                    "certified \(id) until \(Lifetime.moment(certificate.notAfter)); give \(out) to the facility, and tell it "
+                    "certified \(id) until \(Timestamp.text(seconds: certificate.notAfter)); give \(out) to the facility, and tell it "
                         + "the root: \(Digest.hex(authority.root.thumbprint))")
             } else {
                 Output.write(String(decoding: text, as: UTF8.self))

@@ -1,4 +1,5 @@
 import API
+import Base
 import Gossip
 import Routing
 
@@ -24,7 +25,7 @@ extension Retirement {
     }
 
     private static func seconds(ofDay day: String) -> UInt64? {
-        guard let milliseconds = UTCText.milliseconds(day + "T00:00:00Z") else { return nil }
+        guard let milliseconds = Timestamp.milliseconds(day + "T00:00:00Z") else { return nil }
         return Timestamp.text(seconds: milliseconds / 1000).hasPrefix(day) ? milliseconds / 1000 : nil
     }
 }

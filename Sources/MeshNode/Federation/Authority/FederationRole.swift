@@ -1,4 +1,5 @@
 import API
+import Base
 import CLinux
 import Gossip
 import Routing
@@ -45,7 +46,7 @@ struct FederationRole: Sendable {
         enrolment = authority
         inviting = authority
         if let certificate = issuer.issuer?.certificate {
-            log.info("registration authority: its issuer is valid until \(Lifetime.moment(certificate.notAfter))")
+            log.info("registration authority: its issuer is valid until \(Timestamp.text(seconds: certificate.notAfter))")
         }
     }
 

@@ -1,3 +1,5 @@
+import Base
+
 /// Why a join is refused: a case for each thing that the facility would do something else about.
 enum JoinRefusal: Error, Sendable, Equatable {
     /// No such invitation: made up, altered, or made at another node.
@@ -39,7 +41,7 @@ enum JoinRefusal: Error, Sendable, Equatable {
         case .unknownInvite:
             "this invitation is not known here: ask the federation's operator for a new one"
         case .expiredInvite(let at):
-            "this invitation expired at \(Lifetime.moment(at)): ask the federation's operator for a new one"
+            "this invitation expired at \(Timestamp.text(seconds: at)): ask the federation's operator for a new one"
         case .usedInvite(let nodes):
             "this invitation was used already\(nodes == 1 ? "" : ", by all \(nodes) nodes that it is for"): if that was not you, "
                 + "tell the federation's operator; else ask for a new one"

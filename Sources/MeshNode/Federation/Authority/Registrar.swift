@@ -1,4 +1,5 @@
 import API
+import Base
 import Gossip
 import Routing
 import Storage
@@ -59,7 +60,7 @@ final class Registrar: Enrolment, Inviting {
         }
         note(
             .invite, caller, order.site,
-            "\(order.nodes) node\(order.nodes == 1 ? "" : "s"), until \(Lifetime.moment(made.expiresAt)), domains: "
+            "\(order.nodes) node\(order.nodes == 1 ? "" : "s"), until \(Timestamp.text(seconds: made.expiresAt)), domains: "
                 + (domains.isEmpty ? "none" : domains.joined(separator: ", ")))
         return made
     }

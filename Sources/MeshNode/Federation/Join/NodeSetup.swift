@@ -1,3 +1,4 @@
+import Base
 import Transport
 import Trust
 
@@ -64,7 +65,7 @@ struct NodeSetup {
         let scheme = addresses.api.isLoopback ? "http" : "https"
         return Report(
             federation: answer.federation, site: answer.site, node: answer.node, directory: folder.path,
-            configuration: folder.configurationFile, certificateExpires: Lifetime.moment(leaf?.notAfter ?? 0),
+            configuration: folder.configurationFile, certificateExpires: Timestamp.text(seconds: leaf?.notAfter ?? 0),
             api: addresses.advertisedAPI ?? "\(scheme)://\(addresses.api)",
             mesh: "https://\(addresses.advertisedMesh?.description ?? addresses.mesh.description)",
             models: NodeFile.models(findings).map(\.id), operatorTokenFile: folder.operatorTokenFile,

@@ -1,0 +1,71 @@
+import Glibc
+
+/// Points in time as text: RFC 3339 in UTC.
+public enum Timestamp {
+    /// 9999-12-31T23:59:59.999Z.
+    private static let latestMilliseconds: UInt64 = 253_402_300_799_999
+
+    /// This moment, to the second.
+    public static var now: String {
+        var time = timespec()
+        clock_gettime(CLOCK_REALTIME, &time)
+        return text(seconds: time.tv_sec)
+    }
+
+    /// - Parameter seconds: since 1970; from the year 10000 on, the last second before it.
+    public static func text(seconds: some BinaryInteger) -> String { format(seconds, "%Y-%m-%dT%H:%M:%SZ") }
+
+    /// - Parameter milliseconds: since 1970; from the year 10000 on, the last moment before it.
+    public static func text(milliseconds: UInt64) -> String {
+        let bounded = min(milliseconds, latestMilliseconds)
+        return "\(format(bounded / 1000, "%Y-%m-%dT%H:%M:%S")).\(String(1000 + bounded % 1000).dropFirst())Z"
+    }
+
+    /// The form of HTTP's header fields (RFC 9110 §5.6.7).
+    public static func httpDate(seconds: UInt64) -> String { format(seconds, "%a, %d %b %Y %H:%M:%S GMT") }
+
+    private static func format(_ seconds: some BinaryInteger, _ pattern: String) -> String {
+        var moment = min(time_t(clamping: seconds), time_t(latestMilliseconds / 1000))
+        var parts = tm()
+        guard gmtime_r(&moment, &parts) != nil else { return "\(seconds) s since 1970" }
+        var bytes = [CChar](repeating: 0, count: 64)
+        let count = strftime(&bytes, bytes.count, pattern, &parts)
+        return String(decoding: bytes[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    }
+
+    /// As `milliseconds`, in whole seconds.
+    public static func seconds(_ text: String) -> Int64? { milliseconds(text).map { Int64($0 / 1000) } }
+
+    /// Milliseconds since 1970 of `2026-11-25T14:03:00Z`, with or without a fraction of a second; nil for all else.
+    public static func milliseconds(_ text: String) -> UInt64? {
+        let bytes = Array(text.utf8)
+        guard bytes.count >= 20, bytes.count <= 30, bytes[bytes.count - 1] == UInt8(ascii: "Z") else { return nil }
+        for (index, mark) in [(4, "-"), (7, "-"), (10, "T"), (13, ":"), (16, ":")] where bytes[index] != mark.utf8.first {
+            return nil
+        }
+        func number(_ range: Range<Int>) -> Int? {
+            var value = 0
+            for byte in bytes[range] {
+                guard byte >= 48, byte <= 57 else { return nil }
+                value = value * 10 + Int(byte - 48)
+            }
+            return value
+        }
+        guard let year = number(0..<4), year >= 1970, let month = number(5..<7), (1...12).contains(month),
+            let day = number(8..<10), let hour = number(11..<13), hour < 24, let minute = number(14..<16), minute < 60,
+            let second = number(17..<19), second < 60
+        else { return nil }
+        var parts = tm()
+        (parts.tm_year, parts.tm_mon, parts.tm_mday) = (Int32(year - 1900), Int32(month - 1), Int32(day))
+        let midnight = timegm(&parts)
+        // It moves a day that the month lacks into another month.
+        guard parts.tm_mday == day else { return nil }
+        var thousandths = 0
+        if bytes.count > 20 {
+            guard bytes[19] == UInt8(ascii: "."), bytes.count > 21, number(20..<bytes.count - 1) != nil else { return nil }
+            let digits = min(3, bytes.count - 21)
+            thousandths = (number(20..<20 + digits) ?? 0) * [100, 10, 1][digits - 1]
+        }
+        return UInt64(midnight + (hour * 60 + minute) * 60 + second) * 1000 + UInt64(thousandths)
+    }
+}

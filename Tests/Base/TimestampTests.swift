@@ -1,0 +1,39 @@
+import Base
+import Testing
+
+@Suite struct TimestampTests {
+    @Test(arguments: [(1_794_000_000, "2026-11-06T21:20:00Z"), (-1, "1969-12-31T23:59:59Z"), (.max, "9999-12-31T23:59:59Z")])
+    func toTheSecond(seconds: Int, text: String) { #expect(Timestamp.text(seconds: seconds) == text) }
+
+    @Test(arguments: [
+        (UInt64(0), "1970-01-01T00:00:00.000Z"), (951_827_696_007, "2000-02-29T12:34:56.007Z"),
+        (1_764_083_176_123, "2025-11-25T15:06:16.123Z"), (4_107_542_399_999, "2100-02-28T23:59:59.999Z"),
+        (253_402_300_799_999, "9999-12-31T23:59:59.999Z"),
+    ])
+    func known(_ milliseconds: UInt64, _ text: String) {
+        #expect(Timestamp.text(milliseconds: milliseconds) == text)
+        #expect(Timestamp.milliseconds(text) == milliseconds)
+    }
+
+    @Test func thereAndBack() {
+        for moment in stride(from: UInt64(0), to: 253_402_300_800_000, by: 12_670_115_047) {
+            #expect(Timestamp.milliseconds(Timestamp.text(milliseconds: moment)) == moment)
+        }
+        #expect(Timestamp.text(milliseconds: .max) == "9999-12-31T23:59:59.999Z")
+    }
+
+    @Test func fractionsOfAnyLength() {
+        #expect(Timestamp.milliseconds("1970-01-01T00:00:01Z") == 1000)
+        #expect(Timestamp.milliseconds("1970-01-01T00:00:01.5Z") == 1500)
+        #expect(Timestamp.milliseconds("1970-01-01T00:00:01.123456789Z") == 1123)
+    }
+
+    @Test(arguments: [
+        "", "Z", "now", "2026-11-25", "2026-11-25T14:03:00", "2026-11-25T14:03:00+01:00", "2026-13-01T00:00:00Z",
+        "2025-02-29T00:00:00Z", "2026-11-25T24:00:00Z", "2026-11-25T14:60:00Z", "2026-11-25T14:03:60Z",
+        "1969-12-31T23:59:59Z",
+        "2026-11-25T14:03:00.Z", "2026-11-25T14:03:00.x1Z", "2026-11-25 14:03:00Z", "2026-11-00T14:03:00Z",
+        "+026-11-25T14:03:00Z", "2026-11-25T14:03:00.123456789012345Z",
+    ])
+    func nothingElse(_ text: String) { #expect(Timestamp.milliseconds(text) == nil) }
+}
