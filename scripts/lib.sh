@@ -191,7 +191,7 @@ prepare_python() {
     requirements=Tests/Mesh/requirements.txt
     cmp -s "$requirements" "$venv/installed" && return 0
     python3 -m venv --clear "$venv" &&
-        "$venv/bin/python" -m pip install -q --disable-pip-version-check --no-input -r "$requirements" >&2 &&
+        "$venv/bin/python" -m pip install -q --disable-pip-version-check --no-input --no-compile -r "$requirements" >&2 &&
         cp "$requirements" "$venv/installed"
 }
 
