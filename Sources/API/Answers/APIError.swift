@@ -14,7 +14,7 @@ public struct APIError: Error, Sendable {
         public var retryAfterSeconds: Int?
         /// The same more finely, where it is known so.
         public var retryAfterMilliseconds: Int?
-        /// Clients that try again by themselves are told not to.
+        /// Whether the response asks clients not to retry.
         public var isFinal = false
         /// When the model is expected to run; nil: nobody has told.
         public var etaSeconds: Double?

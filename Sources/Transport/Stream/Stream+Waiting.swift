@@ -82,7 +82,7 @@ extension Stream {
     }
 
     /// Waits until bytes may have come at this stream or, where there is one, at another, one of them has failed, or `deadline`
-    /// (monotonic nanoseconds) has passed. Which of these, is told by what is done next.
+    /// (monotonic nanoseconds) has passed. The next read shows which.
     public func waitForNews(or other: Stream?, until deadline: UInt64) async {
         readDeadline = deadline
         other?.readDeadline = deadline

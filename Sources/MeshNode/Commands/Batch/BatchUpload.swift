@@ -104,7 +104,7 @@ final class BatchUpload: WebBodySource {
 
     func clear() { progress.clear() }
 
-    /// Seconds without progress after which the user is told.
+    /// Seconds without progress after which a note is printed.
     private static let quietSeconds = 5
 
     /// Says once that the upload stands still, unless `isDone` is raised first. A node with a full disk holds it for minutes.
