@@ -1,5 +1,6 @@
-import Gossip
 import Testing
+
+@testable import Gossip
 
 @Suite struct FailureTests {
     @Test(arguments: UInt64(1)...20)
@@ -72,6 +73,26 @@ import Testing
         #expect(network.state(of: "s1", at: "s0") == .alive)
         network.perform(.run(1))
         #expect(network.machines[node("s0")]?.view[node("s1")]?.identityVersion?.sequence == version.sequence + 1)
+    }
+
+    @Test func aWitnessThatReachesTheSuspectTellsItOfTheSuspicion() throws {
+        let network = TestNetwork(count: 20)
+        network.perform(.run(30))
+        let suspect = node("s1")
+        let before = try #require(network.machines[suspect]?.ownRecord(.identity)?.record.version)
+        let witness = try #require(
+            network.names.dropFirst(2).map { node($0) }.first {
+                network.machines[$0]?.nodes[suspect]?.answered(within: 4, of: network.now) == false
+            })
+        let claim = Claim(node: suspect, version: before, state: .suspect)
+        network.act(witness) {
+            $0.onExchange(
+                Message(.announce([]), claims: [claim]), from: node("s0"), now: network.now,
+                wallSeconds: network.wallSeconds, authority: FakeAuthority(signer: witness)
+            ).directives
+        }
+        network.perform(.run(2))
+        #expect(network.machines[node("s0")]?.view[suspect]?.identityVersion?.sequence == before.sequence + 1)
     }
 
     @Test func leavingIsNotFailing() throws {

@@ -95,11 +95,18 @@ extension GossipMachine {
         var tried = 0
         urgentProbes = urgentProbes.filter { hash in
             guard let doubt = doubts[hash], doubt.tryAt <= now, tried < settings.suspectTries,
-                exchange(with: hash, .ping, .look)
+                exchange(with: hash, .ping, .look, claims: doubt.isDecided ? [] : suspicion(of: hash))
             else { return true }
             tried += 1
             return false
         }
+    }
+
+    /// What a witness passes on to a suspect. The accuser may be unable to reach it, and a witness that does reports nothing: only the
+    /// suspect's refutation ends the suspicion before a second node that is cut off confirms it.
+    private func suspicion(of hash: UInt64) -> [Claim] {
+        guard let entry = nodes[hash] else { return [] }
+        return [Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .suspect)]
     }
 
     // MARK: - Seeds
