@@ -139,7 +139,10 @@ def test_an_agent_that_hangs(facility: Facility, gpu, record_property, site: str
             model = {"id": MODEL, "backend": {"kind": "openai", "url": facility.other_server}}
             stack.enter_context(facility.node("alt", models=[model]))
             facility.await_state("running", "alt")
-            wait_for("gpu knows alt", lambda: facility.chat("gpu", {"Mesh-Site": "alt"}).is_success, SECONDS)
+            # Another prompt: the same one would return to the site that has it cached, and never meet the agent.
+            other = [{"role": "user", "content": "Are you there?"}]
+            wait_for("gpu knows alt", lambda: facility.chat("gpu", {"Mesh-Site": "alt"}, messages=other).is_success,
+                     SECONDS)
         signal_agent(facility, signal.SIGSTOP)
         stack.callback(signal_agent, facility, signal.SIGCONT)
         answer = facility.chat(site, stream=stream)
