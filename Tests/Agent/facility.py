@@ -127,9 +127,9 @@ class Facility:
         models = self.get("catalog").json()["models"]
         return next((one for model in models for one in model["sites"] if one["site"] == site), {})
 
-    def await_state(self, state: str, site: str = "gpu", seconds: float = SECONDS) -> dict:
+    def await_state(self, state: str, site: str = "gpu") -> dict:
         return wait_for(f"{state} at {site}", lambda: (one := self.variant(site)).get("state") == state and one,
-                        seconds)
+                        SECONDS)
 
     def request(self, site: str = "hub", headers: dict | None = None, **fields: object) -> dict:
         body = {"model": MODEL, "max_tokens": 8, "messages": [{"role": "user", "content": "Hello."}], **fields}

@@ -70,8 +70,7 @@ def test_a_job_that_cannot_start(facility: Facility, gpu, record_property, fault
     (facility.cluster / fault).write_text(words + "\n")
     facility.await_state("stopped")
     wait_for("a start", lambda: facility.chat().is_error and facility.variant()["state"] != "stopped", SECONDS)
-    # Parsl looks at its jobs once a minute, and the failure does not always get out of the agent that stops for it.
-    assert words in json.dumps(facility.await_state("failed", seconds=3 * SECONDS))
+    assert words in json.dumps(facility.await_state("failed"))
     submitted = facility.submissions()
     for _ in range(5):
         answer = facility.chat()
