@@ -95,7 +95,7 @@ let package = Package(
         tests("Globus", ["Base", "Globus", "Transport", "Trust", "CLinux"], data: ["Wire/Golden", "Auth/Golden"]),
         tests("Routing", ["Base", "Routing", "Gossip", "Globus", "Transport", "CLinux"]),
         tests("API", ["Base", "API", "Routing", "Gossip", "Globus", "Storage", "Transport", "Trust"]),
-        tests("Emulation", ["Emulation", "Transport", "CLinux"]),
+        tests("Emulation", ["Base", "Emulation", "Transport", "CLinux"]),
         tests(
             "MeshNode",
             ["Base", "MeshNode", "API", "Routing", "Globus", "Gossip", "Simulation", "Storage", "Trust", "CLinux"]),

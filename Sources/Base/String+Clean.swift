@@ -27,3 +27,9 @@ extension String {
         }
     }
 }
+
+/// Text from outside, cut and with all but visible ASCII replaced: safe in a log line or on a terminal.
+public func printable(_ text: some Sequence<UInt8>, limit: Int = 256) -> String {
+    let shown = text.prefix(limit + 1).map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") }
+    return String(decoding: shown.prefix(limit), as: UTF8.self) + (shown.count > limit ? "..." : "")
+}

@@ -56,9 +56,3 @@ func openSSLReason() -> String {
     guard let text = ERR_reason_error_string(code) else { return "error \(code)" }
     return String(cString: text)
 }
-
-/// Text from outside, cut and with all but visible ASCII replaced: safe in a log line or on a terminal.
-func printable(_ text: some Sequence<UInt8>, limit: Int = 256) -> String {
-    let shown = text.prefix(limit + 1).map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") }
-    return String(decoding: shown.prefix(limit), as: UTF8.self) + (shown.count > limit ? "..." : "")
-}

@@ -1,3 +1,4 @@
+import Base
 import Testing
 
 @testable import Emulation
@@ -11,7 +12,7 @@ struct TextTests {
             ("é漢😀", #""é漢😀""#),
         ])
     func quoted(_ text: String, _ json: String) {
-        #expect(JSONText.quoted(text) == json)
+        #expect(jsonQuoted(text) == json)
     }
 
     @Test(
@@ -29,7 +30,7 @@ struct TextTests {
 
     @Test("a model's name cannot end its label")
     func label() {
-        #expect(ServerMetrics.escaped("a\"b\\c\nd") == #"a\"b\\c\nd"#)
+        #expect(prometheusEscaped("a\"b\\c\nd") == #"a\"b\\c\nd"#)
     }
 
     @Test("buckets count all that is not above their bound")

@@ -1,3 +1,4 @@
+import Base
 public import Routing
 public import Transport
 

@@ -1,3 +1,4 @@
+import Base
 import Globus
 import Routing
 import Storage

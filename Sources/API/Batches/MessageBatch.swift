@@ -65,7 +65,7 @@ struct MessageBatch {
 
     /// A line of a batch's results as Anthropic's API has it, with its end.
     static func result(_ line: [UInt8]) -> [UInt8] {
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = line.count
         guard let told = try? WireJSON.parse(line, limits: limits) else { return [] }
         let result: WireValue

@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 import Globus
 import Routing
@@ -54,7 +55,7 @@ final class Compaction: AnswerRewriter {
     func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = body.count
         guard status == 200, let response = try? WireJSON.parse(body, limits: limits), response["object"]?.text == "response"
         else { return body }

@@ -1,3 +1,5 @@
+import Base
+
 /// The shape of a JSON value, written as its value would be: `["site": .text, "models": [.text]]`.
 indirect enum Schema: Sendable {
     case anything, text, integer, number, boolean, null

@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// Something that a request of Anthropic's Messages API must have and has not.

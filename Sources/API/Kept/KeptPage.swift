@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// Which part of a list is asked for, as OpenAI's lists have it: `after`, the id of the last one seen; `limit`; `order`.

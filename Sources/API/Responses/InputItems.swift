@@ -1,3 +1,4 @@
+import Base
 import Globus
 
 /// What goes into a response, as the responses route lists it: whole items, each with an id.

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Globus
 import Routing
@@ -46,7 +47,7 @@ extension NodeAPI {
     }
 
     func parse(_ body: UnsafeRawBufferPointer) throws(APIError) -> WireValue {
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = body.count
         do throws(WireError) { return try WireJSON.parse(Array(body), limits: limits) } catch {
             throw APIError(400, code: "invalid_json", "the body is not a request: \(error.message)")
@@ -56,7 +57,7 @@ extension NodeAPI {
     /// All items that a response of the caller's was about, from whichever node keeps it.
     func context(of name: String, for draft: inout InferenceDraft, _ call: Call) async throws(APIError) -> [WireValue] {
         let answer = try await ask(.context, try responseID(name), call)
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = answer.body.count
         let told = try? WireJSON.parse(answer.body, limits: limits)
         guard answer.status == 200, let told else {

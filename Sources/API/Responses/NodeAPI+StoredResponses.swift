@@ -1,3 +1,4 @@
+import Base
 import Globus
 import Gossip
 import Routing
@@ -91,7 +92,7 @@ extension NodeAPI {
 
     /// What we wrote ourselves, of whatever size.
     private static func read(_ json: String) -> WireValue {
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = json.utf8.count
         return (try? WireJSON.parse(json, limits: limits)) ?? .null
     }

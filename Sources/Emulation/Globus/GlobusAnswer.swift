@@ -1,3 +1,5 @@
+import Base
+
 /// An answer of the emulation, whole.
 struct GlobusAnswer: Sendable {
     var status: Int
@@ -6,10 +8,9 @@ struct GlobusAnswer: Sendable {
     var location: String?
     var retryAfter: Int?
 
-    init(_ status: Int, _ value: JSONValue) {
+    init(_ status: Int, _ value: WireValue) {
         self.status = status
-        body = []
-        value.write(to: &body)
+        body = Array(value.pythonJSON.utf8)
     }
 
     init(_ status: Int, text: String, contentType: StaticString) {
@@ -18,7 +19,7 @@ struct GlobusAnswer: Sendable {
         self.contentType = contentType
     }
 
-    static func ok(_ value: JSONValue) -> GlobusAnswer { GlobusAnswer(200, value) }
+    static func ok(_ value: WireValue) -> GlobusAnswer { GlobusAnswer(200, value) }
 
     /// In the words of OAuth (RFC 6749 §5.2).
     static func oauth(_ status: Int, _ error: String, _ description: String? = nil) -> GlobusAnswer {
@@ -32,7 +33,7 @@ struct GlobusAnswer: Sendable {
             status,
             [
                 "status": "Failed", "code": .string(code), "message": .string(message), "reason": .string(message),
-                "error_args": [], "http_status_code": JSONValue(status),
+                "error_args": [], "http_status_code": WireValue(status),
             ])
     }
 

@@ -1,3 +1,5 @@
+import Base
+
 extension GlobusServer {
     /// The emulation's own routes, for tests and demonstrations.
     func control(_ request: GlobusRequest) -> GlobusAnswer {
@@ -16,7 +18,7 @@ extension GlobusServer {
 
     private func addFaults(_ request: GlobusRequest) -> GlobusAnswer {
         do throws(JSONError) {
-            let value = try JSONReader.read(request.body)
+            let value = try WireJSON.parseStrictly(request.body)
             var rules: [FaultRule] = []
             var actions: [() -> Void] = []
             // All is read before any takes effect.
@@ -31,7 +33,7 @@ extension GlobusServer {
             }
             for action in actions { action() }
             guard rules.allSatisfy(faults.add) else { return GlobusAnswer(400, ["message": "too many faults"]) }
-            return .ok(["status": "ok", "rules": JSONValue(faults.rules.count)])
+            return .ok(["status": "ok", "rules": WireValue(faults.rules.count)])
         } catch {
             return GlobusAnswer(400, ["code": "BAD_FAULT", "message": .string("line \(error.line): \(error.reason)")])
         }
@@ -55,10 +57,10 @@ extension GlobusServer {
         return nil
     }
 
-    private func state(time: Double) -> JSONValue {
+    private func state(time: Double) -> WireValue {
         compute.dropOldResults(time: time)
         var counts = ["waiting": 0, "lost": 0, "running": 0, "publishing": 0, "unfetched": 0]
-        var processes: [JSONValue] = []
+        var processes: [WireValue] = []
         for task in compute.tasks.values {
             switch task.phase {
             case .waiting: counts["waiting", default: 0] += 1
@@ -67,34 +69,34 @@ extension GlobusServer {
                 counts["running", default: 0] += 1
                 if let pid = process.pid {
                     processes.append([
-                        "pid": JSONValue(Int(pid)), "task": .string(task.id), "endpoint": .string(task.endpoint.settings.id),
+                        "pid": WireValue(Int(pid)), "task": .string(task.id), "endpoint": .string(task.endpoint.settings.id),
                     ])
                 }
             case .done(_, let visibleAt): counts[time < visibleAt ? "publishing" : "unfetched", default: 0] += 1
             }
         }
-        let endpoints: [JSONValue] = compute.endpoints.values.sorted { $0.settings.id < $1.settings.id }.map { endpoint in
+        let endpoints: [WireValue] = compute.endpoints.values.sorted { $0.settings.id < $1.settings.id }.map { endpoint in
             [
                 "id": .string(endpoint.settings.id), "state": endpoint.isOnline ? "online" : "offline",
-                "waiting": JSONValue(endpoint.waiting.count), "running": JSONValue(endpoint.running),
-                "total": JSONValue(endpoint.total),
-                "userEndpoints": .array(endpoint.processes.map { .literal($0.configuration) }),
+                "waiting": WireValue(endpoint.waiting.count), "running": WireValue(endpoint.running),
+                "total": WireValue(endpoint.total),
+                "userEndpoints": .list(endpoint.processes.map { .literal($0.configuration) }),
             ]
         }
         let clients = compute.rates.sorted { $0.key < $1.key }.map { client, rate in
-            JSONMember(
-                name: client,
-                value: [
-                    "requests": JSONValue(rate.total), "throttled": JSONValue(rate.refused),
-                    "maximumIn10Seconds": JSONValue(rate.mostSeen),
+            WirePair(
+                client,
+                [
+                    "requests": WireValue(rate.total), "throttled": WireValue(rate.refused),
+                    "maximumIn10Seconds": WireValue(rate.mostSeen),
                 ])
         }
         return [
-            "emulation": .string(GlobusHandler.name), "time": JSONValue(time),
-            "tasks": .object(counts.sorted { $0.key < $1.key }.map { JSONMember(name: $0.key, value: JSONValue($0.value)) }),
-            "processes": .array(processes), "endpoints": .array(endpoints), "clients": .object(clients),
-            "functions": JSONValue(compute.functions.count), "faults": JSONValue(faults.rules.count),
-            "down": .array(faults.down.sorted().map { .string($0) }),
+            "emulation": .string(GlobusHandler.name), "time": WireValue(time),
+            "tasks": .dictionary(counts.sorted { $0.key < $1.key }.map { WirePair($0.key, WireValue($0.value)) }),
+            "processes": .list(processes), "endpoints": .list(endpoints), "clients": .dictionary(clients),
+            "functions": WireValue(compute.functions.count), "faults": WireValue(faults.rules.count),
+            "down": .list(faults.down.sorted().map { .string($0) }),
         ]
     }
 }

@@ -1,3 +1,5 @@
+import Base
+
 /// The requests that were seen, the last of them. No secrets: of a token a few digits of its digest.
 struct RequestLog {
     static let entriesKept = 20_000
@@ -30,14 +32,14 @@ struct RequestLog {
     }
 
     /// - Parameter since: seconds since the emulation's start; later ones are told.
-    func json(since: Double) -> JSONValue {
-        .array(
+    func json(since: Double) -> WireValue {
+        .list(
             entries.enumerated().filter { $0.element.time > since }.map { index, entry in
                 [
-                    "number": JSONValue(dropped + index), "time": JSONValue((entry.time * 1000).rounded() / 1000),
+                    "number": WireValue(dropped + index), "time": WireValue((entry.time * 1000).rounded() / 1000),
                     "route": .string(entry.route), "client": .optional(entry.client), "token": .optional(entry.token),
-                    "endpoint": .optional(entry.endpoint), "status": JSONValue(entry.status),
-                    "tasks": JSONValue(entry.tasks), "fault": .bool(entry.isFault),
+                    "endpoint": .optional(entry.endpoint), "status": WireValue(entry.status),
+                    "tasks": WireValue(entry.tasks), "fault": .bool(entry.isFault),
                 ]
             })
     }

@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// One answer in the making: which token is due when, and how it is written.
@@ -74,7 +75,7 @@ final class Generation {
 
     /// What every answer, and every event of one, begins with.
     func opening(id: String, object: String) -> String {
-        "{\"id\":\"\(id)\",\"object\":\"\(object)\",\"created\":\(server.created),\"model\":\(JSONText.quoted(request.model)),"
+        "{\"id\":\"\(id)\",\"object\":\"\(object)\",\"created\":\(server.created),\"model\":\(jsonQuoted(request.model)),"
             + "\"system_fingerprint\":\"\(Self.fingerprint)\","
     }
 }

@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 extension InferenceHandler {
@@ -26,7 +27,7 @@ extension InferenceHandler {
         if state == .starting || state == .queued {
             return await refuse(exchange, .unavailable("model is \(state.rawValue)"))
         }
-        let model = JSONText.quoted(server.settings.model)
+        let model = jsonQuoted(server.settings.model)
         let card =
             "{\"id\":\(model),\"object\":\"model\",\"created\":\(server.created),\"owned_by\":\"meshnode-simulation\","
             + "\"root\":\(model),\"parent\":null,\"max_model_len\":\(server.settings.contextTokens),\"permission\":[]}"

@@ -1,3 +1,5 @@
+import Base
+
 /// An answer that is no result, in the words and the shape of vLLM.
 struct Refusal: Error, Equatable {
     var status: Int
@@ -41,8 +43,8 @@ struct Refusal: Error, Equatable {
     }
 
     var json: String {
-        let parameter = parameter.map { JSONText.quoted($0) } ?? "null"
-        return "{\"error\":{\"message\":\(JSONText.quoted(message)),\"type\":\(JSONText.quoted(type)),"
+        let parameter = jsonQuoted(parameter)
+        return "{\"error\":{\"message\":\(jsonQuoted(message)),\"type\":\(jsonQuoted(type)),"
             + "\"param\":\(parameter),\"code\":\(status)}}"
     }
 }

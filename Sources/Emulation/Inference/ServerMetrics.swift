@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// What the server counts, in the names and the text format that vLLM gives to Prometheus.
@@ -13,7 +14,7 @@ struct ServerMetrics {
     }
 
     func text(model: String, running: Int, waiting: Int) -> String {
-        let label = "model_name=\"\(Self.escaped(model))\""
+        let label = "model_name=\"\(prometheusEscaped(model))\""
         var text = ""
         func one(_ name: String, _ kind: String, _ help: String, _ value: Int) {
             text += "# HELP vllm:\(name) \(help)\n# TYPE vllm:\(name) \(kind)\nvllm:\(name){\(label)} \(value)\n"
@@ -29,18 +30,6 @@ struct ServerMetrics {
         text += timeToFirstToken.text("vllm:time_to_first_token_seconds", "Time to first token.", label: label)
         text += latency.text("vllm:e2e_request_latency_seconds", "Time of whole requests.", label: label)
         return text
-    }
-
-    /// A label's value: backslash, quote and line feed escaped.
-    static func escaped(_ value: String) -> String {
-        value.reduce(into: "") { text, character in
-            switch character {
-            case "\\": text += "\\\\"
-            case "\"": text += "\\\""
-            case "\n": text += "\\n"
-            default: text.append(character)
-            }
-        }
     }
 }
 

@@ -1,3 +1,5 @@
+import Base
+
 /// A made-up vector of length 1 that an input decides.
 enum Embedding {
     static let dimensionsAllowed = 8...64
@@ -18,14 +20,6 @@ enum Embedding {
     /// As OpenAI's `encoding_format` `base64`: little-endian 32-bit floats (RFC 4648 §4), with quotes.
     static func base64(_ vector: [Float]) -> String {
         let bytes = vector.flatMap { number in (0..<4).map { UInt8(truncatingIfNeeded: number.bitPattern >> ($0 * 8)) } }
-        let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/")
-        var text = "\""
-        for start in stride(from: 0, to: bytes.count, by: 3) {
-            let group = (0..<3).reduce(UInt32(0)) { $0 << 8 | UInt32(start + $1 < bytes.count ? bytes[start + $1] : 0) }
-            for digit in 0..<4 {
-                text.append(start + digit <= bytes.count ? alphabet[Int(group >> (18 - 6 * UInt32(digit)) & 63)] : "=")
-            }
-        }
-        return text + "\""
+        return "\"\(base64Encoded(bytes))\""
     }
 }

@@ -1,22 +1,5 @@
-/// The little JSON (RFC 8259) that is written and taken apart here. What is read was validated before.
+/// The little JSON (RFC 8259) that is taken apart here. What is read was validated before.
 enum JSONText {
-    /// A string with its quotes.
-    static func quoted(_ text: String) -> String {
-        var result = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": result += "\\\""
-            case "\\": result += "\\\\"
-            case "\n": result += "\\n"
-            case "\u{0}"..<" ":
-                let digits = String(scalar.value, radix: 16)
-                result += "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
-            default: result.unicodeScalars.append(scalar)
-            }
-        }
-        return result + "\""
-    }
-
     /// What stands between a string's quotes; of other values, all.
     static func withoutQuotes(_ bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
         guard bytes.count >= 2, bytes.first == UInt8(ascii: "\"") else { return bytes }

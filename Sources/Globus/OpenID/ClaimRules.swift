@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// Which tokens of an OpenID provider are meant for this node, and how their claims become a user.
@@ -34,7 +35,7 @@ public struct ClaimRules: Sendable, Equatable {
     }
 
     /// Checks issuer, time and audience of a token's claims, or of an introspection response.
-    func refusal(of claims: LooseJSON, nowSeconds: UInt64) -> GlobusRefusal? {
+    func refusal(of claims: WireValue, nowSeconds: UInt64) -> GlobusRefusal? {
         guard claims["iss"]?.text ?? issuer == issuer else {
             return GlobusRefusal(.audience, "the token comes from another issuer than \(issuer)")
         }
@@ -58,7 +59,7 @@ public struct ClaimRules: Sendable, Equatable {
     /// - Parameters:
     ///   - token: claims that passed `refusal`.
     ///   - userinfo: more claims about the user, which take precedence.
-    func identity(_ token: LooseJSON, userinfo: LooseJSON?) -> Result<GlobusIdentity, GlobusRefusal> {
+    func identity(_ token: WireValue, userinfo: WireValue?) -> Result<GlobusIdentity, GlobusRefusal> {
         guard let subject = (token["sub"] ?? userinfo?["sub"])?.text, !subject.isEmpty,
             userinfo == nil || userinfo?["sub"]?.text == subject
         else {
@@ -74,7 +75,7 @@ public struct ClaimRules: Sendable, Equatable {
                 subject: qualified(subject), username: name, identityProvider: issuer, domain: domain,
                 groups: Self.bounded(groups, Self.groupsLimit), policies: Self.bounded(assurance, Self.assuranceLimit),
                 authenticatedAt: Self.claim("auth_time", sources.reversed())?.count.flatMap { $0 > 0 ? $0 : nil },
-                expiresAt: token["exp"]?.count ?? LooseJSON.largestCount)
+                expiresAt: token["exp"]?.count ?? WireValue.largestCount)
         }
     }
 
@@ -85,7 +86,7 @@ public struct ClaimRules: Sendable, Equatable {
         return "\(issuer)##\(Digest.hex(Digest.sha256(Array(subject.utf8))))"
     }
 
-    private func username(_ sources: [LooseJSON]) -> Result<(String, String), GlobusRefusal> {
+    private func username(_ sources: [WireValue]) -> Result<(String, String), GlobusRefusal> {
         let verified = sources.filter { [.bool(true), .string("true")].contains($0["email_verified"]) }
         var found =
             Self.claim("eduperson_principal_name", sources) ?? Self.claim("eppn", sources) ?? Self.claim("email", verified)
@@ -115,7 +116,7 @@ public struct ClaimRules: Sendable, Equatable {
     }
 
     /// A claim by its name, or by a path such as `realm_access.roles`.
-    private static func claim(_ name: String, _ sources: [LooseJSON]) -> LooseJSON? {
+    private static func claim(_ name: String, _ sources: [WireValue]) -> WireValue? {
         for source in sources {
             let found = source[name] ?? name.split(separator: ".").reduce(Optional(source)) { $0?[String($1)] }
             if let found, found != .null { return found }
@@ -123,7 +124,7 @@ public struct ClaimRules: Sendable, Equatable {
         return nil
     }
 
-    private func values(_ name: String, _ sources: [LooseJSON]) -> [String] {
+    private func values(_ name: String, _ sources: [WireValue]) -> [String] {
         guard let found = Self.claim(name, sources) else { return [] }
         if let text = found.text { return separator.map { text.split(separator: $0).map(String.init) } ?? [text] }
         return found.items?.compactMap { $0.text ?? $0["name"]?.text } ?? []

@@ -1,3 +1,4 @@
+import Base
 public import Transport
 
 /// Tells whose access token of one OpenID provider it is: a JWT by its signature, an opaque one by introspection (RFC 7662).
@@ -115,7 +116,7 @@ private struct TokenCheck: Sendable {
         return try await identity(reply, withUserinfoFor: token)
     }
 
-    private func identity(_ claims: LooseJSON, withUserinfoFor token: String) async throws(GlobusError) -> Outcome {
+    private func identity(_ claims: WireValue, withUserinfoFor token: String) async throws(GlobusError) -> Outcome {
         let url = try await metadata.current().url(.userinfo)
         do throws(GlobusError) {
             return settings.rules.identity(claims, userinfo: try await service.get(url, token: token))

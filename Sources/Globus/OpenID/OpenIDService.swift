@@ -15,7 +15,7 @@ struct OpenIDMetadata: Sendable {
     }
 
     let issuer: String
-    let document: LooseJSON
+    let document: WireValue
 
     func has(_ endpoint: Endpoint) -> Bool { document[endpoint.rawValue]?.text != nil }
 
@@ -64,7 +64,7 @@ struct OpenIDService: Sendable {
         return OpenIDMetadata(issuer: issuer, document: document)
     }
 
-    func get(_ url: String, token: String? = nil) async throws(GlobusError) -> LooseJSON {
+    func get(_ url: String, token: String? = nil) async throws(GlobusError) -> WireValue {
         try json(await send(url, token.map { [("Authorization", "Bearer \($0)")] } ?? [], body: nil))
     }
 
@@ -83,8 +83,8 @@ struct OpenIDService: Sendable {
         }
     }
 
-    func json(_ body: [UInt8]) throws(GlobusError) -> LooseJSON {
-        guard let value = LooseJSON.parse(body), value.object != nil else {
+    func json(_ body: [UInt8]) throws(GlobusError) -> WireValue {
+        guard let value = WireValue.parseClaims(body), value.pairs != nil else {
             throw GlobusError(.protocolViolation, "\(issuer) returned an invalid response: no JSON object")
         }
         return value

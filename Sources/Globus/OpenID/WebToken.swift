@@ -1,9 +1,10 @@
+import Base
 import Trust
 
 /// A JSON Web Token (RFC 7519) whose signature has not been checked.
 public struct WebToken: Sendable {
-    let header: LooseJSON
-    let claims: LooseJSON
+    let header: WireValue
+    let claims: WireValue
     private let signed: [UInt8]
     private let signature: [UInt8]
 
@@ -12,8 +13,8 @@ public struct WebToken: Sendable {
         guard token.count <= OpenIDService.tokenBytes else { return nil }
         let parts = token.split(separator: UInt8(ascii: "."), maxSplits: 3, omittingEmptySubsequences: false)
         func decoded(_ index: Int) -> [UInt8]? { try? Base64.decodeURL(String(decoding: parts[index], as: UTF8.self)) }
-        guard parts.count == 3, let header = decoded(0).flatMap(LooseJSON.parse), header.object != nil,
-            let claims = decoded(1).flatMap(LooseJSON.parse)
+        guard parts.count == 3, let header = decoded(0).flatMap(WireValue.parseClaims), header.pairs != nil,
+            let claims = decoded(1).flatMap(WireValue.parseClaims)
         else { return nil }
         self.header = header
         self.claims = claims
@@ -62,7 +63,7 @@ struct SigningKey: Sendable {
     static let limit = 64
 
     /// Leaves out keys for encryption, weak ones, and kinds that are not supported.
-    static func all(in set: [LooseJSON], announced: [String]) -> [SigningKey] {
+    static func all(in set: [WireValue], announced: [String]) -> [SigningKey] {
         set.prefix(limit).compactMap { entry in
             func number(_ name: String) -> [UInt8] {
                 entry[name]?.text.flatMap { try? Base64.decodeURL(String($0.prefix { $0 != "=" })) } ?? []

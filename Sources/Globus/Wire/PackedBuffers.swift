@@ -1,3 +1,5 @@
+public import Base
+
 /// Texts laid one behind the other, each behind its length: `<decimal>\n<text>`. Lengths count Unicode scalars
 /// (GLOBUS.md §3.1).
 public enum PackedBuffers {
@@ -7,12 +9,12 @@ public enum PackedBuffers {
 
     /// - Throws: `.malformed` for lengths that `pack` would not have written, and for anything missing or left over;
     ///   `.limitExceeded`.
-    public static func unpack(_ text: String, limits: WireLimits = .default) throws(WireError) -> [String] {
+    public static func unpack(_ text: String, limits: ParseLimits = .default) throws(WireError) -> [String] {
         try unpack(Array(text.utf8), limits: limits)
     }
 
     /// `unpack` of text in UTF-8.
-    public static func unpack(_ bytes: [UInt8], limits: WireLimits = .default) throws(WireError) -> [String] {
+    public static func unpack(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> [String] {
         guard bytes.count <= limits.bytes else {
             throw .limit("packed buffers of \(bytes.count) bytes; at most \(limits.bytes) are read")
         }

@@ -28,7 +28,7 @@ final class AccountKeeper: Sendable {
     let reader: UsageReader
     let tell: @Sendable (LogLevel, String) -> Void
     private let journal: RequestJournal
-    private let queue = RecordQueue(limit: heldLimit)
+    private let queue = WriteQueue<RequestRecord>(limit: heldLimit)
     private let told = Locked(Told())
 
     /// - Parameters:

@@ -11,20 +11,15 @@ final class SyslogSink: AuditSink {
         let bytes: [UInt8]
     }
 
-    private struct State {
-        var frames: [Frame] = []
-        var dropped: UInt64 = 0
-        var isSending = false
-        var sender: SyslogSender?
-    }
-
     /// Messages that wait.
     static let framesKept = 10_000
     /// Messages sent in one go.
     private static let batch = 64
 
     private let message: SyslogMessage
-    private let state = Locked(State())
+    /// Each frame is a group of its own.
+    private let frames = WriteQueue<Frame>(limit: framesKept)
+    private let sender = Locked<SyslogSender?>(nil)
 
     /// Replaced when the configuration is reloaded.
     let tls = TLSSource(nil)
@@ -50,58 +45,37 @@ final class SyslogSink: AuditSink {
 
     /// Begins to send what waits; from now on by `sender`.
     func start(_ sender: SyslogSender) {
-        state.withLock { $0.sender = sender }
-        wake()
+        self.sender.withLock {
+            $0 = sender
+            if !isEmpty { send(by: sender) }
+        }
     }
 
     func take(_ entries: [AuditEntry]) {
-        state.withLock { state in
+        sender.withLock { sender in
             for entry in entries {
-                if state.frames.count < Self.framesKept {
-                    state.frames.append(Frame(sequence: entry.sequence, bytes: message.frame(entry)))
-                } else {
-                    state.dropped += 1
-                }
+                let needsSender = frames.put([Frame(sequence: entry.sequence, bytes: message.frame(entry))])
+                if needsSender, let sender { send(by: sender) }
             }
         }
-        wake()
     }
 
-    private func wake() {
-        let sender: SyslogSender? = state.withLock { state in
-            guard !state.isSending, !state.frames.isEmpty, let sender = state.sender else { return nil }
-            state.isSending = true
-            return sender
-        }
-        guard let sender else { return }
-        Task(executorPreference: sender.loop) { await sender.send(from: self) }
-    }
+    private func send(by sender: SyslogSender) { Task(executorPreference: sender.loop) { await sender.send(from: self) } }
 
     // MARK: For the sender
 
     /// What is to be sent next; nil: nothing, and sending has ended.
-    func next() -> [Frame]? {
-        state.withLock { state in
-            guard !state.frames.isEmpty else {
-                state.isSending = false
-                return nil
-            }
-            return Array(state.frames.prefix(Self.batch))
-        }
-    }
+    func next() -> [Frame]? { frames.endsWait() ? nil : frames.first(about: Self.batch).flatMap(\.self) }
 
     /// The first messages were sent.
     ///
     /// - Returns: how many were dropped since the last time.
     func sent(_ count: Int) -> UInt64 {
-        state.withLock { state in
-            state.frames.removeFirst(count)
-            defer { state.dropped = 0 }
-            return state.dropped
-        }
+        frames.wrote(groups: count)
+        return frames.takeDropped()
     }
 
-    var isEmpty: Bool { state.withLock { $0.frames.isEmpty } }
+    var isEmpty: Bool { frames.counts.held == 0 }
 }
 
 /// The connection of a `SyslogSink`, on one loop.

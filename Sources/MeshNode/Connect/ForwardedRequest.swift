@@ -1,4 +1,5 @@
 import API
+import Base
 import Globus
 import Routing
 import Transport
@@ -250,7 +251,7 @@ final class ForwardedRequest {
         }
         guard let model, let origin else { return nil }
         let answer = try await node.get(
-            "/v1/models/\(NodeClient.encoded(model))?continues=\(NodeClient.encoded(origin))", token: token, by: pool)
+            "/v1/models/\(percentEncoded(model))?continues=\(percentEncoded(origin))", token: token, by: pool)
         let wanted =
             model.contains("@") ? [origin[...]] : exchange.texts(.meshSite).flatMap { $0.split { $0 == "," || $0 == " " } }
         let sites = ((try? decode(Answer.self, answer.body))?.sites ?? []).filter {

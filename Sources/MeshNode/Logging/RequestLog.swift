@@ -23,7 +23,7 @@ final class RequestLog: Sendable {
 
     private let me: NodeID
     private let log: Logger
-    private let records = RecordQueue(limit: held)
+    private let records = WriteQueue<RequestRecord>(limit: held)
     private let state: Locked<State>
     /// How lines name the users that were there last.
     private let names = Locked<[String: String]>([:])

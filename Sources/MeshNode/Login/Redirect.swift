@@ -1,3 +1,4 @@
+import Transport
 import Trust
 
 /// What the authorization server sends back by the user's browser (RFC 6749 §4.1.2).
@@ -17,7 +18,7 @@ enum Redirect: Equatable, Sendable {
         var fields: [String: String] = [:]
         for pair in query.split(separator: "&").prefix(32) {
             let parts = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            guard parts.count == 2, let value = decoded(parts[1]) else { continue }
+            guard parts.count == 2, let value = decodePercent(parts[1].utf8, plusIsSpace: true) else { continue }
             fields[String(parts[0])] = value
         }
         guard let given = fields["state"], constantTimeEqual(Array(given.utf8), Array(state.utf8)) else { return .foreign }
@@ -36,24 +37,5 @@ enum Redirect: Equatable, Sendable {
 
     private static func isCode(_ text: String) -> Bool {
         !text.isEmpty && text.utf8.count <= codeBytes && Names.isVisible(text)
-    }
-
-    /// `%41` and `+` as the characters they stand for; nil where that is not UTF-8, or no escape.
-    private static func decoded(_ text: some StringProtocol) -> String? {
-        var bytes: [UInt8] = []
-        var rest = Array(text.utf8)[...]
-        while let byte = rest.popFirst() {
-            switch byte {
-            case UInt8(ascii: "+"): bytes.append(UInt8(ascii: " "))
-            case UInt8(ascii: "%"):
-                guard let value = UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16), rest.count >= 2 else {
-                    return nil
-                }
-                bytes.append(value)
-                rest = rest.dropFirst(2)
-            default: bytes.append(byte)
-            }
-        }
-        return String(validating: bytes, as: UTF8.self)
     }
 }

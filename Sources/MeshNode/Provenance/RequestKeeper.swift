@@ -23,7 +23,7 @@ final class RequestKeeper: Sendable {
     let me: NodeID
     private let tell: @Sendable (String) -> Void
     private let journal: RequestJournal
-    private let queue = RecordQueue(limit: heldLimit)
+    private let queue = WriteQueue<RequestRecord>(limit: heldLimit)
     /// Number of queued groups in the current write.
     private let groupsInWrite = Atomic<Int>(0)
 

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import Trust
 
@@ -14,7 +15,7 @@ enum SetupCommand {
         let files = try ConnectFiles()
         let local = invocation.text(.node) == nil ? files.running : nil
         let user = if let local { try NodeClient(node: local.url, token: local.key) } else { try NodeClient(invocation) }
-        let model = try decode(ModelsAnswer.Model.self, user.get("/v1/models/\(NodeClient.encoded(name))"))
+        let model = try decode(ModelsAnswer.Model.self, user.get("/v1/models/\(percentEncoded(name))"))
         let keys = ClientKey(directory: files.directory, isLocal: local != nil)
         var target = ClientTarget(
             node: user.node, model: name, contextTokens: model.context_tokens, capabilities: model.capabilities,

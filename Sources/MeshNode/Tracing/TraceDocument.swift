@@ -1,4 +1,5 @@
 import API
+import Base
 import Routing
 
 /// Traces as OTLP has them in JSON (opentelemetry-proto, `ExportTraceServiceRequest`): ids in hexadecimal, 64-bit numbers as text.

@@ -1,4 +1,5 @@
 import API
+import Base
 import CLinux
 import Gossip
 import Glibc
@@ -216,10 +217,10 @@ struct FederationFiles {
         for node in nodes {
             entries.append(
                 #"{"site":"\#(node.id.site)","node":"\#(node.id.node)","api":"\#(node.api)","mesh":"\#(node.mesh)","#
-                    + #""pid":\#(pids[node.id] ?? 0),"state":"\#(escaped(node.directory))"}"#)
+                    + #""pid":\#(pids[node.id] ?? 0),"state":"\#(jsonEscaped(node.directory))"}"#)
         }
         return #"{"federation":"\#(topology.federation)","nodes":[\#(entries.joined(separator: ","))],"#
-            + #""tokens":{"user":"\#(escaped(tokens.user))","viewer":"\#(escaped(tokens.viewer))","operator":"\#(escaped(tokens.operate))"},"#
-            + #""ca":"\#(escaped(authorityFile))"}"# + "\n"
+            + #""tokens":{"user":"\#(jsonEscaped(tokens.user))","viewer":"\#(jsonEscaped(tokens.viewer))","operator":"\#(jsonEscaped(tokens.operate))"},"#
+            + #""ca":"\#(jsonEscaped(authorityFile))"}"# + "\n"
     }
 }

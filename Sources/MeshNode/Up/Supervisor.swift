@@ -293,5 +293,3 @@ func removeTree(_ path: String) {
     closedir(folder)
     rmdir(path)
 }
-
-func escaped(_ text: String) -> String { jsonEscaped(text) }

@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Gossip
 import Transport
@@ -92,7 +93,7 @@ extension LocalModel {
     /// Has a router of llama.cpp load it: it does so on a request for the model's properties, and answers when it runs.
     private func load(_ failed: @escaping @Sendable (String) -> Void) {
         guard case .server(let server) = backend else { return }
-        let target = "\(server.basePath)/props?model=\(ServerPoll.escaped(upstreamModel))"
+        let target = "\(server.basePath)/props?model=\(percentEncoded(upstreamModel))"
         spawn { context in
             await server.credential?.prepare()
             var fields: [(StaticString, String)] = []

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// Gives the messages of a chat roles and an order that strict chat templates take.
 ///

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// In whose words a client is told what went wrong.
 public enum Dialect: Sendable {
@@ -16,18 +16,18 @@ public enum Dialect: Sendable {
     public func error(
         status: Int, type: String, code: String?, parameter: String?, message: String, more: String = ""
     ) -> String {
-        func quoted(_ text: String?) -> String { text.map { "\"\(jsonEscaped($0))\"" } ?? "null" }
         switch self {
         case .openAI, .responses:
-            return #"{"error":{"message":\#(quoted(message)),"type":\#(quoted(type)),"param":\#(quoted(parameter)),"#
-                + #""code":\#(quoted(code))\#(more)}}"#
+            return
+                #"{"error":{"message":\#(jsonQuoted(message)),"type":\#(jsonQuoted(type)),"param":\#(jsonQuoted(parameter)),"#
+                + #""code":\#(jsonQuoted(code))\#(more)}}"#
         case .anthropic:
             // Their SDKs look for the code in the details, nodes where all have it.
-            let details = code == nil ? "" : #","details":{"error_code":\#(quoted(code))}"#
-            return #"{"type":"error","error":{"type":"\#(Self.anthropicType(status))","message":\#(quoted(message)),"#
-                + #""code":\#(quoted(code))\#(details)\#(more)}}"#
+            let details = code == nil ? "" : #","details":{"error_code":\#(jsonQuoted(code))}"#
+            return #"{"type":"error","error":{"type":"\#(Self.anthropicType(status))","message":\#(jsonQuoted(message)),"#
+                + #""code":\#(jsonQuoted(code))\#(details)\#(more)}}"#
         case .first:
-            return #"{"error":{"code":\#(quoted(code)),"message":\#(quoted(message)),"info":{}\#(more)}}"#
+            return #"{"error":{"code":\#(jsonQuoted(code)),"message":\#(jsonQuoted(message)),"info":{}\#(more)}}"#
         }
     }
 

@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 
 /// A file that a request carries in base64.

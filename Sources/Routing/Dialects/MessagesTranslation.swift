@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// Anthropic's Messages API in front of a server that has chat completions only.
 enum MessagesTranslation {

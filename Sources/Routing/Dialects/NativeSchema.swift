@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// What inference servers take on their own routes for messages and responses.
 ///

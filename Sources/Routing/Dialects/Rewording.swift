@@ -1,5 +1,5 @@
+import Base
 import CLinux
-import Globus
 import Gossip
 import Transport
 
@@ -79,7 +79,7 @@ extension InferenceRequest {
 
     private func parsedBody() throws(RoutingFailure) -> WireValue {
         // It was taken with the limits of this node's own.
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = max(limits.bytes, bodyBytes.count)
         limits.expandedBytes = max(limits.expandedBytes, bodyBytes.count)
         do throws(WireError) { return try WireJSON.parse(Array(bodyBytes), limits: limits) } catch {

@@ -1,4 +1,3 @@
-import Globus
 import Gossip
 import Synchronization
 

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// What a tool is called with, in either direction. Models, and servers for tools without parameters, write nothing, or no JSON at all.
 enum ToolArguments {

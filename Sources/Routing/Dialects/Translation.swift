@@ -1,4 +1,4 @@
-import Globus
+import Base
 import Transport
 
 /// A request put into chat completions, for a server that has not the route it came by.

@@ -1,5 +1,5 @@
+import Base
 import CLinux
-import Globus
 
 /// What must be watched for in the answers of one kind of server, beyond what holds for all.
 public struct AnswerRules: Sendable, Equatable {

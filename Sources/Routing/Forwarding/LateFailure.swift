@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// An error that comes when the head of a stream has gone out already: what would have been a status and a body becomes the stream's
@@ -43,7 +44,7 @@ struct LateFailure: Equatable {
         func number(_ value: Double?) -> String { value.map { "\($0)" } ?? "null" }
         return dialect.lastEvent(
             #""message":"\#(jsonEscaped(message))","type":"mesh_stream_interrupted","param":null,"#
-                + #""code":"\#(jsonEscaped(code))","site":\#(site.map { "\"\(jsonEscaped($0))\"" } ?? "null"),"tokensDelivered":0,"#
+                + #""code":"\#(jsonEscaped(code))","site":\#(jsonQuoted(site)),"tokensDelivered":0,"#
                 + #""status":\#(status),"retryAfterSeconds":\#(retryAfterSeconds.map { "\($0)" } ?? "null"),"#
                 + #""eta_seconds":\#(number(etaSeconds))"#)
     }

@@ -294,10 +294,3 @@ enum RelayLimits {
     /// Answers up to this are sent whole, so that one cut short can still be made good elsewhere.
     static let heldAnswerBytes = 65_536
 }
-
-/// Text as it stands between a JSON string's quotes (RFC 8259 §7). C1 control characters are escaped too: some terminals obey them.
-public func jsonEscaped(_ text: String) -> String {
-    var escaped = TextBuffer(capacity: text.utf8.count)
-    escaped.appendEscaped(text)
-    return escaped.text
-}

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// A job of a site's scheduler that runs a model of this node.
 public struct ScheduledJob: Sendable, Equatable {

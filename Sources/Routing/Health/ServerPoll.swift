@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 import Gossip
 import Transport
@@ -125,7 +126,7 @@ struct ServerPoll {
             for name in [card.id] + card.aliases where wanted.contains(name) {
                 report.models[name]?.loadsOnRequest = loadsOnRequest
                 guard card.residence == .loaded, var seen = report.models[name] else { continue }
-                let query = "?model=\(Self.escaped(card.id))&autoload=false"
+                let query = "?model=\(percentEncoded(card.id))&autoload=false"
                 let answer = try await get("/props" + query)
                 guard answer.status == 200, let properties = ServerProperties(answer.body) else { continue }
                 properties.add(to: &seen)
@@ -136,18 +137,6 @@ struct ServerPoll {
                 report.loads[name] = ServerLoad(metrics.body)
             }
         }
-    }
-
-    /// As a value in a query (RFC 3986 §3.4).
-    static func escaped(_ text: String) -> String {
-        var escaped = ""
-        for byte in text.utf8 {
-            switch byte {
-            case 48...57, 65...90, 97...122, 45, 46, 95, 126: escaped.unicodeScalars.append(Unicode.Scalar(byte))
-            default: escaped += (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
-            }
-        }
-        return escaped
     }
 
     private func addVersion(_ report: inout Report) async throws(TransportError) {

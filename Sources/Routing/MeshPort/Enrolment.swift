@@ -24,7 +24,7 @@ public struct EnrolmentAnswer: Sendable {
     /// An error in the shape of all others.
     public static func refusal(_ status: Int, _ code: String, _ message: String) -> EnrolmentAnswer {
         let type = status < 500 ? "invalid_request_error" : "server_error"
-        let body = #"{"error":{"message":"\#(jsonEscaped(message))","type":"\#(type)","param":null,"code":"\#(code)"}}"#
+        let body = errorBody(message, type: type, code: code)
         return EnrolmentAnswer(status: status, body: Array(body.utf8))
     }
 }

@@ -90,7 +90,7 @@ extension MeshPort {
     }
 
     private func forbid(_ exchange: HTTPExchange, _ status: Int, type: String, code: String, _ message: String) async {
-        let body = #"{"error":{"message":"\#(jsonEscaped(message))","type":"\#(type)","param":null,"code":"\#(code)"}}"#
+        let body = errorBody(message, type: type, code: code)
         await exchange.respond(status: status, contentType: "application/json", body: body) {
             $0.field("Meshnode-Refused", code)
         }

@@ -15,8 +15,7 @@ extension MeshPort {
         router.counters.refusals.increment()
         let failure = RoutingFailure(block, at: router.me)
         let code = failure.kind.rawValue
-        let body =
-            #"{"error":{"message":"\#(jsonEscaped(failure.message))","type":"permission_error","param":null,"code":"\#(code)"}}"#
+        let body = errorBody(failure.message, type: "permission_error", code: code)
         await exchange.respond(status: 403, contentType: "application/json", body: body) {
             $0.field("Meshnode-Refused", code)
             if let model { $0.field("Meshnode-Load", Self.report(model).text) }

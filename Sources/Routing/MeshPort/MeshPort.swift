@@ -344,7 +344,7 @@ public final class MeshPort: HTTPHandler {
         retryAfterSeconds: Int? = nil
     ) async {
         let type = status < 500 ? "invalid_request_error" : "server_error"
-        let body = #"{"error":{"message":"\#(jsonEscaped(message))","type":"\#(type)","param":null,"code":"\#(code)"}}"#
+        let body = errorBody(message, type: type, code: code)
         await exchange.respond(status: status, contentType: "application/json", body: body) {
             if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
             if let model { $0.field("Meshnode-Load", Self.report(model).text) }

@@ -1,3 +1,4 @@
+import Base
 public import Gossip
 
 /// One message of a peer on the mesh port, whole.
@@ -33,11 +34,13 @@ public struct MeshAnswer: Sendable {
     /// An error in the shape of all others.
     public static func refusal(_ status: Int, _ code: String, _ message: String) -> MeshAnswer {
         let type = status < 500 ? "invalid_request_error" : "server_error"
-        return MeshAnswer(
-            status, "application/json",
-            Array(
-                #"{"error":{"message":"\#(jsonEscaped(message))","type":"\#(type)","param":null,"code":"\#(code)"}}"#.utf8))
+        return MeshAnswer(status, "application/json", Array(errorBody(message, type: type, code: code).utf8))
     }
+}
+
+/// The body of an error response in OpenAI's format.
+func errorBody(_ message: String, type: String, code: String) -> String {
+    #"{"error":{"message":\#(jsonQuoted(message)),"type":"\#(type)","param":null,"code":\#(jsonQuoted(code))}}"#
 }
 
 /// A route of the mesh port for small messages: POST, held whole.

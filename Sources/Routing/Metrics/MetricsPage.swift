@@ -1,3 +1,5 @@
+import Base
+
 /// What a node counts, written as Prometheus reads it, a family of series at a time.
 ///
 /// Names are the same in both formats. Those of counters end in `_total`; units are seconds and bytes, and stand at a name's end.
@@ -88,7 +90,7 @@ public struct MetricSeries {
 
     /// Adds a histogram. Whoever keeps them has a limit of their own.
     public mutating func add(_ labels: Labels, _ histogram: HistogramCounts) {
-        let own = labels.map { "\($0.key)=\"\(Self.escaped($0.value))\"," }.joined()
+        let own = labels.map { "\($0.key)=\"\(prometheusEscaped($0.value))\"," }.joined()
         var total = 0
         for (index, count) in histogram.counts.enumerated() {
             total += count
@@ -117,21 +119,8 @@ public struct MetricSeries {
     var finished: String { text + others.map { "\(name)\($0.labels) \(Self.number($0.value))\n" }.joined() }
 
     private static func braces(_ labels: Labels) -> String {
-        labels.isEmpty ? "" : "{" + labels.map { "\($0.key)=\"\(escaped($0.value))\"" }.joined(separator: ",") + "}"
-    }
-
-    /// A label's value: backslash, quote and line feed escaped.
-    private static func escaped(_ value: String) -> String {
-        guard value.utf8.contains(where: { $0 == 0x22 || $0 == 0x5C || $0 == 0x0A }) else { return value }
-        // By scalars: a character may be one of these with an accent.
-        return value.unicodeScalars.reduce(into: "") { text, scalar in
-            switch scalar {
-            case "\\": text += "\\\\"
-            case "\"": text += "\\\""
-            case "\n": text += "\\n"
-            default: text.unicodeScalars.append(scalar)
-            }
-        }
+        labels.isEmpty
+            ? "" : "{" + labels.map { "\($0.key)=\"\(prometheusEscaped($0.value))\"" }.joined(separator: ",") + "}"
     }
 
     private static func number(_ value: Double) -> String {

@@ -1,5 +1,4 @@
 import Base
-import Globus
 public import Trust
 
 /// A record that holds: its node signed it, and the federation's root stands behind that node.
@@ -140,7 +139,5 @@ extension ProvenRecord {
     }
 
     /// For a line on a terminal.
-    private static func printed(_ text: String) -> String {
-        String(text.unicodeScalars.prefix(64).map { (0x20...0x7e).contains($0.value) ? Character($0) : "?" })
-    }
+    private static func printed(_ text: String) -> String { printable(text.utf8, limit: 64) }
 }

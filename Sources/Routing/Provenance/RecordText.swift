@@ -1,5 +1,4 @@
 import Base
-import Globus
 public import Gossip
 
 /// Makes the JSON that is signed of a request. No user is named in it: it is made to be shown to others.

@@ -1,5 +1,4 @@
 import Base
-import Globus
 public import Trust
 
 /// A record with the signature of the node that ran the request, as people keep it in a file:

@@ -18,7 +18,6 @@ public final class ReceiptRing: Sendable {
         var oldest: UInt64
         var next: UInt64
         var bytes = 0
-        var evicted = 0
 
         func trail(_ id: UInt64) -> Int { Int(id % UInt64(trails.count)) }
     }

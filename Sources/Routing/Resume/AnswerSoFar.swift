@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// What a client has of a streamed chat completion, so that another site can go on with it should it break.

@@ -28,8 +28,6 @@ struct Flights {
     private(set) var slots: [Flight] = []
     private var free: [Int32] = []
 
-    var underway: Int { slots.count - free.count }
-
     mutating func add(_ flight: Flight) -> Int {
         var flight = flight
         if let slot = free.popLast() {

@@ -59,9 +59,6 @@ struct Convergence {
         settle(observer, at: now)
     }
 
-    /// How many different views there are.
-    var differentViews: Int { counts.count }
-
     private mutating func count(_ node: Int, as hash: UInt64?) {
         if let old = counted[node], let many = counts[old] { counts[old] = many > 1 ? many - 1 : nil }
         if let hash { counts[hash, default: 0] += 1 }

@@ -1,4 +1,4 @@
-internal import COpenSSL
+import Base
 
 /// An HTTP CONNECT proxy (RFC 9110 §9.3.6): what it is asked with, and for whom it is not.
 public final class HTTPProxy: Sendable {
@@ -35,7 +35,7 @@ public final class HTTPProxy: Sendable {
 
     /// The value of `Proxy-Authorization`.
     var authorization: String? {
-        credentials.map { "Basic \(base64(Array("\($0.user):\($0.password)".utf8)))" }
+        credentials.map { "Basic \(base64Encoded(Array("\($0.user):\($0.password)".utf8)))" }
     }
 
     /// Hosts that need no proxy.
@@ -84,12 +84,4 @@ public final class HTTPProxy: Sendable {
             }
         }
     }
-}
-
-/// RFC 4648 §4.
-private func base64(_ bytes: [UInt8]) -> String {
-    // A zero byte follows the text.
-    var out = [UInt8](repeating: 0, count: (bytes.count + 2) / 3 * 4 + 1)
-    let count = EVP_EncodeBlock(&out, bytes, Int32(bytes.count))
-    return String(decoding: out.prefix(Int(max(count, 0))), as: UTF8.self)
 }

@@ -132,7 +132,8 @@ public func decodePercent(_ bytes: some Sequence<UInt8>, plusIsSpace: Bool = fal
         switch byte {
         case UInt8(ascii: "+") where plusIsSpace: decoded.append(32)
         case UInt8(ascii: "%"):
-            guard let high = iterator.next().flatMap(hexadecimalDigit), let low = iterator.next().flatMap(hexadecimalDigit)
+            guard let high = iterator.next().flatMap(ByteClass.hexDigit),
+                let low = iterator.next().flatMap(ByteClass.hexDigit)
             else {
                 return nil
             }
@@ -141,13 +142,4 @@ public func decodePercent(_ bytes: some Sequence<UInt8>, plusIsSpace: Bool = fal
         }
     }
     return String(validating: decoded, as: UTF8.self)
-}
-
-private func hexadecimalDigit(_ byte: UInt8) -> UInt8? {
-    switch byte {
-    case 48...57: byte - 48
-    case 65...70: byte - 55
-    case 97...102: byte - 87
-    default: nil
-    }
 }

@@ -1,3 +1,4 @@
+import Base
 import CCurl
 
 extension WebError {
@@ -26,7 +27,9 @@ extension WebError {
             return WebError(.tooLarge, "the answer of \(name) has more header fields than allowed", mayHaveArrived: true)
         case nil: break
         }
-        let words = reason.isEmpty ? String(cString: curl_easy_strerror(result)) : printable(reason)
+        let words =
+            reason.isEmpty
+            ? String(cString: curl_easy_strerror(result)) : printable(reason.utf8, limit: WebLimits.reasonCharacters)
         switch result {
         // Also libcurl's word for an answer that is not HTTP.
         case CURLE_URL_MALFORMAT where !begun, CURLE_UNSUPPORTED_PROTOCOL where !begun:
@@ -64,11 +67,5 @@ extension WebError {
                 "is the proxy up, and may it connect there?"
             }
         return WebError(code, "\(message) (through proxy \(proxy); \(hint))", mayHaveArrived: mayHaveArrived)
-    }
-
-    private static func printable(_ text: String) -> String {
-        String(
-            text.unicodeScalars.filter { (32...126).contains($0.value) }.prefix(WebLimits.reasonCharacters).map(
-                Character.init))
     }
 }

@@ -1,4 +1,5 @@
 // Which of the two defines `tm` for the compiler depends on the order in which it reads them.
+import Base
 import COpenSSL
 import Glibc
 

@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 
 /// A request for a certificate (PKCS #10, RFC 2986): a public key, signed with its other half, so that nobody can have a

@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 
 /// The names that a certificate, or a request for one, carries beside its subject (RFC 5280 §4.2.1.6).

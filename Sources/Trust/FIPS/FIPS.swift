@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 
 /// Cryptography from a validated module alone: OpenSSL's `fips` provider (NIST FIPS 140; fips_module(7)).

@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 
 /// Which kinds of keys certificates may be about.

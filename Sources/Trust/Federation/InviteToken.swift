@@ -1,3 +1,5 @@
+import Base
+
 /// What a federation's operator gives to a facility that is to join: one line of text.
 ///
 /// It says which site it is for, where to ask, whom to believe, and proves by a secret that is good once that the facility was meant. After the

@@ -1,3 +1,5 @@
+import Base
+
 /// What signs the certificates of a federation's nodes: a certificate below the root, and its key. The root itself signs
 /// nothing from day to day and can be kept away.
 public struct Issuer: Sendable {

@@ -1,3 +1,5 @@
+import Base
+
 /// A node's name in its certificate: `spiffe://<federation>/site/<site>/node/<node>` (SPIFFE-ID §2).
 ///
 /// Only this one spelling is accepted: no upper case, port, user, query, fragment, percent encoding or empty segment. The

@@ -1,3 +1,5 @@
+import Base
+
 /// The protected header of a token (RFC 7515 §4), narrowed to what MeshNode writes: `alg`, `kid` and `typ`, each once at
 /// most, each a string of visible ASCII without escapes or white space between. Whatever else is said there is refused, not
 /// ignored: a header that brings a key, a place to fetch one or an extension is an attack here, not a feature.

@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 
 /// Keys that are kept elsewhere: in a hardware module by PKCS #11, a TPM, or wherever a provider of OpenSSL reaches.

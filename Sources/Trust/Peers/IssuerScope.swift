@@ -1,3 +1,5 @@
+import Base
+
 /// For whom an issuing certificate may sign: what its own URI says. `spiffe://FEDERATION` is good for every site,
 /// `spiffe://FEDERATION/site/SITE` for that site's nodes alone. One without a URI is bounded by those above it: an existing
 /// authority of a facility rarely carries one.

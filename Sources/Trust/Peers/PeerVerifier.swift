@@ -1,3 +1,5 @@
+import Base
+
 /// Decides who a peer is from its certificate.
 ///
 /// The bundle of roots is chosen by the federation and the site that a certificate names, before its path is checked: the

@@ -1,3 +1,4 @@
+import Base
 import Testing
 import Transport
 
@@ -13,7 +14,7 @@ struct GlobusAuthTests {
             let told = try await harness.introspect(
                 "Ag-alice",
                 [("include", "session_info,identity_set_detail"), ("authentication_policies", "\(Harness.policy),other")])
-            let names = told.members?.map(\.name)
+            let names = told.pairs?.map(\.name)
             #expect(
                 names == [
                     "active", "token_type", "scope", "client_id", "sub", "username", "name", "email", "exp", "iat", "nbf",
@@ -22,14 +23,14 @@ struct GlobusAuthTests {
             #expect(told["active"] == true && told["username"] == "alice@anl.gov")
             #expect(told["scope"] == .string("https://auth.globus.org/scopes/\(Harness.gateway)/action_all"))
             #expect(told["aud"]?.items?.first == .string(Harness.gateway))
-            #expect(told["policy_evaluations"]?.members?.map(\.name) == [Harness.policy])
+            #expect(told["policy_evaluations"]?.pairs?.map(\.name) == [Harness.policy])
             #expect(told["policy_evaluations"]?[Harness.policy]?["evaluation"] == true)
             let identity = try #require(told["identity_set_detail"]?.items?.first)
             #expect(identity["identity_provider_display_name"] == "Argonne National Laboratory")
             let session = try #require(told["session_info"]?["authentications"]?["a11ce000-0000-4000-8000-000000000001"])
             #expect(session["idp"] == identity["identity_provider"])
-            let authenticated = try #require(session["auth_time"]?.integer)
-            let issued = try #require(told["iat"]?.integer)
+            let authenticated = try #require(session["auth_time"]?.exactInteger)
+            let issued = try #require(told["iat"]?.exactInteger)
             #expect(authenticated == issued - 60)
         }
     }

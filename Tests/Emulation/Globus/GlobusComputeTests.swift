@@ -1,3 +1,4 @@
+import Base
 import Testing
 import Transport
 import Trust
@@ -36,8 +37,8 @@ struct GlobusComputeTests {
             let told = try await harness.outcome(try await harness.submit(function, "[[1, \"\\u00e9\"]]", token), token)
             #expect(told["status"] == "success")
             #expect(told["result"] == "11\n{\"a\": [1, \"\\u00e9\"]}")
-            #expect(told.members?.map(\.name) == ["task_id", "status", "result", "completion_t", "details"])
-            #expect(told["details"]?["task_transitions"]?["execution-end"]?.double != nil)
+            #expect(told.pairs?.map(\.name) == ["task_id", "status", "result", "completion_t", "details"])
+            #expect(told["details"]?["task_transitions"]?["execution-end"]?.number != nil)
             #expect(told["completion_t"]?.text.flatMap { Double($0) } != nil)
         }
     }
@@ -104,7 +105,7 @@ struct GlobusComputeTests {
     @Test("the second serializer is tried where the first cannot")
     func secondSerializer() async throws {
         try await Harness.run { harness in
-            let both: JSONValue = [
+            let both: WireValue = [
                 "globus_compute_sdk.serialize.JSONData", "globus_compute_sdk.serialize.concretes.DillDataBase64",
             ]
             let told = try await harness.call("def f():\n    return b'x'\n", serializers: both)

@@ -1,3 +1,4 @@
+import Base
 import Testing
 import Transport
 
@@ -32,12 +33,12 @@ struct GlobusFaultTests {
             let token = try await harness.computeToken()
             let function = try await harness.register(source: GlobusComputeTests.source, token)
             try await harness.fault(
-                .object([
-                    JSONMember(name: "match", value: ["route": "submit", "endpoint": .string(Harness.endpoint)]),
-                    JSONMember(name: word, value: true),
+                .dictionary([
+                    WirePair("match", ["route": "submit", "endpoint": .string(Harness.endpoint)]),
+                    WirePair(word, true),
                 ]))
             await #expect(throws: TransportError.self) { try await harness.submit(function, "[1]", token) }
-            #expect(try await harness.state()["endpoints"]?.items?.first?["total"]?.integer == submitted)
+            #expect(try await harness.state()["endpoints"]?.items?.first?["total"]?.exactInteger == submitted)
             _ = try await harness.submit(function, "[1]", token)
             let log = try await harness.send("GET", "/emulation/log").json.items?.filter { $0["route"] == "submit" }
             #expect(log?.map { $0["status"] } == [0, 200] && log?.map { $0["fault"] } == [true, false])
@@ -89,7 +90,7 @@ struct GlobusFaultTests {
     @Test("a delay")
     func delay() async throws {
         try await Harness.run { harness in
-            try await harness.fault(["match": ["route": "introspect"], "delaySeconds": JSONValue(0.2)])
+            try await harness.fault(["match": ["route": "introspect"], "delaySeconds": WireValue(0.2)])
             let before = try await harness.time()
             #expect(try await harness.introspect("Ag-alice")["active"] == true)
             let after = try await harness.time()
@@ -111,7 +112,7 @@ struct GlobusFaultTests {
             #expect(items[2]["client"] == .string(Harness.node) && items[2]["tasks"] == 1)
             #expect(items[2]["token"]?.text?.count == 8 && items[3]["client"] == .string(Harness.gateway))
             // Times are told in milliseconds, in which two requests may come.
-            let since = try #require(items[1]["time"]?.double)
+            let since = try #require(items[1]["time"]?.number)
             let told = try await harness.send("GET", "/emulation/log?since=\(since + 0.0005)")
             let later = try #require(try told.json.items)
             #expect((1..<items.count).contains(later.count) && later == items.suffix(later.count))

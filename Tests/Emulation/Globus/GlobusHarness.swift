@@ -1,3 +1,4 @@
+import Base
 import Testing
 import Transport
 import Trust
@@ -76,7 +77,7 @@ struct GlobusHarness {
         var location: String?
         var body: [UInt8]
         var text: String { String(decoding: body, as: UTF8.self) }
-        var json: JSONValue { get throws { try JSONReader.read(body) } }
+        var json: WireValue { get throws { try WireJSON.parseStrictly(body) } }
     }
 
     func send(
@@ -114,12 +115,12 @@ struct GlobusHarness {
     static let asNode = basic(node, "node-secret")
 
     func form(_ path: String, _ fields: [(String, String)], as authorization: String? = asGateway) async throws -> Answer {
-        let body = fields.map { "\(Form.escaped($0.0))=\(Form.escaped($0.1))" }.joined(separator: "&")
+        let body = fields.map { "\(percentEncoded($0.0))=\(percentEncoded($0.1))" }.joined(separator: "&")
         return try await send("POST", path, authorization: authorization, body: Array(body.utf8))
     }
 
     func introspect(_ token: String, _ more: [(String, String)] = [], as client: String = asGateway) async throws
-        -> JSONValue
+        -> WireValue
     {
         try await form("/v2/oauth2/token/introspect", [("token", token)] + more, as: client).json
     }
@@ -136,11 +137,11 @@ struct GlobusHarness {
         try await send("GET", path, authorization: "Bearer \(token)")
     }
 
-    func post(_ path: String, _ value: JSONValue, _ token: String) async throws -> Answer {
-        try await send("POST", path, authorization: "Bearer \(token)", body: Array(value.json.utf8))
+    func post(_ path: String, _ value: WireValue, _ token: String) async throws -> Answer {
+        try await send("POST", path, authorization: "Bearer \(token)", body: Array(value.pythonJSON.utf8))
     }
 
-    static func registration(_ name: String, code: String, serialized: Bool = true) -> JSONValue {
+    static func registration(_ name: String, code: String, serialized: Bool = true) -> WireValue {
         [
             "function_name": .string(name), "function_code": .string(code), "serialized": .bool(serialized),
             "meta": ["python_version": "3.11.7", "sdk_version": "4.19.0", "serde_identifier": "st"],
@@ -155,30 +156,30 @@ struct GlobusHarness {
     }
 
     /// The arguments of a task, packed, both as JSON.
-    static func arguments(_ arguments: String = "[]") -> JSONValue {
+    static func arguments(_ arguments: String = "[]") -> WireValue {
         .string(GlobusCompute.packed("11\n" + arguments) + GlobusCompute.packed("11\n{}"))
     }
 
-    static let json: JSONValue = ["globus_compute_sdk.serialize.JSONData"]
+    static let json: WireValue = ["globus_compute_sdk.serialize.JSONData"]
 
     /// Submits one task; gives its id.
     func submit(
-        _ function: String, _ arguments: String = "[]", serializers: JSONValue? = json, _ token: String
+        _ function: String, _ arguments: String = "[]", serializers: WireValue? = json, _ token: String
     ) async throws -> String {
-        let tasks = JSONValue.object([JSONMember(name: function, value: [Self.arguments(arguments)])])
-        var body = JSONMember(name: "tasks", value: tasks)
-        var members = [JSONMember(name: "create_queue", value: false), body]
+        let tasks = WireValue.dictionary([WirePair(function, [Self.arguments(arguments)])])
+        var body = WirePair("tasks", tasks)
+        var members = [WirePair("create_queue", false), body]
         if let serializers {
-            body = JSONMember(name: "result_serializers", value: serializers)
+            body = WirePair("result_serializers", serializers)
             members.append(body)
         }
-        let answer = try await post("/v3/endpoints/\(Self.endpoint)/submit", .object(members), token)
+        let answer = try await post("/v3/endpoints/\(Self.endpoint)/submit", .dictionary(members), token)
         #expect(answer.status == 200, "\(answer.text)")
         return try #require(try answer.json["tasks"]?[function]?.items?.first?.text)
     }
 
     /// Asks for a task until it is done; gives what is told of it.
-    func outcome(_ task: String, _ token: String) async throws -> JSONValue {
+    func outcome(_ task: String, _ token: String) async throws -> WireValue {
         while true {
             let answer = try await post("/v2/batch_status", ["task_ids": [.string(task)]], token).json
             let told = try #require(answer["results"]?[task], "the task is not known")
@@ -187,22 +188,22 @@ struct GlobusHarness {
     }
 
     /// Registers, submits, waits.
-    func call(_ source: String, _ arguments: String = "[]", serializers: JSONValue? = json) async throws -> JSONValue {
+    func call(_ source: String, _ arguments: String = "[]", serializers: WireValue? = json) async throws -> WireValue {
         let token = try await computeToken()
         let function = try await register(source: source, token)
         return try await outcome(try await submit(function, arguments, serializers: serializers, token), token)
     }
 
-    func fault(_ value: JSONValue) async throws {
-        let answer = try await send("POST", "/emulation/faults", body: Array(value.json.utf8))
+    func fault(_ value: WireValue) async throws {
+        let answer = try await send("POST", "/emulation/faults", body: Array(value.pythonJSON.utf8))
         #expect(answer.status == 200, "\(answer.text)")
     }
 
     /// Seconds since the emulation's start.
     func time() async throws -> Double {
         let state = try await state()
-        return try #require(state["time"]?.double)
+        return try #require(state["time"]?.number)
     }
 
-    func state() async throws -> JSONValue { try await send("GET", "/emulation/state").json }
+    func state() async throws -> WireValue { try await send("GET", "/emulation/state").json }
 }

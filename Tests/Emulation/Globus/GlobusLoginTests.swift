@@ -1,3 +1,4 @@
+import Base
 import Testing
 import Transport
 
@@ -17,7 +18,7 @@ struct GlobusLoginTests {
                 ("client_id", client), ("redirect_uri", redirect), ("scope", scope), ("state", "a b&c"),
                 ("response_type", "code"), ("access_type", "offline"),
             ] + more
-        return "/v2/oauth2/authorize?" + fields.map { "\($0.0)=\(Form.escaped($0.1))" }.joined(separator: "&")
+        return "/v2/oauth2/authorize?" + fields.map { "\($0.0)=\(percentEncoded($0.1))" }.joined(separator: "&")
     }
 
     static let proof = [("code_challenge", Harness.challenge), ("code_challenge_method", "S256")]

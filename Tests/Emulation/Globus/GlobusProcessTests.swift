@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import Testing
 import Transport
@@ -50,7 +51,7 @@ struct GlobusProcessTests {
         let pids = try #require(Self.text(path)).split(separator: " ").compactMap { Int($0) }
         #expect(pids.count == 2 && pids.allSatisfy(Self.runs))
         let told = try await harness.state()
-        #expect(told["processes"]?.items?.first?["pid"]?.integer == pids[0])
+        #expect(told["processes"]?.items?.first?["pid"]?.exactInteger == pids[0])
         await harness.stop()
         // The function's process was reaped; the other is its group's, killed with it, and reaped by whoever inherits it.
         #expect(kill(pid_t(pids[0]), 0) == -1)

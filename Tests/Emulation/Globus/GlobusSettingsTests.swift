@@ -55,32 +55,4 @@ struct GlobusSettingsTests {
         #expect(first == second && first != third && a.uuid() != first)
         #expect(first.utf8.count == 36 && Array(first)[14] == "4" && a.token().hasPrefix("Ag"))
     }
-
-    @Test(
-        "JSON comes back as Python would write it",
-        arguments: [
-            ("{\"a\":[1,2.50,-3e2,true,false,null]}", "{\"a\": [1, 2.50, -3e2, true, false, null]}"),
-            ("\"\u{e9}\u{1F600}\\u00e9\\ud83d\\ude00\"", "\"\\u00e9\\ud83d\\ude00\\u00e9\\ud83d\\ude00\""),
-            ("\"\\ud83d\"", "\"\\ufffd\""), ("\"\\ud83d\\u0041\"", "\"\\ufffdA\""),
-            ("\"\\n\\t\\r\\b\\f\\\"\\\\\\/\"", "\"\\n\\t\\r\\u0008\\u000c\\\"\\\\/\""), (" {} ", "{}"), ("[]", "[]"),
-        ])
-    func json(_ text: String, _ written: String) throws {
-        #expect(try JSONReader.read(Array(text.utf8)).json == written)
-    }
-
-    @Test(
-        "texts that are no JSON",
-        arguments: ["", "{", "[1,]", "{\"a\"}", "\"a", "tru", "1 2", "-", "\"\\x\"", "\"\\u12\"", "[1 2]", "\"\u{1}\""])
-    func badJSON(_ text: String) {
-        #expect(throws: JSONError.self) { try JSONReader.read(Array(text.utf8)) }
-    }
-
-    @Test("nesting has a limit")
-    func nesting() {
-        func nested(_ depth: Int) -> [UInt8] {
-            Array((String(repeating: "[", count: depth) + String(repeating: "]", count: depth)).utf8)
-        }
-        #expect(throws: Never.self) { try JSONReader.read(nested(JSONReader.depthLimit)) }
-        #expect(throws: JSONError.self) { try JSONReader.read(nested(JSONReader.depthLimit + 1)) }
-    }
 }

@@ -1,3 +1,4 @@
+import Base
 import Testing
 import Transport
 
@@ -10,10 +11,10 @@ struct GlobusSubmitTests {
     static let source = GlobusComputeTests.source
     static let path = "/v3/endpoints/\(Harness.endpoint)/submit"
 
-    static func submission(_ function: String, _ more: [(String, JSONValue)] = [], count: Int = 1) -> JSONValue {
+    static func submission(_ function: String, _ more: [(String, WireValue)] = [], count: Int = 1) -> WireValue {
         let payloads = Array(repeating: Harness.arguments("[1]"), count: count)
-        let tasks = JSONMember(name: "tasks", value: .object([JSONMember(name: function, value: .array(payloads))]))
-        return .object([tasks] + more.map { JSONMember(name: $0.0, value: $0.1) })
+        let tasks = WirePair("tasks", .dictionary([WirePair(function, .list(payloads))]))
+        return .dictionary([tasks] + more.map { WirePair($0.0, $0.1) })
     }
 
     @Test("a result is told once, to its owner alone; a group lists its tasks")
@@ -69,7 +70,7 @@ struct GlobusSubmitTests {
             let told = try await harness.send("GET", "/emulation/log").json
             let log = try #require(told.items)
             // The answer that told the result is the last; it came after a multiple of 0.5 s, which the one before had not reached.
-            let polls = log.filter { $0["route"] == "batch_status" }.compactMap { $0["time"]?.double }
+            let polls = log.filter { $0["route"] == "batch_status" }.compactMap { $0["time"]?.number }
             let last = try #require(polls.last)
             let wake = (last / 0.5).rounded(.down) * 0.5
             #expect(polls.dropLast().allSatisfy { $0 < wake + 0.001 })
@@ -113,7 +114,7 @@ struct GlobusSubmitTests {
         try await Harness.run({ $0.submitBytes = 1000 }) { harness in
             let token = try await harness.computeToken()
             let function = try await harness.register(source: Self.source, token)
-            let text = Self.submission(function).json
+            let text = Self.submission(function).pythonJSON
             for (length, status) in [(1000, 200), (1001, 413)] {
                 let body = text + String(repeating: " ", count: length - text.utf8.count)
                 let answer = try await harness.send(
@@ -134,7 +135,7 @@ struct GlobusSubmitTests {
         }) { harness in
             let token = try await harness.computeToken()
             let function = try await harness.register(source: Self.source, token)
-            let cases: [(JSONValue, Int)] = [
+            let cases: [(WireValue, Int)] = [
                 (["queue": "a"], 200), (["queue": "b"], 200), (["queue": "a"], 200), (["queue": "c"], 422),
                 (["queue": 1], 422),
                 (["other": 1], 422), (["_GC": 1], 422), ([], 422),

@@ -1,3 +1,4 @@
+import Base
 import Testing
 
 @testable import Globus
@@ -10,7 +11,7 @@ import Testing
     ) throws -> Result<GlobusIdentity, GlobusRefusal> {
         var settings = IntrospectionSettings(client: gateway())
         edit(&settings)
-        let value = try #require(LooseJSON.parse(Array(introspection(changes).utf8)))
+        let value = try #require(WireValue.parseClaims(Array(introspection(changes).utf8)))
         return try IntrospectionReply(value).identity(settings, nowSeconds: wall)
     }
 

@@ -1,3 +1,5 @@
+import Base
+
 // Compiled into the tests, which replay the corpus, and by scripts/fuzz together with the sources that it drives.
 #if canImport(Globus)
     @testable import Globus
@@ -47,8 +49,8 @@ enum FuzzTarget: String, CaseIterable {
     }
 
     /// For what was written from a value within the limits: escapes take more bytes.
-    private static var wide: WireLimits {
-        var limits = WireLimits.default
+    private static var wide: ParseLimits {
+        var limits = ParseLimits.default
         limits.bytes = 1 << 30
         limits.expandedBytes = 1 << 30
         return limits
@@ -56,8 +58,8 @@ enum FuzzTarget: String, CaseIterable {
 
     private static func check(_ value: WireValue) {
         var items = 0
-        precondition(levels(value, &items) <= WireLimits.default.depth, "nested too deep")
-        precondition(items <= WireLimits.default.items, "too many values")
+        precondition(levels(value, &items) <= ParseLimits.default.depth, "nested too deep")
+        precondition(items <= ParseLimits.default.items, "too many values")
     }
 
     private static func levels(_ value: WireValue, _ items: inout Int) -> Int {

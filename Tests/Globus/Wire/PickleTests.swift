@@ -1,4 +1,5 @@
 @testable import Globus
+import Base
 import Testing
 
 /// Hostile and unusual pickles; those that Python writes are in the golden vectors.
@@ -97,7 +98,7 @@ import Testing
     }
 
     @Test func valuesNamedAgainAndAgain() throws {
-        var few = WireLimits()
+        var few = ParseLimits()
         few.items = 1000
         #expect(throws: Never.self) { try PickleReader.read(Self.laughs(2, leaf: Self.bytes("K", 1)), limits: few) }
         for levels in [3, 9, 60, 200] {
@@ -126,7 +127,7 @@ import Testing
         func nested(_ levels: Int) -> [UInt8] {
             Self.bytes([UInt8](repeating: 0x5D, count: levels), [UInt8](repeating: 0x61, count: levels - 1), ".")
         }
-        let depth = WireLimits.default.depth
+        let depth = ParseLimits.default.depth
         #expect(throws: Never.self) { try PickleReader.read(nested(depth)) }
         #expect(throws: WireError.self) { try PickleReader.read(nested(depth + 1)) }
         #expect(throws: WireError.self) { try PickleReader.read(nested(200_000)) }
@@ -134,7 +135,7 @@ import Testing
         let tuples = Self.bytes("N", [UInt8](repeating: 0x85, count: 200_000), ".")
         #expect(throws: WireError.self) { try PickleReader.read(tuples) }
 
-        var few = WireLimits()
+        var few = ParseLimits()
         few.memoEntries = 2
         #expect(throws: Never.self) { try PickleReader.read(Self.bytes("Nq", 1, "q", 1, "q", 2, "."), limits: few) }
         #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("Nq", 1, "q", 2, "q", 3, "."), limits: few) }

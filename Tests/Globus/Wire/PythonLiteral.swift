@@ -1,3 +1,4 @@
+import Base
 import Globus
 
 /// Reads what Python's `repr` writes for plain data. For tests: a second way to the value that a vector stands for.

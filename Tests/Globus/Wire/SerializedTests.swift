@@ -1,3 +1,4 @@
+import Base
 import Globus
 import Testing
 
@@ -24,7 +25,7 @@ import Testing
 
     @Test func limitsOfPacked() throws {
         #expect(throws: WireError.self) { try PackedBuffers.unpack([0x31, 0x0A, 0xFF]) }
-        var few = WireLimits()
+        var few = ParseLimits()
         few.buffers = 2
         few.bytes = 6
         #expect(try PackedBuffers.unpack("0\n0\n", limits: few).count == 2)
@@ -60,7 +61,7 @@ import Testing
 
     /// Sixteen MiB are read, a byte more is not.
     @Test func sizeOfAResult() throws {
-        let limit = WireLimits.default.bytes
+        let limit = ParseLimits.default.bytes
         let largest = "11\n\"" + String(repeating: "a", count: limit - 5) + "\""
         #expect(try TaskResult.decode(largest).text?.utf8.count == limit - 5)
         let error = #expect(throws: WireError.self) { try TaskResult.decode(largest + " ") }

@@ -1,4 +1,5 @@
 import API
+import Base
 import Globus
 import Routing
 import Testing

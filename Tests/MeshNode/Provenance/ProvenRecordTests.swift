@@ -1,4 +1,4 @@
-import Globus
+import Base
 import Gossip
 import Testing
 

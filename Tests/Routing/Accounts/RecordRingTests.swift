@@ -113,7 +113,7 @@ private func record(_ number: Int) -> RequestRecord {
 
     /// Groups stay until they are written; who begins to write is told once.
     @Test func groupsStayUntilTheyAreWritten() {
-        let queue = RecordQueue(limit: 100)
+        let queue = WriteQueue<RequestRecord>(limit: 100)
         #expect(queue.endsWait())
         #expect(queue.put(records(0..<3)))
         #expect(!queue.put(records(3..<5)) && !queue.put(records(5..<9)))
@@ -131,7 +131,7 @@ private func record(_ number: Int) -> RequestRecord {
 
     /// Of a group that does not fit the rest is lost and counted, with those that were lost before.
     @Test func whatDoesNotFitIsLost() {
-        let queue = RecordQueue(limit: 5)
+        let queue = WriteQueue<RequestRecord>(limit: 5)
         _ = queue.put(records(0..<3), lost: 2)
         _ = queue.put(records(3..<9))
         _ = queue.put(records(9..<10))

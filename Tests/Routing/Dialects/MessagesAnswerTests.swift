@@ -1,4 +1,4 @@
-import Globus
+import Base
 import Testing
 
 @testable import Routing

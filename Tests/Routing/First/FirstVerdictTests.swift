@@ -1,5 +1,5 @@
+import Base
 import FoundationEssentials
-import Globus
 import Testing
 
 @testable import Routing

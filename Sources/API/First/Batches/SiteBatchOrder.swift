@@ -1,3 +1,4 @@
+import Base
 import Globus
 
 /// What a user of FIRST asks to have run: a file of requests on a site's file system.

@@ -1,3 +1,5 @@
+import Base
+
 extension GlobusAuth {
     /// `GET /v2/oauth2/authorize`: logs a user in at once, the one whom `login_hint` names or the first.
     func authorize(_ request: GlobusRequest) -> GlobusAnswer {
@@ -12,7 +14,7 @@ extension GlobusAuth {
         let state = request.parameter("state")
         func back(_ fields: [(String, String)]) -> GlobusAnswer {
             let all = fields + (state.map { [("state", $0)] } ?? [])
-            let query = all.map { "\($0.0)=\(Form.escaped($0.1))" }.joined(separator: "&")
+            let query = all.map { "\($0.0)=\(percentEncoded($0.1))" }.joined(separator: "&")
             return .redirect(to: "\(redirect)\(redirect.contains("?") ? "&" : "?")\(query)")
         }
         func refuse(_ error: String, _ description: String) -> GlobusAnswer {

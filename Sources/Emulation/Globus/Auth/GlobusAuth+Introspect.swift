@@ -1,3 +1,5 @@
+import Base
+
 extension GlobusAuth {
     /// `POST /v2/oauth2/token/introspect` (RFC 7662 with Globus Auth's additions).
     func introspect(_ request: GlobusRequest) -> GlobusAnswer {
@@ -11,13 +13,13 @@ extension GlobusAuth {
         let included = Set((fields["include"] ?? "").split(separator: ",").map(String.init))
         let policies = (fields["authentication_policies"] ?? "").split(separator: ",").map(String.init)
         let person = Person(token.holder, in: self)
-        var members: [(String, JSONValue)] = [
+        var members: [(String, WireValue)] = [
             ("active", true), ("token_type", "Bearer"), ("scope", .string(token.scopes.joined(separator: " "))),
             ("client_id", .string(token.client)), ("sub", .string(person.sub)), ("username", .string(person.username)),
-            ("name", .optional(person.name)), ("email", .optional(person.email)), ("exp", JSONValue(Int(token.expiresAt))),
-            ("iat", JSONValue(Int(token.issuedAt))), ("nbf", JSONValue(Int(token.issuedAt))),
+            ("name", .optional(person.name)), ("email", .optional(person.email)), ("exp", WireValue(Int(token.expiresAt))),
+            ("iat", WireValue(Int(token.issuedAt))), ("nbf", WireValue(Int(token.issuedAt))),
             ("iss", "https://auth.globus.org"),
-            ("aud", .array([.string(client.id), .string(token.client)])),
+            ("aud", .list([.string(client.id), .string(token.client)])),
             ("dependent_tokens_cache_id", .string("\(person.sub)-\(client.id)")),
         ]
         if included.contains("identity_set") { members.append(("identity_set", [.string(person.sub)])) }
@@ -28,10 +30,10 @@ extension GlobusAuth {
             members.append(
                 (
                     "policy_evaluations",
-                    .object(held.map { JSONMember(name: $0.0, value: ["evaluation": .bool($0.1)]) })
+                    .dictionary(held.map { WirePair($0.0, ["evaluation": .bool($0.1)]) })
                 ))
         }
-        return .ok(.object(members.map { JSONMember(name: $0.0, value: $0.1) }))
+        return .ok(.dictionary(members.map { WirePair($0.0, $0.1) }))
     }
 
     /// `GET /v2/oauth2/userinfo` (OpenID Connect Core §5.3).
@@ -45,7 +47,7 @@ extension GlobusAuth {
             "sub": .string(person.sub), "preferred_username": .string(person.username), "name": .optional(person.name),
             "email": .optional(person.email), "identity_provider": .string(person.identityProvider),
             "identity_provider_display_name": .string(person.identityProviderName),
-            "last_authentication": person.authenticatedAt.map { JSONValue($0) } ?? .null,
+            "last_authentication": person.authenticatedAt.map { WireValue($0) } ?? .null,
             "identity_set": [["sub": .string(person.sub), "username": .string(person.username)]],
         ])
     }
@@ -91,29 +93,30 @@ struct Person {
         }
     }
 
-    var identity: JSONValue {
+    var identity: WireValue {
         [
-            "status": "used", "identity_type": "login", "id": .string(sub), "organization": nil,
-            "last_authentication": authenticatedAt.map { JSONValue($0) } ?? .null, "sub": .string(sub),
+            "status": "used", "identity_type": "login", "id": .string(sub), "organization": .null,
+            "last_authentication": authenticatedAt.map { WireValue($0) } ?? .null, "sub": .string(sub),
             "username": .string(identityUsername), "name": .optional(name), "email": .optional(email),
             "identity_provider": .string(identityProvider),
             "identity_provider_display_name": .string(identityProviderName),
         ]
     }
 
-    var session: JSONValue {
-        var authentications: [JSONMember] = []
+    var session: WireValue {
+        var authentications: [WirePair] = []
         if let authenticatedAt {
             authentications.append(
-                JSONMember(
-                    name: sub,
-                    value: [
-                        "auth_time": JSONValue(authenticatedAt), "custom_claims": [:], "acr": nil, "amr": nil,
+                WirePair(
+                    sub,
+                    [
+                        "auth_time": WireValue(authenticatedAt), "custom_claims": [:], "acr": .null, "amr": .null,
                         "idp": .string(identityProvider),
                     ]))
         }
         return [
-            "session_id": .string("5e551000-0000-4000-8000-\(sub.suffix(12))"), "authentications": .object(authentications),
+            "session_id": .string("5e551000-0000-4000-8000-\(sub.suffix(12))"),
+            "authentications": .dictionary(authentications),
         ]
     }
 }

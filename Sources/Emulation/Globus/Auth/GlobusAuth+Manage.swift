@@ -1,10 +1,12 @@
+import Base
+
 struct CreatedScope {
     let id: String
     let client: String
     let name: String
-    var dependencies: JSONValue
+    var dependencies: WireValue
 
-    var json: JSONValue {
+    var json: WireValue {
         ["id": .string(id), "client": .string(client), "scope_string": .string(name), "dependent_scopes": dependencies]
     }
 }
@@ -13,7 +15,7 @@ extension GlobusAuth {
     /// The routes under `/v2/api` by which a client manages its scopes and registers a child client.
     func manage(_ route: GlobusRoute, _ request: GlobusRequest) -> GlobusAnswer {
         guard let client = client(request, [])?.id else { return .oauth(401, "invalid_client") }
-        let body = try? JSONReader.read(request.body)
+        let body = try? WireJSON.parseStrictly(request.body)
         let dependencies = body?["scope"]?["dependent_scopes"] ?? []
         switch route {
         case .createScope:
@@ -36,7 +38,7 @@ extension GlobusAuth {
             guard body?["client"]?["name"] != nil else { return .oauth(400, "INVALID_PARAMETERS") }
             return .ok(["client": ["id": .string(names.uuid()), "parent_client": .string(client)]])
         default:
-            return .ok(["scopes": .array(createdScopes.filter { $0.name == request.parameter("scope_strings") }.map(\.json))]
+            return .ok(["scopes": .list(createdScopes.filter { $0.name == request.parameter("scope_strings") }.map(\.json))]
             )
         }
     }

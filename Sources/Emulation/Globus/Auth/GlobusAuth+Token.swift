@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 extension GlobusAuth {
@@ -17,10 +18,10 @@ extension GlobusAuth {
     }
 
     /// The first token is the object, the others are inside it.
-    private func together(_ tokens: [JSONValue]) -> GlobusAnswer {
-        guard case .object(var members)? = tokens.first else { return .oauth(400, "invalid_scope") }
-        members.append(JSONMember(name: "other_tokens", value: .array(Array(tokens.dropFirst()))))
-        return .ok(.object(members))
+    private func together(_ tokens: [WireValue]) -> GlobusAnswer {
+        guard case .dictionary(var members)? = tokens.first else { return .oauth(400, "invalid_scope") }
+        members.append(WirePair("other_tokens", .list(Array(tokens.dropFirst()))))
+        return .ok(.dictionary(members))
     }
 
     private func clientCredentials(
@@ -43,7 +44,7 @@ extension GlobusAuth {
         let asked = fields["scope"].map { $0.split(separator: " ").map(String.init) } ?? [Scopes.groups]
         guard asked.allSatisfy({ $0 == Scopes.groups }) else { return .oauth(400, "invalid_scope", "not a dependency") }
         return .ok(
-            .array(
+            .list(
                 issue(
                     [(Scopes.groupsServer, [Scopes.groups])], holder: token.holder, client: client.id,
                     withRefresh: fields["access_type"] == "offline", now: now)))
@@ -79,9 +80,9 @@ extension GlobusAuth {
         }
         var tokens = issue(
             [(right.resourceServer, right.scopes)], holder: right.holder, client: client.id, withRefresh: false, now: now)
-        if case .object(var members)? = tokens.first {
-            members.append(JSONMember(name: "refresh_token", value: .string(text)))
-            tokens = [.object(members)]
+        if case .dictionary(var members)? = tokens.first {
+            members.append(WirePair("refresh_token", .string(text)))
+            tokens = [.dictionary(members)]
         }
         return together(tokens)
     }

@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// The state of the stand-in for Globus Auth. Lives on one worker.
@@ -46,28 +47,28 @@ final class GlobusAuth {
     /// Gives out a token for each resource server, in the shape of an answer.
     func issue(
         _ grants: [(server: String, scopes: [String])], holder: TokenHolder, client: String, withRefresh: Bool, now: Double
-    ) -> [JSONValue] {
+    ) -> [WireValue] {
         if tokens.count + grants.count > Self.tokensKept { tokens = tokens.filter { $0.value.isGood(at: now) } }
         return grants.map { grant in
             let text = names.token()
             tokens[text] = IssuedToken(
                 holder: holder, client: client, resourceServer: grant.server, scopes: grant.scopes, issuedAt: now,
                 expiresAt: now + settings.tokenSeconds)
-            var answer: [JSONMember] = [
-                JSONMember(name: "access_token", value: .string(text)),
-                JSONMember(name: "scope", value: .string(grant.scopes.joined(separator: " "))),
-                JSONMember(name: "expires_in", value: JSONValue(Int(settings.tokenSeconds))),
-                JSONMember(name: "token_type", value: "Bearer"),
-                JSONMember(name: "resource_server", value: .string(grant.server)),
-                JSONMember(name: "state", value: "_default"),
+            var answer: [WirePair] = [
+                WirePair("access_token", .string(text)),
+                WirePair("scope", .string(grant.scopes.joined(separator: " "))),
+                WirePair("expires_in", WireValue(Int(settings.tokenSeconds))),
+                WirePair("token_type", "Bearer"),
+                WirePair("resource_server", .string(grant.server)),
+                WirePair("state", "_default"),
             ]
             if withRefresh {
                 let refresh = names.token()
                 refreshTokens[refresh] = IssuedRefreshToken(
                     holder: holder, client: client, resourceServer: grant.server, scopes: grant.scopes)
-                answer.append(JSONMember(name: "refresh_token", value: .string(refresh)))
+                answer.append(WirePair("refresh_token", .string(refresh)))
             }
-            return .object(answer)
+            return .dictionary(answer)
         }
     }
 

@@ -1,3 +1,5 @@
+import Base
+
 extension GlobusAuth {
     /// `GET /v2/groups/my_groups`, of Globus Groups: `statuses` chooses by membership.
     func myGroups(_ request: GlobusRequest) -> GlobusAnswer {
@@ -8,20 +10,20 @@ extension GlobusAuth {
         let user = settings.users[index]
         let statuses = request.parameter("statuses").map { $0.split(separator: ",").map(String.init) }
         let groups = user.groups.filter { statuses?.contains($0.status) ?? true }
-        return .ok(.array(groups.map { Self.describe($0, user) }))
+        return .ok(.list(groups.map { Self.describe($0, user) }))
     }
 
     private static func describe(
         _ group: GlobusEmulationSettings.Group, _ user: GlobusEmulationSettings.User
-    ) -> JSONValue {
-        let membership: JSONValue = [
+    ) -> WireValue {
+        let membership: WireValue = [
             "group_id": .string(group.id), "identity_id": .string(user.sub), "username": .string(user.username),
             "role": "member", "status": .string(group.status),
         ]
         return [
-            "id": .string(group.id), "name": .string(group.name), "description": "", "parent_id": nil,
+            "id": .string(group.id), "name": .string(group.name), "description": "", "parent_id": .null,
             "group_type": "regular", "enforce_session": false, "session_limit": 28800, "session_timeouts": [:],
-            "subscription_id": nil, "subscription_info": nil,
+            "subscription_id": .null, "subscription_info": .null,
             "policies": ["group_visibility": "private", "group_members_visibility": "managers"],
             "my_memberships": [membership],
         ]

@@ -1,3 +1,5 @@
+import Base
+
 /// A registered function.
 struct EmulatedFunction {
     var id: String
@@ -5,7 +7,7 @@ struct EmulatedFunction {
     /// As workers get it: packed.
     var code: String
     var description: String?
-    var metadata: JSONValue
+    var metadata: WireValue
     /// The identity that registered it; nil: from the configuration, anybody's.
     var owner: String?
     var isPublic: Bool
@@ -59,7 +61,7 @@ struct TaskOutcome {
     /// Seconds since 1970.
     var completedAt: Double
     /// What the worker tells of itself; nil when the agent speaks for it.
-    var details: JSONValue?
+    var details: WireValue?
 }
 
 /// An endpoint with its line of tasks. Lives on one worker.

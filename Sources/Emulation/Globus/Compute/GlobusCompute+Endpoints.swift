@@ -1,3 +1,5 @@
+import Base
+
 extension GlobusCompute {
     /// `GET /v2/version`, with `service=all` the versions of everything.
     func version(_ request: GlobusRequest) -> GlobusAnswer {
@@ -15,21 +17,21 @@ extension GlobusCompute {
         return .ok([
             "uuid": .string(id), "name": .string(endpoint.name), "display_name": .string(endpoint.name),
             "multi_user": .bool(endpoint.isMultiUser), "public": false, "endpoint_version": .string(agent),
-            "user_config_schema": endpoint.schema ?? .null, "endpoint_config": nil, "user_config_template": nil,
-            "subscription_uuid": nil,
+            "user_config_schema": endpoint.schema ?? .null, "endpoint_config": .null, "user_config_template": .null,
+            "subscription_uuid": .null,
         ])
     }
 
     /// `GET /v2/endpoints/{id}/status`: a core endpoint tells its heartbeat alone.
     func endpointStatus(_ id: String) -> GlobusAnswer {
         guard let endpoint = endpoints[id] else { return Self.noEndpoint(id) }
-        var details: JSONValue = ["heartbeat_period": JSONValue(30.0)]
+        var details: WireValue = ["heartbeat_period": WireValue(30.0)]
         if !endpoint.settings.isMultiUser, endpoint.isOnline {
-            var members: [JSONMember] = []
+            var members: [WirePair] = []
             if let managers = endpoint.settings.managers {
                 members += [
-                    JSONMember(name: "managers", value: JSONValue(managers)),
-                    JSONMember(name: "active_managers", value: JSONValue(managers)),
+                    WirePair("managers", WireValue(managers)),
+                    WirePair("active_managers", WireValue(managers)),
                 ]
             }
             let workers = endpoint.settings.workers
@@ -38,9 +40,9 @@ extension GlobusCompute {
                 ("pending_tasks", endpoint.waiting.count), ("outstanding_tasks", endpoint.waiting.count + endpoint.running),
                 ("total_tasks", endpoint.total), ("max_workers_per_node", workers),
             ]
-            members += figures.map { JSONMember(name: $0.0, value: JSONValue($0.1)) }
-            members.append(JSONMember(name: "engine_type", value: "GlobusComputeEngine"))
-            details = .object(members + (details.members ?? []))
+            members += figures.map { WirePair($0.0, WireValue($0.1)) }
+            members.append(WirePair("engine_type", "GlobusComputeEngine"))
+            details = .dictionary(members + (details.pairs ?? []))
         }
         return .ok(["status": endpoint.isOnline ? "online" : "offline", "details": details])
     }
@@ -50,7 +52,7 @@ extension GlobusCompute {
         guard let endpoint = endpoints[id]?.settings else { return Self.noEndpoint(id) }
         return .ok([
             "endpoint_id": .string(id), "restricted": .bool(endpoint.allowedFunctions != nil),
-            "functions": .array((endpoint.allowedFunctions ?? []).map { .string($0) }),
+            "functions": .list((endpoint.allowedFunctions ?? []).map { .string($0) }),
         ])
     }
 }

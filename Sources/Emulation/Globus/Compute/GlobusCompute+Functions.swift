@@ -1,8 +1,12 @@
+import Base
+
 extension GlobusCompute {
     /// `POST /v3/functions`.
     func register(_ request: GlobusRequest, _ token: IssuedToken) -> GlobusAnswer {
         let failed = "Request payload failed validation: "
-        guard let body = try? JSONReader.read(request.body) else { return .compute(400, "REQUEST_MALFORMED", "not JSON") }
+        guard let body = try? WireJSON.parseStrictly(request.body) else {
+            return .compute(400, "REQUEST_MALFORMED", "not JSON")
+        }
         guard let name = body["function_name"]?.text, !name.isEmpty, let code = body["function_code"]?.text else {
             return .compute(422, "SEMANTICALLY_INVALID", failed + "function_name and function_code are needed")
         }

@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 extension GlobusCompute {
@@ -17,15 +18,14 @@ extension GlobusCompute {
         let process = PythonTask()
         endpoint.running += 1
         task.phase = .running(process)
-        let serializers = task.serializers.map { JSONValue.array($0.map { .string($0) }) } ?? .null
-        let message: JSONValue = [
+        let serializers = task.serializers.map { WireValue.list($0.map { .string($0) }) } ?? .null
+        let message: WireValue = [
             "buffer": .string(task.function.code + task.arguments),
-            "agent": .array(endpoint.settings.agent.map { JSONValue($0) }), "serializers": serializers,
-            "limit": JSONValue(settings.resultCharacters),
+            "agent": .list(endpoint.settings.agent.map { WireValue($0) }), "serializers": serializers,
+            "limit": WireValue(settings.resultCharacters),
         ]
         task.arguments = ""
-        var bytes: [UInt8] = []
-        message.write(to: &bytes)
+        let bytes = Array(message.pythonJSON.utf8)
         let order = PythonTask.Order(
             python: endpoint.settings.python, environment: endpoint.settings.environment, output: output, message: bytes)
         let id = task.id
@@ -47,13 +47,13 @@ extension GlobusCompute {
                 details: [
                     "os": .string(system), "dill_version": "0.3.9", "python_version": .string(python),
                     "globus_compute_sdk_version": .string(agent), "endpoint_id": .string(task.endpoint.settings.id),
-                    "task_transitions": ["execution-start": JSONValue(start), "execution-end": JSONValue(end)],
+                    "task_transitions": ["execution-start": WireValue(start), "execution-end": WireValue(end)],
                 ])
         case .lost:
-            result = TaskOutcome(success: false, text: JSONValue.string(Self.workerLost).json, completedAt: now)
+            result = TaskOutcome(success: false, text: WireValue.string(Self.workerLost).pythonJSON, completedAt: now)
         case .notStarted(let reason):
             let text = "Failed to start task: \(task.endpoint.settings.python): \(reason)"
-            result = TaskOutcome(success: false, text: JSONValue.string(text).json, completedAt: now)
+            result = TaskOutcome(success: false, text: WireValue.string(text).pythonJSON, completedAt: now)
         }
         // The agent's publisher wakes at fixed times.
         let step = settings.pollLatencySeconds

@@ -1,19 +1,21 @@
+import Base
+
 extension GlobusCompute {
     /// How many tasks one `batch_status` may ask for.
     static let batchAllowed = 10_000
 
     /// `POST /v2/batch_status`.
     func batchStatus(_ request: GlobusRequest, _ token: IssuedToken, count: inout Int) -> GlobusAnswer {
-        guard let body = try? JSONReader.read(request.body), let items = body["task_ids"]?.items,
+        guard let body = try? WireJSON.parseStrictly(request.body), let items = body["task_ids"]?.items,
             items.count <= Self.batchAllowed
         else { return .compute(400, "REQUEST_KEY_ERROR", "task_ids: a list of task ids") }
         count = items.count
-        var results: [JSONMember] = []
+        var results: [WirePair] = []
         for id in Set(items.compactMap(\.text)).sorted() {
             guard let task = task(id, token, time: request.time) else { continue }
-            results.append(JSONMember(name: id, value: describe(task, time: request.time)))
+            results.append(WirePair(id, describe(task, time: request.time)))
         }
-        return .ok(["response": "batch", "results": .object(results)])
+        return .ok(["response": "batch", "results": .dictionary(results)])
     }
 
     /// `GET /v2/tasks/{id}`.
@@ -34,7 +36,7 @@ extension GlobusCompute {
         }
         return .ok([
             "taskgroup_id": .string(id), "create_websockets_queue": false,
-            "tasks": .array(group.tasks.map { ["id": .string($0.id), "created_at": JSONValue($0.createdAt)] }),
+            "tasks": .list(group.tasks.map { ["id": .string($0.id), "created_at": WireValue($0.createdAt)] }),
         ])
     }
 
@@ -48,10 +50,10 @@ extension GlobusCompute {
     }
 
     /// A task as its owner sees it. A result is told once: the task is forgotten with it.
-    private func describe(_ task: EmulatedTask, time: Double) -> JSONValue {
-        var members: [JSONMember] = [JSONMember(name: "task_id", value: .string(task.id))]
-        func pending(_ status: String) -> JSONValue {
-            .object(members + [JSONMember(name: "status", value: .string(status))])
+    private func describe(_ task: EmulatedTask, time: Double) -> WireValue {
+        var members: [WirePair] = [WirePair("task_id", .string(task.id))]
+        func pending(_ status: String) -> WireValue {
+            .dictionary(members + [WirePair("status", .string(status))])
         }
         switch task.phase {
         case .vanished: return pending("waiting-for-nodes")
@@ -61,12 +63,12 @@ extension GlobusCompute {
             guard time >= visibleAt, task.endpoint.isOnline else { return pending("running") }
             tasks[task.id] = nil
             members += [
-                JSONMember(name: "status", value: outcome.success ? "success" : "failed"),
-                JSONMember(name: outcome.success ? "result" : "exception", value: .literal(outcome.text)),
-                JSONMember(name: "completion_t", value: .string("\(outcome.completedAt)")),
+                WirePair("status", outcome.success ? "success" : "failed"),
+                WirePair(outcome.success ? "result" : "exception", .literal(outcome.text)),
+                WirePair("completion_t", .string("\(outcome.completedAt)")),
             ]
-            if let details = outcome.details { members.append(JSONMember(name: "details", value: details)) }
-            return .object(members)
+            if let details = outcome.details { members.append(WirePair("details", details)) }
+            return .dictionary(members)
         }
     }
 }

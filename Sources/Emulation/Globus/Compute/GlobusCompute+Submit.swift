@@ -1,3 +1,5 @@
+import Base
+
 extension GlobusCompute {
     private static let configurationNames = ["parent_config", "user_runtime", "mapped_identity", "_GC"]
 
@@ -11,11 +13,11 @@ extension GlobusCompute {
                 "Task payload of \(request.body.count) bytes exceeds the limit of \(settings.submitBytes)")
         }
         guard let endpoint = endpoints[id] else { return Self.noEndpoint(id) }
-        let body: JSONValue
-        do throws(JSONError) { body = try JSONReader.read(request.body) } catch {
+        let body: WireValue
+        do throws(JSONError) { body = try WireJSON.parseStrictly(request.body) } catch {
             return .compute(400, "REQUEST_MALFORMED", error.reason)
         }
-        guard let asked = body["tasks"]?.members, !asked.isEmpty,
+        guard let asked = body["tasks"]?.pairs, !asked.isEmpty,
             asked.allSatisfy({ $0.value.items?.allSatisfy { $0.text != nil } ?? false })
         else {
             return .compute(
@@ -44,7 +46,7 @@ extension GlobusCompute {
         ])
     }
 
-    private func refusal(of asked: [JSONMember], _ endpoint: EmulatedEndpoint, _ owner: String) -> GlobusAnswer? {
+    private func refusal(of asked: [WirePair], _ endpoint: EmulatedEndpoint, _ owner: String) -> GlobusAnswer? {
         for member in asked {
             guard let function = functions[member.name] else { return Self.noFunction(member.name) }
             guard function.isPublic || function.owner == owner else {
@@ -60,7 +62,7 @@ extension GlobusCompute {
     }
 
     /// What the start of a user endpoint would refuse, and parameters that the engine does not know.
-    private static func refusal(of body: JSONValue, _ endpoint: EmulatedEndpoint) -> GlobusAnswer? {
+    private static func refusal(of body: WireValue, _ endpoint: EmulatedEndpoint) -> GlobusAnswer? {
         let failed = "Request payload failed validation: "
         guard let configuration = body["user_endpoint_config"], configuration != .null else {
             guard let schema = endpoint.settings.schema, let complaint = SchemaCheck.complaint(about: [:], schema: schema)
@@ -69,7 +71,7 @@ extension GlobusCompute {
             }
             return .compute(422, "SEMANTICALLY_INVALID", "Unable to start user endpoint process: \(complaint)")
         }
-        guard let members = configuration.members else {
+        guard let members = configuration.pairs else {
             return .compute(422, "SEMANTICALLY_INVALID", failed + "user_endpoint_config: an object")
         }
         if let reserved = members.first(where: { configurationNames.contains($0.name) }) {
@@ -83,15 +85,15 @@ extension GlobusCompute {
     }
 
     private func accept(
-        _ asked: [JSONMember], _ endpoint: EmulatedEndpoint, _ owner: String, _ group: String, _ body: JSONValue,
+        _ asked: [WirePair], _ endpoint: EmulatedEndpoint, _ owner: String, _ group: String, _ body: WireValue,
         _ request: GlobusRequest
-    ) -> JSONValue {
+    ) -> WireValue {
         let readyAt = process(endpoint, body["user_endpoint_config"], time: request.time)
         let serializers = body["result_serializers"]?.items?.compactMap(\.text)
-        var ids: [JSONMember] = []
+        var ids: [WirePair] = []
         for member in asked {
             guard let function = functions[member.name] else { continue }
-            let own: [JSONValue] = (member.value.items ?? []).map { payload in
+            let own: [WireValue] = (member.value.items ?? []).map { payload in
                 let task = EmulatedTask(
                     id: names.uuid(), group: group, owner: owner, endpoint: endpoint, function: function,
                     arguments: payload.text ?? "", serializers: serializers, readyAt: readyAt)
@@ -103,19 +105,19 @@ extension GlobusCompute {
                 if fate.isLost { task.phase = .vanished } else { endpoint.waiting.append(task) }
                 return .string(task.id)
             }
-            ids.append(JSONMember(name: member.name, value: .array(own)))
+            ids.append(WirePair(member.name, .list(own)))
         }
         startTasks(endpoint)
         let id = endpoint.settings.id
         if readyAt > request.time {
             later(readyAt - request.time) { compute in compute.endpoints[id].map { compute.startTasks($0) } }
         }
-        return .object(ids)
+        return .dictionary(ids)
     }
 
     /// When the process for a configuration is up; its first task starts it.
-    private func process(_ endpoint: EmulatedEndpoint, _ configuration: JSONValue?, time: Double) -> Double {
-        let text = (configuration ?? [:]).json
+    private func process(_ endpoint: EmulatedEndpoint, _ configuration: WireValue?, time: Double) -> Double {
+        let text = (configuration ?? [:]).pythonJSON
         if let known = endpoint.processes.first(where: { $0.configuration == text }) { return known.readyAt }
         let readyAt = time + endpoint.settings.startSeconds
         endpoint.processes.append((text, readyAt))

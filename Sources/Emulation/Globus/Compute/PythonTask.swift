@@ -108,8 +108,8 @@ final class PythonTask: Sendable {
     }
 
     private static func outcome(_ reply: [UInt8]) -> PythonOutcome {
-        guard let end = reply.firstIndex(of: 10), let head = try? JSONReader.read(Array(reply[..<end])),
-            let success = head["success"]?.truth, let start = head["start"]?.double, let stop = head["end"]?.double,
+        guard let end = reply.firstIndex(of: 10), let head = try? WireJSON.parseStrictly(Array(reply[..<end])),
+            let success = head["success"]?.truth, let start = head["start"]?.number, let stop = head["end"]?.number,
             reply.count > end + 2, reply[end + 1] == UInt8(ascii: "\""), reply.last == UInt8(ascii: "\"")
         else { return .lost }
         return .ended(

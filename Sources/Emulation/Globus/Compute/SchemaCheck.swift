@@ -1,10 +1,12 @@
+import Base
+
 /// The few words of JSON schema that endpoints' configurations need: `properties` with `type`, `enum` and `maxLength`,
 /// `required`, `additionalProperties`.
 enum SchemaCheck {
     /// - Returns: what is wrong, in words; nil: nothing.
-    static func complaint(about value: JSONValue, schema: JSONValue) -> String? {
-        let members = value.members ?? []
-        let properties = schema["properties"]?.members ?? []
+    static func complaint(about value: WireValue, schema: WireValue) -> String? {
+        let members = value.pairs ?? []
+        let properties = schema["properties"]?.pairs ?? []
         for name in schema["required"]?.items?.compactMap(\.text) ?? [] where value[name] == nil {
             return "'\(name)' is a required property"
         }
@@ -16,26 +18,28 @@ enum SchemaCheck {
                 continue
             }
             if let type = property["type"]?.text, !fits(member.value, type) {
-                return "\(member.value.json) is not of type '\(type)'"
+                return "\(member.value.pythonJSON) is not of type '\(type)'"
             }
             if let allowed = property["enum"]?.items, !allowed.contains(member.value) {
-                return "\(member.value.json) is not one of \(JSONValue.array(allowed).json)"
+                return "\(member.value.pythonJSON) is not one of \(WireValue.list(allowed).pythonJSON)"
             }
-            if let limit = property["maxLength"]?.integer, let text = member.value.text, text.unicodeScalars.count > limit {
-                return "\(member.value.json) is too long"
+            if let limit = property["maxLength"]?.exactInteger, let text = member.value.text,
+                text.unicodeScalars.count > limit
+            {
+                return "\(member.value.pythonJSON) is too long"
             }
         }
         return nil
     }
 
-    private static func fits(_ value: JSONValue, _ type: String) -> Bool {
+    private static func fits(_ value: WireValue, _ type: String) -> Bool {
         switch type {
         case "string": value.text != nil
-        case "integer": value.integer != nil
-        case "number": value.double != nil
+        case "integer": value.exactInteger != nil
+        case "number": value.number != nil
         case "boolean": value.truth != nil
         case "array": value.items != nil
-        case "object": value.members != nil
+        case "object": value.pairs != nil
         case "null": value == .null
         default: true
         }

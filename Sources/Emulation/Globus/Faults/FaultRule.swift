@@ -1,3 +1,5 @@
+import Base
+
 /// What is to go wrong, and for which requests.
 struct FaultRule {
     enum Cut { case before, after }
@@ -9,7 +11,7 @@ struct FaultRule {
     var timesLeft: Int?
 
     var status: Int?
-    var body: JSONValue?
+    var body: WireValue?
     var retryAfterSeconds: Int?
     /// The request is handled so much later; a worker dies so late.
     var delaySeconds = 0.0

@@ -1,3 +1,4 @@
+import Base
 public import Transport
 
 extension GlobusEmulationSettings {
@@ -7,7 +8,7 @@ extension GlobusEmulationSettings {
     /// - Throws: `.system` with one line: the file, the line, the member, and what is allowed.
     public init(configuration bytes: [UInt8], path: String) throws(TransportError) {
         do throws(JSONError) {
-            var cursor = try SettingsCursor(JSONReader.read(bytes))
+            var cursor = try SettingsCursor(WireJSON.parseStrictly(bytes))
             self.init()
             try read(&cursor)
             try cursor.finish()
@@ -70,7 +71,7 @@ extension GlobusEmulationSettings.User {
                 status: try item.choice(
                     "status", ["active", "invited", "pending", "rejected", "removed", "left", "declined"]) ?? "active")
         }
-        for member in cursor.value("policies")?.members ?? [] {
+        for member in cursor.value("policies")?.pairs ?? [] {
             guard let holds = member.value.truth else {
                 throw cursor.failure("policies", "allowed: policy ids with true or false")
             }
@@ -82,7 +83,7 @@ extension GlobusEmulationSettings.User {
                 tokens.append(GlobusEmulationSettings.Token(token: token))
                 continue
             }
-            var inner = try SettingsCursor(item, path: "\(cursor.path).tokens", line: item.members?.first?.line ?? 0)
+            var inner = try SettingsCursor(item, path: "\(cursor.path).tokens", line: item.pairs?.first?.line ?? 0)
             tokens.append(
                 GlobusEmulationSettings.Token(
                     token: try inner.requiredText("token"), client: try inner.text("client"),
@@ -105,7 +106,7 @@ extension GlobusEmulationSettings.Endpoint {
         startSeconds = try cursor.number("startSeconds", 0...86_400) ?? startSeconds
         python = try cursor.text("python") ?? python
         allowedFunctions = try cursor.texts("allowedFunctions")
-        for member in cursor.value("environment")?.members ?? [] {
+        for member in cursor.value("environment")?.pairs ?? [] {
             guard let text = member.value.text else { throw cursor.failure("environment", "allowed: names with texts") }
             environment[member.name] = text
         }

@@ -1,3 +1,5 @@
+import Base
+
 /// What an emulation of Globus Auth, Groups and Compute knows and how it behaves.
 public struct GlobusEmulationSettings: Sendable, Equatable {
     /// An application registered with Globus Auth.
@@ -73,7 +75,7 @@ public struct GlobusEmulationSettings: Sendable, Equatable {
         /// The agent's release.
         public var agent = [4, 19, 0]
         /// JSON schema of `user_endpoint_config`, the few words of it that `SchemaCheck` knows.
-        var schema: JSONValue?
+        var schema: WireValue?
     }
 
     /// A function known from the start, as source text.

@@ -1,13 +1,15 @@
+import Base
+
 /// Takes an object's members one after another, and says of what it cannot use: which line, which member, what is allowed.
 struct SettingsCursor {
     /// How the object is called in messages: `users[0]`; empty for the whole.
     let path: String
     private let line: Int
-    private let members: [JSONMember]
+    private let members: [WirePair]
     private var taken: Set<String> = []
 
-    init(_ value: JSONValue, path: String = "", line: Int = 1) throws(JSONError) {
-        guard let members = value.members else {
+    init(_ value: WireValue, path: String = "", line: Int = 1) throws(JSONError) {
+        guard let members = value.pairs else {
             throw JSONError(
                 line: line, reason: "\(path.isEmpty ? "the configuration" : path): found \(value.kind); allowed: an object")
         }
@@ -23,7 +25,7 @@ struct SettingsCursor {
     }
 
     /// A member's value; nil where it is not there or null.
-    mutating func value(_ member: String) -> JSONValue? {
+    mutating func value(_ member: String) -> WireValue? {
         taken.insert(member)
         guard let value = members.first(where: { $0.name == member })?.value, value != .null else { return nil }
         return value
@@ -61,7 +63,7 @@ struct SettingsCursor {
 
     mutating func number(_ member: String, _ range: ClosedRange<Double>) throws(JSONError) -> Double? {
         guard let value = value(member) else { return nil }
-        guard let number = value.double, range.contains(number) else {
+        guard let number = value.number, range.contains(number) else {
             throw failure(member, "allowed: a number from \(range.lowerBound) to \(range.upperBound)")
         }
         return number
@@ -69,7 +71,7 @@ struct SettingsCursor {
 
     mutating func integer(_ member: String, _ range: ClosedRange<Int>) throws(JSONError) -> Int? {
         guard let value = value(member) else { return nil }
-        guard let number = value.integer, range.contains(number) else {
+        guard let number = value.exactInteger, range.contains(number) else {
             throw failure(member, "allowed: an integer from \(range.lowerBound) to \(range.upperBound)")
         }
         return number
@@ -90,7 +92,7 @@ struct SettingsCursor {
         guard let items = value.items else { throw failure(member, "found \(value.kind); allowed: a list of objects") }
         var elements: [Element] = []
         for (index, item) in items.enumerated() {
-            let line = item.members?.first?.line ?? members.first { $0.name == member }?.line ?? line
+            let line = item.pairs?.first?.line ?? members.first { $0.name == member }?.line ?? line
             var cursor = try SettingsCursor(item, path: "\(name(member))[\(index)]", line: line)
             elements.append(try read(&cursor))
             try cursor.finish()

@@ -1,3 +1,5 @@
+import Base
+
 /// The members of an introspection that decide something; all optional but `active` (`GLOBUS.md` §1.1).
 struct IntrospectionReply: Sendable {
     struct Identity: Sendable {
@@ -29,7 +31,7 @@ struct IntrospectionReply: Sendable {
     static let entries = 1024
 
     /// - Throws: without `active` it is no introspection.
-    init(_ value: LooseJSON) throws(GlobusError) {
+    init(_ value: WireValue) throws(GlobusError) {
         guard let active = value["active"]?.truth else {
             throw GlobusError(.protocolViolation, "Globus Auth answered without saying whether the token is active")
         }
@@ -44,9 +46,13 @@ struct IntrospectionReply: Sendable {
             guard let id = entry["sub"]?.text ?? entry["id"]?.text, let name = entry["username"]?.text else { return nil }
             return Identity(id: id, username: name, provider: entry["identity_provider"]?.text)
         }
-        session = (value["session_info"]?["authentications"]?.object ?? [:]).prefix(Self.entries).compactMap { id, entry in
-            entry["idp"]?.text.map { Authentication(identity: id, provider: $0, time: entry["auth_time"]?.count ?? 0) }
+        session = (value["session_info"]?["authentications"]?.pairs ?? []).prefix(Self.entries).compactMap { pair in
+            pair.value["idp"]?.text.map {
+                Authentication(identity: pair.name, provider: $0, time: pair.value["auth_time"]?.count ?? 0)
+            }
         }
-        policies = (value["policy_evaluations"]?.object ?? [:]).mapValues { $0["evaluation"]?.truth ?? false }
+        policies = (value["policy_evaluations"]?.pairs ?? []).reduce(into: [:]) {
+            $0[$1.name] = $1.value["evaluation"]?.truth ?? false
+        }
     }
 }

@@ -51,7 +51,7 @@ struct TokenQuestion: Sendable {
         let form = [
             ("grant_type", "urn:globus:auth:grant_type:dependent_token"), ("token", token), ("scope", Self.groupsScope),
         ]
-        let answer: LooseJSON
+        let answer: WireValue
         do throws(GlobusError) {
             answer = try await service.post("/v2/oauth2/token", form, .confidential(settings.client))
         } catch {
@@ -66,7 +66,7 @@ struct TokenQuestion: Sendable {
         return found.accessToken
     }
 
-    private static func active(_ value: LooseJSON) throws(GlobusError) -> [String] {
+    private static func active(_ value: WireValue) throws(GlobusError) -> [String] {
         guard let groups = value.items else { throw GlobusError(.protocolViolation, "Globus Groups answered no list") }
         let found = groups.compactMap { group -> String? in
             let memberships = group["my_memberships"]?.items ?? []

@@ -1,3 +1,4 @@
+import Base
 import Transport
 import Trust
 
@@ -18,7 +19,7 @@ struct AuthService: Sendable {
         case publicClient
     }
 
-    func post(_ path: String, _ form: [(String, String)], _ credentials: Credentials) async throws(GlobusError) -> LooseJSON
+    func post(_ path: String, _ form: [(String, String)], _ credentials: Credentials) async throws(GlobusError) -> WireValue
     {
         var fields = [("Accept", "application/json")]
         if case .confidential(let client) = credentials {
@@ -40,7 +41,7 @@ struct AuthService: Sendable {
 
     /// A call of Auth's management API, as the client itself.
     func manage(_ method: String, _ path: String, body: String? = nil, as client: GlobusClient) async throws(GlobusError)
-        -> LooseJSON
+        -> WireValue
     {
         let basic = Base64.encode(Array("\(client.clientID):\(try client.secret())".utf8))
         return try await answer(
@@ -54,18 +55,18 @@ struct AuthService: Sendable {
             "Globus Auth")
     }
 
-    func get(_ url: String, token: String, _ service: String) async throws(GlobusError) -> LooseJSON {
+    func get(_ url: String, token: String, _ service: String) async throws(GlobusError) -> WireValue {
         try await answer(
             WebRequest(
                 url: url, fields: [("Accept", "application/json"), ("Authorization", "Bearer \(token)")],
                 timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.answerBytes), service)
     }
 
-    private func answer(_ request: WebRequest, _ service: String) async throws(GlobusError) -> LooseJSON {
+    private func answer(_ request: WebRequest, _ service: String) async throws(GlobusError) -> WireValue {
         let answer: WebAnswer
         do throws(WebError) { answer = try await web.send(request) } catch { throw GlobusError(error, service) }
         guard (200..<300).contains(answer.status) else { throw GlobusError(answer, service) }
-        guard let body = LooseJSON.parse(answer.body) else {
+        guard let body = WireValue.parseClaims(answer.body) else {
             throw GlobusError(.protocolViolation, "\(service) answered no JSON", status: answer.status)
         }
         return body

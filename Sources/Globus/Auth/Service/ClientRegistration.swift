@@ -1,3 +1,4 @@
+import Base
 public import Transport
 
 /// What a confidential client registers at Globus Auth for itself: its scope, and a public client for logins.
@@ -30,7 +31,7 @@ public struct ClientRegistration: Sendable {
 
     /// nil if there is no such scope.
     public func scope(named name: String) async throws(GlobusError) -> Scope? {
-        let answer: LooseJSON
+        let answer: WireValue
         do throws(GlobusError) {
             answer = try await service.manage(
                 "GET", "/v2/api/scopes?" + FormBody.encode([("scope_strings", name)]), as: client)
@@ -80,7 +81,7 @@ public struct ClientRegistration: Sendable {
             try await service.manage("POST", "/v2/api/clients", body: body, as: client)["client"]?["id"])
     }
 
-    private static func identifier(_ value: LooseJSON?) throws(GlobusError) -> String {
+    private static func identifier(_ value: WireValue?) throws(GlobusError) -> String {
         guard let text = value?.text, isIdentifier(text) else {
             throw GlobusError(.protocolViolation, "Globus Auth returned an invalid response: an id is missing")
         }

@@ -1,3 +1,4 @@
+import Base
 public import Transport
 
 /// Why Globus gave no answer that can be used. Holds no secret and no token.
@@ -56,7 +57,7 @@ extension GlobusError {
 
     /// What an answer other than 2xx says (`GLOBUS.md` §1.6).
     public init(_ answer: WebAnswer, _ service: String) {
-        let body = LooseJSON.parse(answer.body)
+        let body = WireValue.parseClaims(answer.body)
         let first = body?["errors"]?.items?.first
         let name = [body?["code"], body?["error"], first?["code"]].lazy.compactMap { $0?.text }.first
         let words = [
@@ -66,7 +67,7 @@ extension GlobusError {
         ].lazy.compactMap { $0?.text }.first
         let code: Code =
             switch answer.status {
-            case _ where body?["authorization_parameters"]?.object != nil: .forbidden
+            case _ where body?["authorization_parameters"]?.pairs != nil: .forbidden
             case 401: .unauthorized
             case 403: .forbidden
             case 404: .notFound
@@ -76,17 +77,14 @@ extension GlobusError {
             default: .protocolViolation
             }
         let said = [name, words].compactMap { $0 }.joined(separator: ": ")
+        let shown = String(said.unicodeScalars.prefix(Self.wordCharacters)).withoutControlCharacters
         self.init(
-            code, "\(service) answered \(answer.status)\(said.isEmpty ? "" : " (\(Self.printable(said)))")",
+            code, "\(service) answered \(answer.status)\(said.isEmpty ? "" : " (\(shown))")",
             status: answer.status, retryAfterSeconds: Self.seconds(answer.field("retry-after")), name: name)
     }
 
     /// Characters of a service's words that are passed on.
     private static let wordCharacters = 200
-
-    private static func printable(_ text: String) -> String {
-        String(text.unicodeScalars.filter { $0.value >= 32 && $0.value != 127 }.prefix(wordCharacters).map(Character.init))
-    }
 
     private static func seconds(_ text: String?) -> Int? {
         text.flatMap { Int($0) }.flatMap { (0...86_400).contains($0) ? $0 : nil }

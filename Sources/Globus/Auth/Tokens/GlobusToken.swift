@@ -1,3 +1,5 @@
+import Base
+
 /// A token as Globus Auth hands it out. Its description tells no secret.
 public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomDebugStringConvertible {
     public var accessToken: String
@@ -12,7 +14,7 @@ public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomD
     public var description: String { "token for \(resourceServer)" }
     public var debugDescription: String { description }
 
-    init?(_ value: LooseJSON, atMost bytes: Int = TokenLimits.tokenBytes) {
+    init?(_ value: WireValue, atMost bytes: Int = TokenLimits.tokenBytes) {
         guard let token = value["access_token"]?.text, !token.isEmpty, token.utf8.allSatisfy({ (33...126).contains($0) }),
             token.utf8.count <= bytes
         else { return nil }
@@ -25,7 +27,7 @@ public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomD
     }
 
     /// All tokens of an answer: an object with `other_tokens`, or a list of dependent tokens.
-    static func all(_ answer: LooseJSON) -> [GlobusToken] {
+    static func all(_ answer: WireValue) -> [GlobusToken] {
         let values = answer.items ?? [answer] + (answer["other_tokens"]?.items ?? [])
         return values.compactMap { GlobusToken($0) }
     }

@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// Calls of the Compute web API with the node's token. What waits its turn, and what is tried again, is decided elsewhere.

@@ -1,3 +1,5 @@
+import Base
+
 extension SubmitReply {
     /// The answer to a submit; nil if it is none.
     init?(_ body: [UInt8]) {
@@ -15,7 +17,7 @@ extension SubmitReply {
 extension TaskReport {
     /// The answer to a poll; nil if it is none.
     static func reports(_ body: [UInt8], settings: ComputeSettings) -> [TaskReport]? {
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = settings.pollAnswerBytes
         limits.expandedBytes = settings.pollAnswerBytes
         guard let answer = try? WireJSON.parse(body, limits: limits), let results = answer["results"]?.pairs else {

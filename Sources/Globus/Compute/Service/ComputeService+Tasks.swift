@@ -1,3 +1,5 @@
+import Base
+
 extension ComputeService {
     /// Sends a submit and tells the machine its answer.
     func send(_ request: UInt64, _ batch: SubmitBatch) async {

@@ -1,3 +1,5 @@
+import Base
+
 /// What the service last heard of an endpoint. Heartbeats are 30 s apart: a crash is noticed one or two minutes late.
 public struct EndpointStatus: Sendable, Equatable {
     /// Connected, and not stopping.

@@ -1,3 +1,5 @@
+public import Base
+
 /// What FIRST's functions return (FIRST.md §2.2): JSON inside a string, of the answer itself or of how its stream went.
 public enum FIRSTAnswer: Sendable, Equatable {
     /// The inference server's answer as JSON text, with the members that the function adds to it.

@@ -1,3 +1,4 @@
+public import Base
 import Transport
 
 /// The arguments of FIRST's registered functions: one dictionary with everything in `model_params` (FIRST.md §2.1).
@@ -48,7 +49,7 @@ public enum FIRSTPayload {
         }
         if let name = members.reserved { throw WireError(.reservedField, "the field `\(name)` is set by the gateway only") }
         if let name = members.doubled {
-            throw .malformed("the field `\(WireText.printable(name.utf8))` stands twice")
+            throw .malformed("the field `\(printable(name.utf8, limit: 80))` stands twice")
         }
         var own: [WirePair] = []
         if let model { own.append(WirePair("model", .string(model))) }

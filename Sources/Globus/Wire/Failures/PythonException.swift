@@ -1,3 +1,5 @@
+import Base
+
 /// The exception at the end of a traceback.
 struct PythonException {
     /// The exception's name without its module; nil where the text is no exception.

@@ -1,3 +1,5 @@
+import Base
+
 /// What an inference server answered, out of the text in which FIRST's functions report it:
 /// `API request failed with status code: N\nResponse text: …\nResponse headers: {…}` (FIRST.md §2.2).
 struct UpstreamAnswer {

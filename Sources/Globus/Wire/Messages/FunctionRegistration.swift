@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// The body that registers a function from its source text, without Python (GLOBUS.md §2.2).

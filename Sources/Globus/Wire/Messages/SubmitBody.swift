@@ -1,3 +1,5 @@
+public import Base
+
 /// The body that submits tasks to one endpoint: `POST /v3/endpoints/{id}/submit` (GLOBUS.md §2.3), laid out as the Python SDK
 /// does. What is nil or empty is left out.
 public struct SubmitBody: Sendable, Equatable {

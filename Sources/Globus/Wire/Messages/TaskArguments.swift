@@ -1,3 +1,5 @@
+public import Base
+
 /// The payload of one task: its positional and its keyword arguments, each as JSONData (`11`), packed. In ASCII, so that bytes
 /// and scalars count the same; byte for byte what the Python SDK writes (GLOBUS.md §3.1).
 public enum TaskArguments {

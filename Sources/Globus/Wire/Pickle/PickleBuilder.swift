@@ -1,3 +1,5 @@
+import Base
+
 /// Makes the value of a heap. Each object is measured and built once, however often it is named; what it would weigh written out
 /// is bounded before anything is built, since whoever copies, compares or prints the value meets every mention of it.
 struct PickleBuilder {
@@ -15,20 +17,20 @@ struct PickleBuilder {
     }
 
     private let heap: PickleHeap
-    private let limits: WireLimits
+    private let limits: ParseLimits
     /// One for each object of the heap.
     private var states: [State]
     private var built: [WireValue?]
 
     static func build(
-        _ root: PickleHeap.Reference, of heap: PickleHeap, limits: WireLimits
+        _ root: PickleHeap.Reference, of heap: PickleHeap, limits: ParseLimits
     ) throws(WireError) -> WireValue {
         var builder = PickleBuilder(heap: heap, limits: limits)
         _ = try builder.weigh(root, depth: 0)
         return try builder.value(root)
     }
 
-    private init(heap: PickleHeap, limits: WireLimits) {
+    private init(heap: PickleHeap, limits: ParseLimits) {
         self.heap = heap
         self.limits = limits
         states = Array(repeating: .unseen, count: heap.objects.count)

@@ -1,3 +1,5 @@
+import Base
+
 /// The objects of a pickle while it is read. Containers hold references, so that one that is named again is not copied, and
 /// one that is filled later is the same wherever it is named.
 struct PickleHeap {

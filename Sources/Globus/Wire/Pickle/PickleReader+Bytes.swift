@@ -1,3 +1,5 @@
+import Base
+
 extension PickleReader {
     private var truncated: WireError { malformed("it ends too early") }
 

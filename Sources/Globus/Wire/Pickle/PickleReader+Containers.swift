@@ -1,3 +1,5 @@
+import Base
+
 extension PickleReader {
     /// Opcodes that make or fill a container. False if it is none of them.
     mutating func container(_ opcode: UInt8) throws(WireError) -> Bool {

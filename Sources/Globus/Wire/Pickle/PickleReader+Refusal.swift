@@ -1,3 +1,5 @@
+import Base
+
 extension PickleReader {
     /// What to say about an opcode that is not carried out: its name, and the class it names if that can be read.
     func refusal(of opcode: UInt8) -> WireError {
@@ -17,12 +19,12 @@ extension PickleReader {
             // Two lines of text follow: the module and the name in it.
             let lines = bytes[at...].prefix(512).split(separator: 0x0A, maxSplits: 2, omittingEmptySubsequences: false)
             guard lines.count == 3 else { return nil }
-            return WireText.printable(lines[0]) + "." + WireText.printable(lines[1])
+            return printable(lines[0], limit: 80) + "." + printable(lines[1], limit: 80)
         case PickleOpcode.stackGlobal:
             guard stack.count >= 2, let module = heap.text(stack[stack.count - 2]),
                 let name = heap.text(stack[stack.count - 1])
             else { return nil }
-            return WireText.printable(module.utf8) + "." + WireText.printable(name.utf8)
+            return printable(module.utf8, limit: 80) + "." + printable(name.utf8, limit: 80)
         default: return nil
         }
     }

@@ -1,3 +1,5 @@
+import Base
+
 extension PickleReader {
     /// Opcodes that push one value without parts. Nil if it is none of them.
     mutating func scalar(_ opcode: UInt8) throws(WireError) -> WireValue? {

@@ -1,3 +1,5 @@
+import Base
+
 /// Reads pickles of plain data (protocols 2 to 5) and nothing else: no opcode that names a class or calls anything is carried
 /// out, so that no input can run code (GLOBUS.md §3.4).
 ///
@@ -5,7 +7,7 @@
 /// `PickleHeap`; `PickleHeap.value(of:)` then measures and builds the result.
 struct PickleReader {
     let bytes: [UInt8]
-    let limits: WireLimits
+    let limits: ParseLimits
     var at = 0
     var heap = PickleHeap()
     var stack: [PickleHeap.Reference] = []
@@ -13,7 +15,7 @@ struct PickleReader {
     private var marks: [Int] = []
     private var memo: [UInt32: PickleHeap.Reference] = [:]
 
-    static func read(_ bytes: [UInt8], limits: WireLimits = .default) throws(WireError) -> WireValue {
+    static func read(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> WireValue {
         guard bytes.count <= limits.bytes else {
             throw .limit("a pickle of \(bytes.count) bytes; at most \(limits.bytes) are read")
         }
@@ -22,7 +24,7 @@ struct PickleReader {
         return try PickleBuilder.build(root, of: reader.heap, limits: limits)
     }
 
-    private init(bytes: [UInt8], limits: WireLimits) {
+    private init(bytes: [UInt8], limits: ParseLimits) {
         self.bytes = bytes
         self.limits = limits
     }

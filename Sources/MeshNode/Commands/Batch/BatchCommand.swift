@@ -87,7 +87,7 @@ enum BatchCommand {
                 ? "no batches of yours are kept at this node; those made at another are listed there\n" : table.text)
     }
 
-    static func path(of id: String) -> String { "\(path)/\(NodeClient.encoded(id))" }
+    static func path(of id: String) -> String { "\(path)/\(percentEncoded(id))" }
 
     private static func path(of invocation: Invocation) -> String {
         path(of: invocation.positional(CommandSpecification.batch) ?? "")

@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 
 /// `meshnode keys create|list|revoke`: API keys, for tools that take one key that stays the same.
@@ -76,7 +77,7 @@ enum KeysCommand {
     static func revoke(_ invocation: Invocation) throws(CommandFailure) {
         Signals.unblock()
         let id = invocation.positional(CommandSpecification.keyID) ?? ""
-        _ = try NodeClient(invocation).get("\(path)/\(NodeClient.encoded(id))", method: "DELETE")
+        _ = try NodeClient(invocation).get("\(path)/\(percentEncoded(id))", method: "DELETE")
         Output.write("revoked \(Quoting.cut(id))\n")
     }
 

@@ -85,16 +85,4 @@ struct NodeClient {
         default: return "\(node) answered \(answer.status)" + (said.map { ": \($0)" } ?? "")
         }
     }
-
-    /// Text as a value of a query (RFC 3986 §2.3).
-    static func encoded(_ text: String) -> String {
-        var out = ""
-        for byte in text.utf8 {
-            switch byte {
-            case 48...57, 65...90, 97...122, 45, 46, 95, 126: out.unicodeScalars.append(Unicode.Scalar(byte))
-            default: out += "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16, uppercase: true)
-            }
-        }
-        return out
-    }
 }

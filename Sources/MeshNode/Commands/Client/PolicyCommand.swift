@@ -1,4 +1,5 @@
 import API
+import Base
 import CLinux
 import Gossip
 import Routing
@@ -18,10 +19,10 @@ enum PolicyCommand {
             }
             body = Array(try report(path, user, model, invocation).utf8)
         } else {
-            var query = "model=\(NodeClient.encoded(model))&as=\(NodeClient.encoded(user))"
-            if let domain = invocation.text(.domain) { query += "&domain=\(NodeClient.encoded(domain))" }
-            for group in invocation.list(.groups) ?? [] { query += "&group=\(NodeClient.encoded(Names.normalized(group)))" }
-            for name in invocation.list(.dataClass) ?? [] { query += "&class=\(NodeClient.encoded(name))" }
+            var query = "model=\(percentEncoded(model))&as=\(percentEncoded(user))"
+            if let domain = invocation.text(.domain) { query += "&domain=\(percentEncoded(domain))" }
+            for group in invocation.list(.groups) ?? [] { query += "&group=\(percentEncoded(Names.normalized(group)))" }
+            for name in invocation.list(.dataClass) ?? [] { query += "&class=\(percentEncoded(name))" }
             body = try NodeClient(invocation).get("/mesh/policy?\(query)")
         }
         let answer = try decode(PolicyAnswer.self, body)

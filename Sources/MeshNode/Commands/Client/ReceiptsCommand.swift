@@ -1,3 +1,4 @@
+import Base
 import Routing
 
 /// `meshnode receipts`: where requests went, and why; with an id, one in words, or chosen again.
@@ -26,7 +27,7 @@ enum ReceiptsCommand {
                 exitCode: 2,
                 message: "receipts: ID and \(given.joined(separator: ", ")) are both given; allowed: one of them")
         }
-        let body = try NodeClient(invocation).get("/mesh/receipts/\(NodeClient.encoded(id))")
+        let body = try NodeClient(invocation).get("/mesh/receipts/\(percentEncoded(id))")
         if invocation.flag(.replay) { return try replay(body, invocation) }
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         Output.write(try receipt(body).story)
@@ -44,7 +45,7 @@ enum ReceiptsCommand {
         }
         var query = "limit=\(invocation.integer(.receiptLimit) ?? 20)"
         for (option, parameter) in filters {
-            if let value = invocation.text(option) { query += "&\(parameter)=\(NodeClient.encoded(value))" }
+            if let value = invocation.text(option) { query += "&\(parameter)=\(percentEncoded(value))" }
         }
         let body = try NodeClient(invocation).get("/mesh/receipts?\(query)")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }

@@ -1,10 +1,12 @@
+import Base
+
 /// `meshnode route MODEL`: where a request would go now, and why not elsewhere.
 enum RouteCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         Signals.unblock()
         let model = invocation.positional(CommandSpecification.model) ?? ""
-        var query = "model=\(NodeClient.encoded(model))"
-        if let user = invocation.text(.routedUser) { query += "&user=\(NodeClient.encoded(user))" }
+        var query = "model=\(percentEncoded(model))"
+        if let user = invocation.text(.routedUser) { query += "&user=\(percentEncoded(user))" }
         if let tokens = invocation.integer(.routedTokens) { query += "&tokens=\(tokens)" }
         let body = try NodeClient(invocation).get("/mesh/route?\(query)")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }

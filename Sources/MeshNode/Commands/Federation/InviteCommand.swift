@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// `meshnode federation invite SITE`: the token for a facility, alone on standard output.
@@ -64,7 +65,7 @@ enum InviteCommand {
         let client = try NodeClient(invocation)
         let path = "/mesh/federation/invites"
         if let id = invocation.text(.withdrawn) {
-            let body = try client.get("\(path)/\(NodeClient.encoded(id))", method: "DELETE")
+            let body = try client.get("\(path)/\(percentEncoded(id))", method: "DELETE")
             let gone = try decode(Open.Invite.self, body)
             return Output.write(
                 invocation.flag(.json)

@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 import Storage
 import Trust
@@ -105,7 +106,7 @@ enum AuditVerifyCommand {
         var asked = invocation
         asked.values[OptionSpecification.node.name] = witness
         let query =
-            "site=\(NodeClient.encoded(configuration.site))&node=\(NodeClient.encoded(configuration.node))"
+            "site=\(percentEncoded(configuration.site))&node=\(percentEncoded(configuration.node))"
         let body = try NodeClient(asked).get("/mesh/audit/witnesses?\(query)")
         var heads: [ChainHead] = []
         for head in try decode(Heads.self, body).heads

@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 
 /// `meshnode block`, `unblock`, `blocks`, `isolate`: what an operator switches off at one node, alone and at once.
@@ -63,7 +64,7 @@ enum BlockCommands {
             }
             id = block.id
         }
-        let body = try client.get("\(path)/\(NodeClient.encoded(id))", method: "DELETE")
+        let body = try client.get("\(path)/\(percentEncoded(id))", method: "DELETE")
         try show(body, invocation, "unblocked")
     }
 

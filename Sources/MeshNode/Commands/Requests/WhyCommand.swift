@@ -1,3 +1,4 @@
+import Base
 import Routing
 
 /// `meshnode why ID`: one request, as each site that had part in it knows it.
@@ -42,7 +43,7 @@ enum WhyCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         Signals.unblock()
         let id = invocation.positional(CommandSpecification.requestID) ?? ""
-        let body = try NodeClient(invocation).get("/mesh/requests/\(NodeClient.encoded(id))")
+        let body = try NodeClient(invocation).get("/mesh/requests/\(percentEncoded(id))")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         Output.write(text(try decode(Answer.self, body), .output))
     }

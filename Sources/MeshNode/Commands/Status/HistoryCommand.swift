@@ -1,4 +1,5 @@
 import API
+import Base
 
 /// `meshnode history`: when nodes and models changed their state, in the last week.
 enum HistoryCommand {
@@ -7,7 +8,7 @@ enum HistoryCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         Signals.unblock()
         let query = [("site", invocation.text(.historySite)), ("model", invocation.text(.historyModel))]
-            .compactMap { name, value in value.map { "\(name)=\(NodeClient.encoded($0))" } }
+            .compactMap { name, value in value.map { "\(name)=\(percentEncoded($0))" } }
         let body = try NodeClient(invocation).get("/mesh/history?" + query.joined(separator: "&"))
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         var table = Table(["TIME", "NODE", "MODEL", "STATE", "WAS"])

@@ -1,3 +1,4 @@
+import Base
 import Storage
 
 /// `meshnode usage`: what was used, by one node's books; `meshnode usage report`: a month of it by institution and project.
@@ -8,7 +9,7 @@ enum UsageCommand {
         let parts = try invocation.text(.usageParts).map(readParts) ?? (isOwn ? [.model, .day] : [.user])
         var query = ""
         for (option, parameter) in [(OptionSpecification.usageSince, "since"), (.usageUntil, "until")] {
-            if let value = invocation.text(option) { query += "&\(parameter)=\(NodeClient.encoded(value))" }
+            if let value = invocation.text(option) { query += "&\(parameter)=\(percentEncoded(value))" }
         }
         if let scope = invocation.text(.usageScope) {
             guard !isOwn else {

@@ -1,4 +1,5 @@
 import API
+import Base
 import Storage
 
 /// What was used, as a node tells it, in the forms that people and programs read.

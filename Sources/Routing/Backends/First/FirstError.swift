@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// What a FIRST gateway's error says, whichever of its shapes it has: `{"error":{"code","message","info"}}`, nginx's
 /// `{"error":"…","message","retry_after"}`, `{"detail":"…"}`, `{"detail":[{"type","loc","msg"}]}`, a web page, a line of text.

@@ -1,4 +1,4 @@
-import Globus
+import Base
 import Gossip
 
 /// What a FIRST gateway's `/{cluster}/jobs` says of each model: `{running:[…],queued:[…],stopped:[…],others:[…],…}`, a job naming one

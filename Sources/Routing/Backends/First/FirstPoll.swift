@@ -1,5 +1,5 @@
+import Base
 import CLinux
-import Globus
 import Gossip
 import Transport
 

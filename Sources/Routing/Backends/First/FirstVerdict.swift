@@ -1,3 +1,4 @@
+import Base
 import Globus
 
 /// What becomes of an error of a FIRST gateway: the request's fault and so the client's to read, or the site's and so another
@@ -73,9 +74,9 @@ enum FirstVerdict {
 
 /// `{"error":{…}}` as OpenAI's API has it.
 func openAIError(message: String, type: String, parameter: String? = nil, code: String?) -> String {
-    func quoted(_ text: String?) -> String { text.map { "\"\(jsonEscaped($0))\"" } ?? "null" }
-    return #"{"error":{"message":"# + quoted(message) + #","type":"# + quoted(type) + #","param":"# + quoted(parameter)
-        + #","code":"# + quoted(code) + "}}"
+    return #"{"error":{"message":"# + jsonQuoted(message) + #","type":"# + jsonQuoted(type) + #","param":"#
+        + jsonQuoted(parameter)
+        + #","code":"# + jsonQuoted(code) + "}}"
 }
 
 /// The answer of an inference server that FIRST's function made an exception's text of:

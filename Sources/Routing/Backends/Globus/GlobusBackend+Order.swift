@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 extension GlobusBackend {
@@ -6,12 +7,12 @@ extension GlobusBackend {
         _ callback: Callback, path: StaticString, body: String, isStream: Bool, _ requestID: String, _ trace: TraceContext?
     ) -> String {
         var text = #"{"version":1,"task":"\#(callback.name)","request":{"path":"\#(path)","stream":\#(isStream),"body":""#
-        JSONText.appendEscaped(body, to: &text)
+        text += jsonEscaped(body)
         text += #"","headers":{"X-Request-Id":"\#(jsonEscaped(requestID))""#
         if let trace { text += #","traceparent":"\#(trace.text)""# }
         text += #"}},"server":\#(settings.serverJSON),"#
         text += #""callback":{"url":"\#(jsonEscaped(callbackPath(callback)))","token":"\#(callback.secret)","ca":"#
-        text += quoted(settings.callbackCA) + #","proxy":"# + quoted(settings.callbackProxy)
+        text += jsonQuoted(settings.callbackCA) + #","proxy":"# + jsonQuoted(settings.callbackProxy)
         text += #","connectSeconds":\#(settings.connectSeconds)},"timeouts":{"connectSeconds":\#(settings.connectSeconds),"#
         text += #""firstByteSeconds":\#(settings.firstByteSeconds),"stallSeconds":\#(settings.stallSeconds),"#
         text += #""totalSeconds":\#(settings.deadlineSeconds)},"resultBytes":\#(Self.resultBytes)}"#
@@ -27,25 +28,6 @@ extension GlobusBackend {
 
     /// Where our function brings its answer; the task's name follows.
     public static let answerPath = "/resource_server/api/meshnode/answer/"
-
-    private func quoted(_ text: String?) -> String { text.map { "\"\(jsonEscaped($0))\"" } ?? "null" }
-}
-
-/// JSON text of large strings.
-enum JSONText {
-    /// Appends what stands between a JSON string's quotes, in runs: most text needs no escape.
-    static func appendEscaped(_ text: String, to output: inout String) {
-        var text = text
-        text.withUTF8 { bytes in
-            var start = 0
-            for (index, byte) in bytes.enumerated() where byte < 0x20 || byte == 0x22 || byte == 0x5c {
-                output += String(decoding: UnsafeBufferPointer(rebasing: bytes[start..<index]), as: UTF8.self)
-                output += jsonEscaped(String(UnicodeScalar(byte)))
-                start = index + 1
-            }
-            output += String(decoding: UnsafeBufferPointer(rebasing: bytes[start...]), as: UTF8.self)
-        }
-    }
 }
 
 /// Scheme, host and port of the address that functions call back.

@@ -1,3 +1,4 @@
+import Base
 import Globus
 import Transport
 import Trust
@@ -156,7 +157,6 @@ struct TaskEnd {
 enum OpenAIError {
     static func body(_ message: String, code: String, status: Int) -> String {
         let type = status == 429 ? "rate_limit_error" : status < 500 ? "invalid_request_error" : "server_error"
-        return
-            #"{"error":{"message":"\#(jsonEscaped(message))","type":"\#(type)","param":null,"code":"\#(jsonEscaped(code))"}}"#
+        return errorBody(message, type: type, code: code)
     }
 }

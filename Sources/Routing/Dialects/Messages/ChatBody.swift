@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// The body for chat completions that says what one for Anthropic's Messages API does.
 ///

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// What one message says: text and images, in their order.
 struct ChatContent {

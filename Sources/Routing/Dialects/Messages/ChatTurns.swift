@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// The messages of a conversation as chat completions have them.
 ///

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// What a message has beside what it says.
 struct MessageHead {

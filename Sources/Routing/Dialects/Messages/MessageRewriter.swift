@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// Makes a message of Anthropic's API out of a chat completion, whole or streamed.
 final class MessageRewriter: AnswerRewriter {

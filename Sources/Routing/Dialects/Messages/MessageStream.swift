@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// The events of a message of Anthropic's API, made of those of a streamed chat completion.
 ///

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// The tools of a request of Anthropic's Messages API, as functions of chat completions.
 ///

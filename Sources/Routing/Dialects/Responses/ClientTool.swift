@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// A tool that the client runs, and how its calls look to the client. To the model each is a function.
 struct ClientTool: Equatable {

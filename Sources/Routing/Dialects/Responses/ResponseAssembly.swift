@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// Puts a response together of what a chat completion says, piece by piece, and writes each step down as an event. A whole answer is
 /// one large piece.

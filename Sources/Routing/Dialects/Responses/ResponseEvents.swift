@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// Writes the events of a response's stream, numbered from 0.
 struct ResponseEvents {

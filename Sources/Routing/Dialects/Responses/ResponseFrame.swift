@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// What every response object of one request has in common: its names, and the request's settings said back.
 struct ResponseFrame {

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// One item of a response's output while it is written.
 struct ResponseItem {

@@ -1,5 +1,5 @@
+public import Base
 import CLinux
-public import Globus
 
 /// Puts what the client's own node knows into the response objects that pass by, whoever made them: whether the response is kept, under
 /// which name, and what it continues. Hands over what is to be kept before the client has it.
@@ -40,7 +40,7 @@ public final class ResponseRecorder: AnswerRewriter {
     }
 
     public func rewrite(body: [UInt8], status: Int) -> [UInt8] {
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = body.count
         guard let response = try? WireJSON.parse(body, limits: limits), response["object"]?.text == "response" else {
             return body

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// Makes a chat's messages of what the responses route takes: items, of which several may be one message.
 struct ResponsesInput {

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// What messages of the responses route consist of, as chat completions has it.
 enum ResponsesParts {

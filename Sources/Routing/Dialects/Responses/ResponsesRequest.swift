@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// A request of the responses route, as chat completions has it.
 struct ResponsesRequest {

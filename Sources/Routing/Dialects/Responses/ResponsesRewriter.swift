@@ -1,5 +1,5 @@
+import Base
 import CLinux
-import Globus
 
 /// Makes a response of a server's chat completion, whole or in events.
 final class ResponsesRewriter: AnswerRewriter {
@@ -50,7 +50,7 @@ final class ResponsesRewriter: AnswerRewriter {
     }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
-        var limits = WireLimits()
+        var limits = ParseLimits()
         limits.bytes = body.count
         guard let answer = try? WireJSON.parse(body, limits: limits), answer["choices"]?.items?.isEmpty == false else {
             let error = WireValue.members([

@@ -1,4 +1,4 @@
-import Globus
+import Base
 
 /// The tools of a request of the responses route, and which of them the model is to use, as chat completions has them.
 ///

@@ -1,5 +1,5 @@
+import Base
 import CLinux
-import Globus
 
 /// Puts a request of OpenAI's responses route into chat completions, and the answer back (platform.openai.com/docs/api-reference/responses).
 enum ResponsesTranslation {

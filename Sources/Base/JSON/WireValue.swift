@@ -13,19 +13,29 @@ public enum WireValue: Sendable {
     case tuple([WireValue])
     /// In the order written; of equal keys the last one's value, at the place of the first.
     case dictionary([WirePair])
+    /// JSON text that is written as it is. No reader returns it.
+    case literal(String)
 }
 
 /// One entry of a dictionary.
 public struct WirePair: Sendable, Equatable {
     public var key: WireValue
     public var value: WireValue
+    /// The line of the JSON text that the key was read from, counted from 1; otherwise 0. Not compared.
+    public let line: Int
 
-    public init(key: WireValue, value: WireValue) {
+    public init(key: WireValue, value: WireValue, line: Int = 0) {
         self.key = key
         self.value = value
+        self.line = line
     }
 
     public init(_ key: String, _ value: WireValue) { self.init(key: .string(key), value: value) }
+
+    /// The key if it is a string, as all keys in JSON are; otherwise empty.
+    public var name: String { key.text ?? "" }
+
+    public static func == (left: WirePair, right: WirePair) -> Bool { left.key == right.key && left.value == right.value }
 }
 
 /// As Python compares them, but kinds are kept apart (1, 1.0 and True differ) and so is the order of a dictionary. Strings
@@ -43,6 +53,7 @@ extension WireValue: Equatable {
         case (.list(let left), .list(let right)): left == right
         case (.tuple(let left), .tuple(let right)): left == right
         case (.dictionary(let left), .dictionary(let right)): left == right
+        case (.literal(let left), .literal(let right)): left == right
         default: false
         }
     }

@@ -1,8 +1,8 @@
 /// Text as Python writes it in UTF-8, lone surrogates included.
-enum WireText {
+public enum WireText {
     /// The text; a surrogate (three bytes, `ED A0…BF xx`, as Python's `surrogatepass` writes it) is read as U+FFFD.
     /// - Returns: nil for anything else that is not UTF-8.
-    static func decode(_ bytes: ArraySlice<UInt8>) -> String? {
+    public static func decode(_ bytes: ArraySlice<UInt8>) -> String? {
         if let text = String(validating: bytes, as: UTF8.self) { return text }
         var repaired = Array(bytes)
         var at = 0
@@ -15,11 +15,5 @@ enum WireText {
             }
         }
         return String(validating: repaired, as: UTF8.self)
-    }
-
-    /// Text from outside for a message: cut, and all but visible ASCII replaced.
-    static func printable(_ text: some Sequence<UInt8>, limit: Int = 80) -> String {
-        let shown = text.prefix(limit + 1).map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") }
-        return String(decoding: shown.prefix(limit), as: UTF8.self) + (shown.count > limit ? "..." : "")
     }
 }

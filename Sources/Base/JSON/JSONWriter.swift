@@ -1,5 +1,3 @@
-import Routing
-
 /// Writes JSON (RFC 8259) piece by piece; commas set themselves.
 public struct JSONWriter {
     public private(set) var text = ""
@@ -26,13 +24,13 @@ public struct JSONWriter {
 
     public mutating func key(_ name: String) {
         next()
-        text += "\"" + jsonEscaped(name) + "\":"
+        text += jsonQuoted(name) + ":"
         needsComma = false
     }
 
     public mutating func value(_ string: String?) {
         next()
-        text += string.map { "\"" + jsonEscaped($0) + "\"" } ?? "null"
+        text += jsonQuoted(string)
     }
 
     public mutating func value(_ number: Int?) {
@@ -51,7 +49,7 @@ public struct JSONWriter {
         text += number.map(Self.number) ?? "null"
     }
 
-    static func number(_ number: Double) -> String {
+    public static func number(_ number: Double) -> String {
         guard number.isFinite, number.magnitude < 1e15 else { return "null" }
         let rounded = (number * 1e6).rounded() / 1e6
         return rounded == rounded.rounded() ? String(Int64(rounded)) : String(rounded)
@@ -63,7 +61,7 @@ public struct JSONWriter {
     }
 
     /// - Parameter json: a value as it is to stand there.
-    mutating func value(json: String) {
+    public mutating func value(json: String) {
         next()
         text += json
     }

@@ -1,11 +1,15 @@
 /// Reads one JSON value. Goes down one call a level, so the depth limit bounds its stack.
 struct WireJSONReader {
     let bytes: [UInt8]
-    let limits: WireLimits
+    let limits: ParseLimits
     var at = 0
     private var items = 0
+    /// Refuses what Python accepts beyond RFC 8259: `NaN`, the infinities, and a name that an object has twice.
+    var isStrict = false
+    /// Counted from 1. A line feed can only occur between values.
+    private(set) var line = 1
 
-    init(_ bytes: [UInt8], limits: WireLimits) {
+    init(_ bytes: [UInt8], limits: ParseLimits) {
         self.bytes = bytes
         self.limits = limits
     }
@@ -23,7 +27,10 @@ struct WireJSONReader {
     var next: UInt8? { at < bytes.count ? bytes[at] : nil }
 
     mutating func skipSpace() {
-        while at < bytes.count, WireJSON.isSpace(bytes[at]) { at += 1 }
+        while at < bytes.count, WireJSON.isSpace(bytes[at]) {
+            if bytes[at] == 0x0A { line += 1 }
+            at += 1
+        }
     }
 
     mutating func value(depth: Int) throws(WireError) -> WireValue {
@@ -36,9 +43,9 @@ struct WireJSONReader {
         case UInt8(ascii: "t"): return try word("true", .bool(true))
         case UInt8(ascii: "f"): return try word("false", .bool(false))
         case UInt8(ascii: "n"): return try word("null", .null)
-        case UInt8(ascii: "N"): return try word("NaN", .null)
-        case UInt8(ascii: "I"): return try word("Infinity", .null)
-        case UInt8(ascii: "-") where at + 1 < bytes.count && bytes[at + 1] == UInt8(ascii: "I"):
+        case UInt8(ascii: "N") where !isStrict: return try word("NaN", .null)
+        case UInt8(ascii: "I") where !isStrict: return try word("Infinity", .null)
+        case UInt8(ascii: "-") where !isStrict && at + 1 < bytes.count && bytes[at + 1] == UInt8(ascii: "I"):
             return try word("-Infinity", .null)
         case .some(let byte) where byte == UInt8(ascii: "-") || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte):
             return try number()
@@ -93,12 +100,16 @@ struct WireJSONReader {
         }
         repeat {
             guard next == UInt8(ascii: "\"") else { throw malformed("a member's name should be there") }
-            let name = try string()
+            let (name, nameLine, count) = (try string(), line, members.pairs.count)
             skipSpace()
             guard next == UInt8(ascii: ":") else { throw malformed("a colon should be there") }
             at += 1
             skipSpace()
-            try members.set(.string(name), try value(depth: depth + 1))
+            try members.set(.string(name), try value(depth: depth + 1), line: nameLine)
+            if isStrict, members.pairs.count == count {
+                line = nameLine
+                throw .malformed("\"\(name)\" stands twice in one object")
+            }
         } while try goesOn(closing: UInt8(ascii: "}"))
         return .dictionary(members.pairs)
     }

@@ -59,7 +59,7 @@ extension WireValue {
 
     /// The object or array that a string holds as JSON, as FIRST's functions return it (FIRST.md §2.2); any other value, and
     /// text that is not JSON, as it is. Strings inside what was unwrapped stay strings.
-    public func unwrapped(limits: WireLimits = .default) -> WireValue {
+    public func unwrapped(limits: ParseLimits = .default) -> WireValue {
         guard case .string(let text) = self,
             let first = text.utf8.first(where: { !WireJSON.isSpace($0) }),
             first == UInt8(ascii: "{") || first == UInt8(ascii: "[")

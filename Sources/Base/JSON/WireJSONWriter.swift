@@ -1,5 +1,3 @@
-import Trust
-
 /// Writes JSON (RFC 8259) as Python's `json.dumps` does.
 struct WireJSONWriter {
     let style: WireJSON.Style
@@ -18,10 +16,10 @@ struct WireJSONWriter {
         case .null: raw("null")
         case .bool(let value): raw(value ? "true" : "false")
         case .integer(let value): raw(String(value))
-        case .largeInteger(let digits): raw(digits)
+        case .largeInteger(let text), .literal(let text): raw(text)
         case .double(let value): raw(value.isFinite ? PythonFloat.text(value) : "null")
         case .string(let text): string(text)
-        case .bytes(let bytes): string(Base64.encode(bytes))
+        case .bytes(let bytes): string(base64Encoded(bytes))
         case .list(let items), .tuple(let items): array(items)
         case .dictionary(let pairs): object(pairs)
         }
@@ -51,7 +49,7 @@ struct WireJSONWriter {
     private func keyText(_ key: WireValue) -> String {
         switch key {
         case .string(let text): text
-        case .bytes(let bytes): Base64.encode(bytes)
+        case .bytes(let bytes): base64Encoded(bytes)
         default: WireJSON.write(key, style: style, ascii: ascii)
         }
     }

@@ -11,7 +11,7 @@ public enum WireJSON {
     /// Reads one JSON value (RFC 8259), and what Python writes beyond the standard: `NaN`, `Infinity` and `-Infinity` as null,
     /// lone surrogates as U+FFFD, integers of any size. Of members with the same name the last counts.
     /// - Throws: `.malformed` with the place where it was noticed; `.limitExceeded`.
-    public static func parse(_ bytes: [UInt8], limits: WireLimits = .default) throws(WireError) -> WireValue {
+    public static func parse(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> WireValue {
         guard bytes.count <= limits.bytes else {
             throw .limit("JSON of \(bytes.count) bytes; at most \(limits.bytes) are read")
         }
@@ -20,8 +20,18 @@ public enum WireJSON {
     }
 
     /// `parse` of a text.
-    public static func parse(_ text: String, limits: WireLimits = .default) throws(WireError) -> WireValue {
+    public static func parse(_ text: String, limits: ParseLimits = .default) throws(WireError) -> WireValue {
         try parse(Array(text.utf8), limits: limits)
+    }
+
+    /// Like `parse`, but refuses `NaN`, the infinities and repeated names, and reports the line of an error. Only the depth and the
+    /// digits of a number are limited: the caller limits the size.
+    public static func parseStrictly(_ bytes: [UInt8], depthLimit: Int = 64) throws(JSONError) -> WireValue {
+        var limits = ParseLimits()
+        (limits.depth, limits.items) = (depthLimit, .max)
+        var reader = WireJSONReader(bytes, limits: limits)
+        reader.isStrict = true
+        do { return try reader.whole() } catch { throw JSONError(line: reader.line, reason: error.message) }
     }
 
     /// Writes JSON that every reader accepts: a float that is not finite is null, tuples are arrays, bytes are base64 text,
@@ -34,11 +44,24 @@ public enum WireJSON {
     }
 
     /// Where the JSON value ends that begins at `start`; nil if none is there.
-    static func end(of bytes: [UInt8], from start: Int, limits: WireLimits) -> Int? {
+    public static func end(of bytes: [UInt8], from start: Int, limits: ParseLimits) -> Int? {
         var reader = WireJSONReader(bytes, limits: limits)
         reader.at = start
         return (try? reader.value(depth: 1)) == nil ? nil : reader.at
     }
 
-    static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 }
+    /// Whether a byte is white space in JSON.
+    public static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 }
+}
+
+/// Why a text is no JSON, or not the JSON that was expected.
+public struct JSONError: Error, Sendable, Equatable {
+    /// From 1.
+    public var line: Int
+    public var reason: String
+
+    public init(line: Int, reason: String) {
+        self.line = line
+        self.reason = reason
+    }
 }

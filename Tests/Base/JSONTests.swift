@@ -1,4 +1,4 @@
-import Globus
+import Base
 import Testing
 
 @Suite struct JSONTests {
@@ -50,8 +50,28 @@ import Testing
         ] as [[UInt8]])
     func refusesWhatIsNotUTF8(bytes: [UInt8]) { #expect(throws: WireError.self) { try WireJSON.parse(bytes) } }
 
+    @Test(arguments: [
+        ("NaN", 1), ("[1,\nInfinity]", 2), ("-Infinity", 1), ("{\"a\": 1,\n\"a\": [\n]}", 2), ("{\n\n", 3), ("[1,]", 1),
+    ])
+    func strictParsingReportsTheLine(text: String, line: Int) {
+        let error = #expect(throws: JSONError.self) { try WireJSON.parseStrictly(Array(text.utf8)) }
+        #expect(error?.line == line)
+    }
+
+    @Test func strictParsingLimitsTheDepth() {
+        func nested(_ depth: Int) -> [UInt8] {
+            Array((String(repeating: "[", count: depth) + String(repeating: "]", count: depth)).utf8)
+        }
+        #expect(throws: Never.self) { try WireJSON.parseStrictly(nested(64)) }
+        #expect(throws: JSONError.self) { try WireJSON.parseStrictly(nested(65)) }
+    }
+
+    @Test func membersKnowTheirLine() throws {
+        #expect(try WireJSON.parse("{\"a\":\n1,\n\"b\": 2}").pairs?.map(\.line) == [1, 3])
+    }
+
     @Test func limits() throws {
-        let depth = WireLimits.default.depth
+        let depth = ParseLimits.default.depth
         func nested(_ levels: Int) -> String {
             String(repeating: "[", count: levels) + String(repeating: "]", count: levels)
         }
@@ -61,7 +81,7 @@ import Testing
         #expect(
             try WireJSON.parse(String(repeating: "9", count: 1024)) == .largeInteger(String(repeating: "9", count: 1024)))
         #expect(throws: WireError.self) { try WireJSON.parse(String(repeating: "9", count: 1025)) }
-        var few = WireLimits()
+        var few = ParseLimits()
         few.items = 4
         few.bytes = 12
         #expect(throws: Never.self) { try WireJSON.parse("[1,1,1]", limits: few) }

@@ -7,7 +7,7 @@ public struct WireError: Error, Equatable, Sendable, CustomStringConvertible {
         case malformed
         /// A well-formed thing of a kind that is not read here, such as a pickled object.
         case unsupported
-        /// A limit of `WireLimits` was passed.
+        /// A limit of `ParseLimits` was passed.
         case limitExceeded
         /// A field that only the gateway may set was set by the client.
         case reservedField
@@ -24,7 +24,7 @@ public struct WireError: Error, Equatable, Sendable, CustomStringConvertible {
 
     public var description: String { message }
 
-    static func malformed(_ message: String) -> WireError { WireError(.malformed, message) }
-    static func unsupported(_ message: String) -> WireError { WireError(.unsupported, message) }
-    static func limit(_ message: String) -> WireError { WireError(.limitExceeded, message) }
+    public static func malformed(_ message: String) -> WireError { WireError(.malformed, message) }
+    public static func unsupported(_ message: String) -> WireError { WireError(.unsupported, message) }
+    public static func limit(_ message: String) -> WireError { WireError(.limitExceeded, message) }
 }

@@ -1,5 +1,5 @@
 /// How much of what comes from a site is read. Everything beyond is refused with `.limitExceeded`.
-public struct WireLimits: Sendable, Equatable {
+public struct ParseLimits: Sendable, Equatable {
     /// Bytes of serialized text (UTF-8). An agent's own limit is 10,485,760 characters of a result (GLOBUS.md §2.6), all
     /// of them ASCII in the serializers asked for.
     public var bytes = 16 << 20
@@ -20,5 +20,5 @@ public struct WireLimits: Sendable, Equatable {
 
     public init() {}
 
-    public static let `default` = WireLimits()
+    public static let `default` = ParseLimits()
 }

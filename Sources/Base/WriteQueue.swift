@@ -1,9 +1,7 @@
-import Base
-
-/// A bounded queue of finished requests for one reader of the journal. It keeps the groups that the journal delivers, without copying them.
-public final class RecordQueue: Sendable {
+/// A bounded queue of records that one task writes in the background, in order. It keeps the groups that it is given, without copying them.
+public final class WriteQueue<Record: Sendable>: Sendable {
     private struct State {
-        var groups: [[RequestRecord]] = []
+        var groups: [[Record]] = []
         /// Index of the oldest group that is not removed yet.
         var first = 0
         var waiting = 0
@@ -22,7 +20,7 @@ public final class RecordQueue: Sendable {
     ///
     /// - Parameter lost: number of records that were already dropped before this group.
     /// - Returns: true if the caller must start a writer, because none is running.
-    public func put(_ records: [RequestRecord], lost: Int = 0) -> Bool {
+    public func put(_ records: [Record], lost: Int = 0) -> Bool {
         state.withLock { state in
             let room = min(limit - state.waiting, records.count)
             state.dropped += UInt64(lost + records.count - room)
@@ -35,7 +33,7 @@ public final class RecordQueue: Sendable {
     }
 
     /// The oldest group, whether it is the only one, and the number of dropped records. The group stays queued until `wrote` is called.
-    public func first() -> (records: [RequestRecord], isAll: Bool, dropped: UInt64)? {
+    public func first() -> (records: [Record], isAll: Bool, dropped: UInt64)? {
         state.withLock { state in
             guard state.waiting > 0 else { return nil }
             return (state.groups[state.first], state.first + 1 == state.groups.count, state.dropped)
@@ -43,7 +41,7 @@ public final class RecordQueue: Sendable {
     }
 
     /// The oldest groups with about `count` records together. They stay queued until `wrote` is called.
-    public func first(about count: Int) -> [[RequestRecord]] {
+    public func first(about count: Int) -> [[Record]] {
         state.withLock { state in
             var sum = 0
             return Array(
@@ -58,7 +56,7 @@ public final class RecordQueue: Sendable {
     public func wrote(groups: Int = 1) { state.withLock { state in for _ in 0..<groups { Self.removeFirst(&state) } } }
 
     /// Removes and returns the oldest group.
-    public func take() -> [RequestRecord]? {
+    public func take() -> [Record]? {
         state.withLock { state in
             guard state.waiting > 0 else { return nil }
             let records = state.groups[state.first]

@@ -1,0 +1,48 @@
+/// Text as it stands between a JSON string's quotes (RFC 8259 §7). C1 control characters are escaped too: some terminals obey them.
+public func jsonEscaped(_ text: String) -> String {
+    var escaped = TextBuffer(capacity: text.utf8.count)
+    escaped.appendEscaped(text)
+    return escaped.text
+}
+
+/// A JSON string with its quotes, or `null`.
+public func jsonQuoted(_ text: String?) -> String { text.map { "\"\(jsonEscaped($0))\"" } ?? "null" }
+
+/// Text for a path segment or a query value: all but the unreserved characters (RFC 3986 §2.3) become `%XX`.
+public func percentEncoded(_ text: String) -> String {
+    var encoded = ""
+    for byte in text.utf8 {
+        switch byte {
+        case 48...57, 65...90, 97...122, 45, 46, 95, 126: encoded.unicodeScalars.append(Unicode.Scalar(byte))
+        default: encoded += (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
+        }
+    }
+    return encoded
+}
+
+/// Text for the value of a label in Prometheus' text format.
+public func prometheusEscaped(_ value: String) -> String {
+    guard value.utf8.contains(where: { $0 == 0x22 || $0 == 0x5C || $0 == 0x0A }) else { return value }
+    // By scalars: a character may be one of these with an accent.
+    return value.unicodeScalars.reduce(into: "") { text, scalar in
+        switch scalar {
+        case "\\": text += "\\\\"
+        case "\"": text += "\\\""
+        case "\n": text += "\\n"
+        default: text.unicodeScalars.append(scalar)
+        }
+    }
+}
+
+/// Base64 (RFC 4648 §4) with padding, on one line. Keys and tokens use `Base64` in `Trust`, which leaves the work to OpenSSL.
+public func base64Encoded(_ bytes: [UInt8]) -> String {
+    let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
+    var text: [UInt8] = []
+    for start in stride(from: 0, to: bytes.count, by: 3) {
+        let group = (0..<3).reduce(0) { $0 << 8 | Int(start + $1 < bytes.count ? bytes[start + $1] : 0) }
+        for digit in 0..<4 {
+            text.append(start + digit <= bytes.count ? alphabet[group >> (18 - 6 * digit) & 63] : UInt8(ascii: "="))
+        }
+    }
+    return String(decoding: text, as: UTF8.self)
+}

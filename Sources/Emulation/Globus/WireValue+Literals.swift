@@ -1,0 +1,38 @@
+public import Base
+
+/// Lets the emulation write its responses as Swift literals.
+extension WireValue: ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, ExpressibleByBooleanLiteral,
+    ExpressibleByArrayLiteral, ExpressibleByDictionaryLiteral
+{
+    public init(stringLiteral value: String) { self = .string(value) }
+    public init(integerLiteral value: Int64) { self = .integer(value) }
+    public init(booleanLiteral value: Bool) { self = .bool(value) }
+    public init(arrayLiteral elements: WireValue...) { self = .list(elements) }
+    public init(dictionaryLiteral elements: (String, WireValue)...) {
+        self = .dictionary(elements.map { WirePair($0.0, $0.1) })
+    }
+    init(_ number: Int) { self = .integer(Int64(number)) }
+    init(_ number: Double) { self = .double(number) }
+
+    static func optional(_ text: String?) -> WireValue { text.map { .string($0) } ?? .null }
+}
+
+extension WireValue {
+    /// As Python's `json.dumps` writes it: ASCII alone, a space after each comma and colon.
+    var pythonJSON: String { WireJSON.write(self, style: .python) }
+
+    /// An integer that was written as one. `integer` also accepts `4.0` and `"4"`.
+    var exactInteger: Int? { if case .integer(let value) = self { Int(value) } else { nil } }
+
+    /// What kind of value it is, in words.
+    var kind: String {
+        switch self {
+        case .null: "null"
+        case .bool: "true or false"
+        case .integer, .largeInteger, .double: "a number"
+        case .string, .bytes: "a text"
+        case .list, .tuple: "a list"
+        case .dictionary, .literal: "an object"
+        }
+    }
+}
