@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// The API port's certificate, read again when its files change: an ACME client renews it, or, where it is the node's own, the

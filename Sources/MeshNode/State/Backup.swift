@@ -127,7 +127,7 @@ struct Backup {
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
     }
 
-    private static func failure(_ verb: String, _ path: String) -> CommandFailure {
+    static func failure(_ verb: String, _ path: String) -> CommandFailure {
         CommandFailure(exitCode: 1, message: "cannot \(verb) \(path): \(String(cString: strerror(errno)))")
     }
 }

@@ -18,7 +18,7 @@ struct StateSwap {
     /// Makes the folder for new files.
     static func prepare(in directory: String) throws(CommandFailure) -> String {
         let new = "\(directory)/\(newPrefix)\(Digest.hex(Random.bytes(6)))"
-        guard mkdir(new, 0o700) == 0 else { throw failure("make", new) }
+        guard mkdir(new, 0o700) == 0 else { throw Backup.failure("make", new) }
         return new
     }
 
@@ -29,7 +29,7 @@ struct StateSwap {
     func swap(_ old: [String], for new: String) throws(CommandFailure) -> String? {
         let time = mesh_realtime_ns() / 1_000_000
         let aside = "\(directory)/\(Self.oldPrefix)\(time)"
-        guard mkdir(aside, 0o700) == 0 else { throw Self.failure("make", aside) }
+        guard mkdir(aside, 0o700) == 0 else { throw Backup.failure("make", aside) }
         do throws(CommandFailure) {
             for name in old where StateDirectory.isFile("\(directory)/\(name)") {
                 try move(name, from: directory, to: aside)
@@ -44,7 +44,7 @@ struct StateSwap {
         }
         if rmdir(aside) == 0 { return nil }
         let name = "\(Self.asidePrefix)\(time)"
-        guard rename(aside, "\(directory)/\(name)") == 0 else { throw Self.failure("move", aside) }
+        guard rename(aside, "\(directory)/\(name)") == 0 else { throw Backup.failure("move", aside) }
         give(name)
         return "\(directory)/\(name)"
     }
@@ -63,16 +63,14 @@ struct StateSwap {
     }
 
     private func move(_ name: String, from folder: String, to target: String) throws(CommandFailure) {
-        guard rename("\(folder)/\(name)", "\(target)/\(name)") == 0 else { throw Self.failure("move", "\(folder)/\(name)") }
+        guard rename("\(folder)/\(name)", "\(target)/\(name)") == 0 else {
+            throw Backup.failure("move", "\(folder)/\(name)")
+        }
     }
 
     /// What root restores must be the node's.
     private func give(_ name: String) {
         var status = stat()
         if geteuid() == 0, stat(directory, &status) == 0 { _ = lchown("\(directory)/\(name)", status.st_uid, status.st_gid) }
-    }
-
-    private static func failure(_ verb: String, _ path: String) -> CommandFailure {
-        CommandFailure(exitCode: 1, message: "cannot \(verb) \(path): \(String(cString: strerror(errno)))")
     }
 }

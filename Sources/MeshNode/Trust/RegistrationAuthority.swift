@@ -69,3 +69,10 @@ final class RegistrationAuthority: Sendable {
     /// The thumbprint of an issuer, short.
     static func name(_ issuer: Issuer) -> String { String(Digest.hex(issuer.certificate.thumbprint).prefix(16)) }
 }
+
+extension FileStamp {
+    /// Of a certificate's file and its key's.
+    static func of(_ files: CertificateConfiguration) -> [FileStamp?] {
+        [FileStamp(files.certificateFile), FileStamp(files.keyFile)]
+    }
+}

@@ -64,7 +64,7 @@ struct StatementStore: Sendable {
     /// As many statements as a ledger holds, of the usual size.
     private static let maximumBytes = 64 << 20
 
-    private static func isBundle(_ token: [UInt8]) -> Bool {
+    static func isBundle(_ token: [UInt8]) -> Bool {
         (try? Statement(unverified: token)).map { if case .bundle = $0.body { true } else { false } } ?? false
     }
 }

@@ -21,36 +21,17 @@ struct ChildProcess {
         _ name: String, _ program: String, _ arguments: [String], passing: [String] = [], output: String? = nil,
         isDetached: Bool = false
     ) throws(CommandFailure) -> ChildProcess {
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0)
+        var descriptors: [ProgramLaunch.Descriptor] = [.open(0, path: "/dev/null", flags: O_RDONLY)]
         if let output {
-            posix_spawn_file_actions_addopen(&actions, 1, output, O_WRONLY | O_CREAT | O_APPEND, 0o600)
-            posix_spawn_file_actions_adddup2(&actions, 1, 2)
+            descriptors += [.open(1, path: output, flags: O_WRONLY | O_CREAT | O_APPEND), .duplicate(2, from: 1)]
         }
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        // Our blocked signals are not theirs; a terminal's Ctrl-C goes to us alone, who end them in order.
-        var none = sigset_t()
-        sigemptyset(&none)
-        posix_spawnattr_setsigmask(&attributes, &none)
-        posix_spawnattr_setpgroup(&attributes, 0)
-        // POSIX_SPAWN_SETSID, which Glibc does not export.
-        let newSession: Int32 = 0x80
-        posix_spawnattr_setflags(
-            &attributes, Int16(POSIX_SPAWN_SETSIGMASK | (isDetached ? newSession : POSIX_SPAWN_SETPGROUP)))
         var variables = ProgramEnvironment.variables(passing: passing)
         variables[parentVariable] = isDetached ? nil : String(getpid())
-        let argv = ([program] + arguments).map { strdup($0) } + [nil]
-        let envp = variables.map { strdup("\($0.key)=\($0.value)") } + [nil]
-        defer {
-            for pointer in argv { free(pointer) }
-            for pointer in envp { free(pointer) }
-        }
-        var pid: pid_t = 0
-        let result = posix_spawn(&pid, program, &actions, &attributes, argv, envp)
+        // In its own group, it does not get a terminal's Ctrl-C: this process ends its children in order.
+        var launch = ProgramLaunch([program] + arguments, environment: variables, descriptors: descriptors)
+        launch.searchesPath = false
+        launch.startsSession = isDetached
+        let (result, pid) = launch.start()
         guard result == 0 else {
             throw CommandFailure(
                 exitCode: 1, message: "cannot start \(name) (\(program)): \(String(cString: strerror(result)))")

@@ -60,7 +60,8 @@ final class PythonTask: Sendable {
         // Under the lock: `kill` meets either no process or one that can be killed.
         let result: Int32 = phase.withLock {
             guard case .fresh = $0 else { return ECANCELED }
-            let result = Self.spawn(order, socket: pair[1], &pid)
+            let result: Int32
+            (result, pid) = Self.launch(order, socket: pair[1]).start()
             if result == 0 { $0 = .running(pid) }
             return result
         }
@@ -75,6 +76,16 @@ final class PythonTask: Sendable {
         var status: Int32 = 0
         while waitpid(pid, &status, 0) < 0, errno == EINTR {}
         return Self.outcome(reply)
+    }
+
+    /// The worker's program is compiled under a name of its own, so that its frames can be told from a function's.
+    private static let bootstrap = "import sys; exec(compile(sys.argv.pop(1), '<worker>', 'exec'))"
+
+    private static func launch(_ order: Order, socket: Int32) -> ProgramLaunch {
+        ProgramLaunch(
+            [order.python, "-c", bootstrap, String(decoding: PackageResources.worker_py, as: UTF8.self)],
+            environment: ProgramEnvironment.variables().merging(order.environment) { $1 },
+            descriptors: [.duplicate(0, from: socket), .duplicate(1, from: order.output), .duplicate(2, from: order.output)])
     }
 
     private static func send(_ message: [UInt8], to descriptor: Int32) -> Bool {

@@ -139,7 +139,7 @@ enum RolloverCommand {
             try handed(context, try RootRollover.renew(context.statements, by: issuer))
             var token =
                 context.answer.bundle.roots.count == 1
-                ? context.answer.statements.map { Array($0.utf8) }.first { Self.isBundle($0) } : nil
+                ? context.answer.statements.map { Array($0.utf8) }.first { StatementStore.isBundle($0) } : nil
             if token == nil {
                 let made = try context.rollover.bundleOfNew(
                     key: new, present: context.present, serial: context.answer.bundle.serial)
@@ -159,10 +159,6 @@ enum RolloverCommand {
         do throws(CommandFailure) {
             try context.hand(tokens)
         } catch { throw TrustError(.file, error.message) }
-    }
-
-    private static func isBundle(_ token: [UInt8]) -> Bool {
-        (try? Statement(unverified: token)).map { if case .bundle = $0.body { true } else { false } } ?? false
     }
 
     // MARK: Telling

@@ -136,33 +136,14 @@ enum ProgramRun {
     private static func spawn(
         _ arguments: [String], _ environment: [String: String], output: Int32, errors: Int32
     ) throws(TokenFailure) -> pid_t {
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0)
-        posix_spawn_file_actions_adddup2(&actions, output, 1)
-        posix_spawn_file_actions_adddup2(&actions, errors, 2)
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        // Our blocked and ignored signals are not its; a group of its own can be ended as one.
-        var none = sigset_t()
-        sigemptyset(&none)
-        posix_spawnattr_setsigmask(&attributes, &none)
-        var all = sigset_t()
-        sigfillset(&all)
-        posix_spawnattr_setsigdefault(&attributes, &all)
-        posix_spawnattr_setpgroup(&attributes, 0)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP))
-        let argv = arguments.map { strdup($0) } + [nil]
-        let envp = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
-        defer { for pointer in argv + envp { free(pointer) } }
+        var launch = ProgramLaunch(
+            arguments, environment: environment,
+            descriptors: [
+                .open(0, path: "/dev/null", flags: O_RDONLY), .duplicate(1, from: output), .duplicate(2, from: errors),
+            ])
+        launch.resetsSignals = true
         let program = arguments.first ?? ""
-        let (result, pid) = ChildReaper.protect {
-            var pid: pid_t = 0
-            let result = posix_spawnp(&pid, program, &actions, &attributes, argv, envp)
-            return (result, pid)
-        }
+        let (result, pid) = ChildReaper.protect { launch.start() }
         guard result == 0 else { throw TokenFailure("\(program) cannot be started: \(String(cString: strerror(result)))") }
         return pid
     }

@@ -13,16 +13,7 @@ public final class TokenFile: TokenOrigin {
     /// A look costs next to nothing.
     public let refusalPause: UInt64 = 0
     private let path: String
-    private let known = Locked<(mark: Mark, token: String)?>(nil)
-
-    /// What changes when the file's content does.
-    private struct Mark: Equatable {
-        var device: UInt64
-        var inode: UInt64
-        var size: Int64
-        var changedSeconds: Int
-        var changedNanoseconds: Int
-    }
+    private let known = Locked<(mark: FileStamp, token: String)?>(nil)
 
     public init(path: String) { self.path = path }
 
@@ -41,13 +32,9 @@ public final class TokenFile: TokenOrigin {
 
     /// Reads on this thread: at the start.
     public func readNow() throws(TokenFailure) -> TokenReading {
-        var status = stat()
-        guard stat(path, &status) == 0 else {
+        guard let mark = FileStamp(path) else {
             throw TokenFailure("\(path) cannot be read: \(String(cString: strerror(mesh_errno())))")
         }
-        let mark = Mark(
-            device: UInt64(status.st_dev), inode: UInt64(status.st_ino), size: Int64(status.st_size),
-            changedSeconds: status.st_mtim.tv_sec, changedNanoseconds: status.st_mtim.tv_nsec)
         if let token = known.withLock({ $0?.mark == mark ? $0?.token : nil }) { return Self.reading(token) }
         let bytes: [UInt8]
         do throws(TrustError) {
