@@ -175,18 +175,6 @@ import Testing
         #expect(sequence(bench) == 4)
     }
 
-    @Test func aFreshLoadForAnswersIsSignedAtMostTenTimesASecond() {
-        var bench = Bench()
-        for step in 0..<100 {
-            bench.now = bench.now.adding(seconds: 0.01)
-            let signed = bench.machine.freshLoad(
-                load(running: step), now: bench.now, wallSeconds: bench.wallSeconds,
-                authority: FakeAuthority(signer: bench.me))
-            #expect(signed != nil)
-        }
-        #expect((9...11).contains(Int(bench.machine.ownRecord(.load)?.record.version.sequence ?? 0)))
-    }
-
     @Test func aStormOfCatalogChangesIsAnnouncedTenTimesASecond() {
         let network = TestNetwork(count: 3)
         network.perform(.run(10))

@@ -42,19 +42,6 @@ extension GossipMachine {
         return finish()
     }
 
-    /// The load as it is now, signed, for an answer that carries it; at most one new record every `loadAnswerSeconds`, else
-    /// the last one. nil before the first identity. Its directives come with those of the next event.
-    public mutating func freshLoad(
-        _ load: Load, now: Instant, wallSeconds: UInt64, authority: some RecordAuthority
-    ) -> SignedRecord? {
-        begin(now, wallSeconds)
-        guard !hasLeft, own.identity != nil else { return ownRecord(.load) }
-        own.load = load
-        let age = own.loadPublishedAt.map { self.now.seconds(since: $0) } ?? .infinity
-        if age >= settings.loadAnswerSeconds, load != own.publishedLoad { publishLoad(load, authority) }
-        return ownRecord(.load)
-    }
-
     /// Leaves of our own will: the last record says so, and is handed to several peers at once.
     public mutating func leave(now: Instant, wallSeconds: UInt64, authority: some RecordAuthority) -> [Directive] {
         begin(now, wallSeconds)

@@ -70,7 +70,7 @@ public struct Settings: Equatable, Sendable {
     @Limited(0...10) public var loadChange = 0.25
     /// Least seconds between two load records in a round, however much changes.
     @Limited(0...3600) public var loadMinimumSeconds = 1.0
-    /// Least seconds between two load records that are signed to be sent with answers to other nodes' requests.
+    /// Has no effect. The field stays, so that configurations that set it remain valid.
     @Limited(0...3600) public var loadAnswerSeconds = 0.1
 
     // Failure detection (SWIM 2002; Lifeguard, arXiv 1707.00788)

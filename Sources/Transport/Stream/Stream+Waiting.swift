@@ -69,18 +69,6 @@ extension Stream {
         }
     }
 
-    /// Waits until either of two streams may have bytes, has failed, or its deadline has passed.
-    ///
-    /// What `fill` then does on each tells which. One task that owns two attempts needs no second task.
-    public static func waitEither(_ first: Stream, _ second: Stream) async {
-        precondition(first !== second && first.loop === second.loop)
-        for stream in [first, second]
-        where stream.canRead || stream.failure != nil || !stream.isOpen || !stream.input.isEmpty {
-            return
-        }
-        await waitForNews(first, second)
-    }
-
     /// Waits until bytes may have come at this stream or, where there is one, at another, one of them has failed, or `deadline`
     /// (monotonic nanoseconds) has passed. The next read shows which.
     public func waitForNews(or other: Stream?, until deadline: UInt64) async {

@@ -62,7 +62,7 @@ struct QuestionTests {
         let allowed = try await service.allowedFunctions(of: endpoint)
         #expect(allowed.restricted && allowed.functions == ["abc-1"])
         let description = try await service.endpoint(endpoint)
-        #expect(description.name == "polaris" && description.isMultiUser == true && description.displayName == nil)
+        #expect(description.name == "polaris" && description.isMultiUser == true)
     }
 
     struct Status: Sendable {

@@ -200,3 +200,17 @@ import Testing
         #expect(granted.count == 1)
     }
 }
+
+extension Stream {
+    /// Waits until either of two streams may have bytes, has failed, or its deadline has passed.
+    ///
+    /// What `fill` then does on each tells which. One task that owns two attempts needs no second task.
+    fileprivate static func waitEither(_ first: Stream, _ second: Stream) async {
+        precondition(first !== second && first.loop === second.loop)
+        for stream in [first, second]
+        where stream.canRead || stream.failure != nil || !stream.isOpen || !stream.input.isEmpty {
+            return
+        }
+        await waitForNews(first, second)
+    }
+}

@@ -6,8 +6,6 @@ public struct EndpointStatus: Sendable, Equatable {
     public var isOnline: Bool
     /// Nodes of the engine; nil where the endpoint does not say, as multi-user endpoints never do. That is not 0.
     public var managers: Int?
-    /// Of them, those that take tasks.
-    public var activeManagers: Int?
     /// Functions that all managers together can run at once.
     public var totalWorkers: Int?
     /// Of them, those that run none.
@@ -33,7 +31,6 @@ public struct EndpointStatus: Sendable, Equatable {
             details?[name]?.integer.flatMap { (0...1_000_000_000).contains($0) ? $0 : nil }
         }
         managers = count("managers")
-        activeManagers = count("active_managers")
         totalWorkers = count("total_workers")
         idleWorkers = count("idle_workers")
         pendingTasks = count("pending_tasks")
@@ -48,14 +45,12 @@ public struct EndpointStatus: Sendable, Equatable {
 /// What an endpoint is, as its owner set it up.
 public struct EndpointDescription: Sendable, Equatable {
     public var name: String
-    public var displayName: String?
     /// nil where the service does not say.
     public var isMultiUser: Bool?
 
     init?(_ body: [UInt8]) {
         guard let answer = try? WireJSON.parse(body), answer.pairs != nil else { return nil }
         name = shortened(answer["name"]?.text ?? "", to: 200)
-        displayName = answer["display_name"]?.text.map { shortened($0, to: 200) }
         isMultiUser = answer["multi_user"]?.truth
     }
 }
