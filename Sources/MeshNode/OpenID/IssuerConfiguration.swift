@@ -28,33 +28,35 @@ struct IssuerConfiguration: Equatable, Sendable {
 
     var hasSecret: Bool { secretFile != nil || secretEnvironment != nil }
 
-    static func decode(_ cursor: ConfigurationCursor) -> [IssuerConfiguration] {
+    static func visit(_ issuers: inout [IssuerConfiguration], _ table: SettingsTable) {
         let (names, urls, domains) = (UniqueNames(), UniqueNames(), UniqueNames())
-        return cursor.list(atMost: limit) { item in
-            item.object { fields in
-                var issuer = IssuerConfiguration(name: fields["name"].label(), rules: ClaimRules.decode(fields, domains))
-                names.claim(issuer.name, by: fields["name"])
-                urls.claim(issuer.rules.issuer, by: fields["issuer"])
-                issuer.title = fields["title"].optional { $0.plainText("a name for the login page") }
-                issuer.clientID = fields["clientId"].optional { $0.word("a client id") }
-                issuer.secretFile = fields["secretFile"].optional { $0.file() }
-                issuer.secretEnvironment = fields["secretEnvironment"].optional { $0.environmentVariable() }
-                issuer.nativeClientID = fields["nativeClientId"].optional { $0.word("a client id") }
-                issuer.nativePort = fields["nativePort"].optional { $0.integer(in: 1024...65_535) }
-                let scopes = fields["scopes"].list(atMost: 32) { $0.word("a scope") }
-                if !scopes.isEmpty { issuer.scopes = scopes }
-                issuer.asksUserinfo = fields["userinfo"].boolean(default: false)
-                issuer.hasLoginPage = fields["loginPage"].boolean(default: false)
-                issuer.sharedWith = fields["sharedWith"].list(atMost: Vouching.sitesAllowed) { $0.label() }
-                issuer.caFile = fields["caFile"].optional { $0.file() }
-                issuer.cacheSeconds = fields["cacheSeconds"].duration(
-                    in: GlobusConfiguration.cacheSecondsAllowed, default: issuer.cacheSeconds)
-                issuer.staleSeconds = fields["staleSeconds"].duration(
-                    in: GlobusConfiguration.staleSecondsAllowed, default: issuer.staleSeconds)
-                issuer.check(fields)
-                return issuer
-            }
+        table.objects("issuers", &issuers, initial: Self(name: "", rules: ClaimRules(issuer: "")), atMost: limit) {
+            issuer, table in
+            issuer.visit(table, domains: domains)
+            guard let fields = table.reading else { return }
+            names.claim(issuer.name, by: fields["name"])
+            urls.claim(issuer.rules.issuer, by: fields["issuer"])
+            issuer.check(fields)
         }
+    }
+
+    private mutating func visit(_ table: SettingsTable, domains: UniqueNames) {
+        table.text("name", &name) { $0.label() }
+        rules.visit(table, domains)
+        table.text("title", &title) { $0.plainText("a name for the login page") }
+        table.text("clientId", &clientID) { $0.word("a client id") }
+        table.file("secretFile", &secretFile)
+        table.text("secretEnvironment", &secretEnvironment) { $0.environmentVariable() }
+        table.text("nativeClientId", &nativeClientID) { $0.word("a client id") }
+        table.integer("nativePort", &nativePort, in: 1024...65_535)
+        table.list("scopes", &scopes, atMost: 32) { $0.word("a scope") }
+        if scopes.isEmpty { scopes = Self.defaultScopes }
+        table.flag("userinfo", &asksUserinfo)
+        table.flag("loginPage", &hasLoginPage)
+        table.list("sharedWith", &sharedWith, atMost: Vouching.sitesAllowed) { $0.label() }
+        table.file("caFile", &caFile)
+        table.seconds("cacheSeconds", &cacheSeconds, in: GlobusConfiguration.cacheSecondsAllowed)
+        table.seconds("staleSeconds", &staleSeconds, in: GlobusConfiguration.staleSecondsAllowed)
     }
 
     private func check(_ fields: ConfigurationFields) {
@@ -72,48 +74,28 @@ struct IssuerConfiguration: Equatable, Sendable {
         }
         if hasLoginPage, !hasSecret { fields["loginPage"].fail("needs clientId, and secretFile or secretEnvironment") }
     }
-
-    func render(_ out: inout ConfigurationWriter) {
-        for (key, value) in [
-            ("name", name), ("title", title), ("issuer", rules.issuer), ("audience", rules.audience), ("clientId", clientID),
-            ("secretFile", secretFile), ("secretEnvironment", secretEnvironment), ("nativeClientId", nativeClientID),
-            ("usernameClaim", rules.usernameClaim), ("separator", rules.separator), ("caFile", caFile),
-        ] as [(String, String?)] {
-            out.field(key, value.map { .text($0) })
-        }
-        out.field("domains", .texts(rules.domains))
-        out.field("groupClaims", .texts(rules.groupClaims))
-        out.field("scopes", .texts(scopes))
-        if !sharedWith.isEmpty { out.field("sharedWith", .texts(sharedWith)) }
-        out.field("nativePort", nativePort.map { .integer($0) })
-        if asksUserinfo { out.line("userinfo: true,") }
-        if hasLoginPage { out.line("loginPage: true,") }
-        out.field("cacheSeconds", .number(cacheSeconds))
-        out.field("staleSeconds", .number(staleSeconds))
-    }
 }
 
 extension ClaimRules {
     /// - Parameter claimed: the domains of all issuers; each belongs to one.
-    fileprivate static func decode(_ fields: ConfigurationFields, _ claimed: UniqueNames) -> ClaimRules {
-        var rules = ClaimRules(
-            issuer: fields["issuer"].string(
+    fileprivate mutating func visit(_ table: SettingsTable, _ claimed: UniqueNames) {
+        table.text("issuer", &issuer) {
+            $0.string(
                 length: 1...IssuerConfiguration.urlBytes,
-                allowed: "the issuer's https URL as its tokens spell it, without /.well-known/…", where: Names.isIssuer))
-        rules.domains = fields["domains"].list(atLeast: 1, atMost: Vouching.domainsAllowed) { item in
+                allowed: "the issuer's https URL as its tokens spell it, without /.well-known/…", where: Names.isIssuer)
+        }
+        table.list("domains", &domains, atLeast: 1, atMost: Vouching.domainsAllowed) { item in
             let domain = item.domainOrAny()
             claimed.claim(domain, by: item)
-            if isOfGlobus(domain: domain) {
+            if Self.isOfGlobus(domain: domain) {
                 item.fail("found \(item.found), which belongs to Globus; allowed: other domains")
             }
             return domain
         }
-        rules.audience = fields["audience"].optional { $0.plainText("a value of the claim aud") }
-        rules.usernameClaim = fields["usernameClaim"].optional { $0.word("the name of a claim") }
-        let groups = fields["groupClaims"].list(atMost: 16) { $0.word("the name of a claim") }
-        if fields["groupClaims"].isPresent { rules.groupClaims = groups }
-        rules.separator = fields["separator"].optional { $0.plainText("the text between the values of a claim") }
-        return rules
+        table.text("audience", &audience) { $0.plainText("a value of the claim aud") }
+        table.text("usernameClaim", &usernameClaim) { $0.word("the name of a claim") }
+        table.written(if: true).list("groupClaims", &groupClaims, atMost: 16) { $0.word("the name of a claim") }
+        table.text("separator", &separator) { $0.plainText("the text between the values of a claim") }
     }
 }
 

@@ -19,6 +19,13 @@ extension ConfigurationCursor {
             where: Names.isModel)
     }
 
+    /// A model's id or alias that is not yet among `names`.
+    func modelName(among names: UniqueNames) -> String {
+        let name = modelName()
+        names.claim(name, by: self)
+        return name
+    }
+
     /// The absolute path of a file. Where files are validated, it must be readable.
     func file() -> String {
         let path = string(length: 1...4096, allowed: "the path of a file")
@@ -52,9 +59,6 @@ extension ConfigurationCursor {
         if !name.isEmpty { decoding.names(secretVariable: name) }
         return name
     }
-
-    /// Environment variables that hold secrets, and that a program is to have.
-    func environmentVariables() -> [String] { list(atMost: 64) { $0.environmentVariable() } }
 
     /// A SHA-256 digest in hexadecimal, given back in lower case.
     func sha256() -> String {

@@ -36,6 +36,11 @@ final class ConfigurationFields {
         return members.map { ($0.key, self[$0.key], $0.keyPosition) }
     }
 
+    /// Records an error about the value as a whole if there is one, even if it is not an object.
+    func failIfPresent(_ message: String) {
+        if cursor.isPresent { cursor.decoding.record(message, field: cursor.path.description, at: cursor.position) }
+    }
+
     /// Lets every key pass, where it is not known which ones are right.
     func ignoreUnknown() { known = members.map(\.key) }
 

@@ -27,9 +27,42 @@ struct GlobusComputeConfiguration: Equatable, Sendable {
         var site: String
         var endpoints: [String]
     }
+}
 
-    static let requestsAllowed = 1...1000
-    static let statusSecondsAllowed = 1.0...3600.0
+extension GlobusComputeConfiguration: ConfigurationSection {
+    static var initial: Self { Self(clientID: "") }
+    static let comment = "How this site reaches Globus Compute."
+
+    mutating func visit(_ table: SettingsTable) {
+        table.text("clientId", &clientID) { $0.uuid() }
+        table.file("secretFile", &secretFile)
+        table.text("secretEnvironment", &secretEnvironment) { $0.environmentVariable() }
+        table.section("services", &services)
+        table.integer("requestsPerTenSeconds", &requestsPerTenSeconds, in: 1...1000)
+        table.seconds("statusSeconds", &statusSeconds, in: 1...3600)
+        table.text("callbackURL", &callbackURL) { $0.webAddress(allowsPath: false) }
+        table.file("callbackCAFile", &callbackCAFile)
+        table.text("callbackProxy", &callbackProxy) { $0.webAddress(schemes: ["http"], allowsPath: false) }
+        table.file("internalSecretFile", &internalSecretFile)
+        table.text("internalSecretEnvironment", &internalSecretEnvironment) { $0.environmentVariable() }
+        table.objects("direct", &direct, initial: DirectPeer(site: "", endpoints: []), atMost: 64) { peer, table in
+            table.text("site", &peer.site) { $0.label() }
+            table.list("endpoints", &peer.endpoints, atLeast: 1, atMost: 256) { $0.uuid() }
+        }
+        guard let fields = table.reading else { return }
+        Self.oneOf(fields, "secretFile", "secretEnvironment", isNeeded: true)
+        Self.oneOf(fields, "internalSecretFile", "internalSecretEnvironment", isNeeded: false)
+    }
+
+    /// Two ways of giving one secret.
+    static func oneOf(_ fields: ConfigurationFields, _ first: String, _ second: String, isNeeded: Bool) {
+        switch (fields[first].isPresent, fields[second].isPresent) {
+        case (true, true): fields[second].fail("stands beside \(first); allowed: one of the two")
+        case (false, false) where isNeeded:
+            fields[first].fail("is missing; allowed: \(first), a file, or \(second), a variable's name")
+        default: break
+        }
+    }
 }
 
 /// Where Globus' services are, where they are not the hosted ones, and how they are reached.
@@ -44,61 +77,17 @@ struct GlobusServicesConfiguration: Equatable, Sendable {
     var noProxy: [String] = []
 }
 
-/// A model behind a Globus Compute endpoint.
-struct GlobusComputeBackend: Equatable, Sendable {
-    /// Which function runs there.
-    enum Style: String, CaseIterable, Sendable {
-        case meshnode, first
+extension GlobusServicesConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+
+    mutating func visit(_ table: SettingsTable) {
+        table.text("auth", &auth) { $0.webAddress(allowsPath: false) }
+        table.text("groups", &groups) { $0.webAddress(allowsPath: false) }
+        table.text("compute", &compute) { $0.webAddress(allowsPath: false) }
+        table.file("caFile", &caFile)
+        table.text("proxy", &proxy) { $0.webAddress(schemes: ["http"], allowsPath: false) }
+        table.list("noProxy", &noProxy, atMost: 64) {
+            $0.string(length: 1...253, allowed: "a host or domain", where: Names.isVisible)
+        }
     }
-
-    var endpoint: String
-    var style = Style.meshnode
-    /// UUID of the registered function; nil: ours, registered by this node when it has none yet.
-    var function: String?
-    /// The inference server as seen from where the function runs; `unix:/path` too. For `style: "meshnode"`.
-    var serverURL: String?
-    /// Environment variable there that holds the server's key.
-    var serverKeyEnvironment: String?
-    /// Path there of the roots for the server's certificate.
-    var serverCAFile: String?
-    /// For `style: "first"`: the server's port on its own machine.
-    var apiPort: Int?
-    var upstreamModel: String?
-    var slots: Int?
-    var deadlineSeconds = 3600.0
-    /// How long a submitted task may take to reach an idle worker.
-    var startSeconds = 5.0
-    /// The endpoint's `max_idletime`.
-    var jobIdleSeconds = 120.0
-    /// JSON objects for templated endpoints and engines.
-    var endpointConfig: String?
-    var resourceSpecification: String?
-    var userRuntime: String?
-    var status = Status()
-    var direct: Direct?
-    /// nil: there are none.
-    var batch: Batch?
-
-    /// How the model's state is found beside the endpoint's own.
-    struct Status: Equatable, Sendable {
-        /// UUID of a registered `status.py`; nil with `isOn`: ours, registered by this node.
-        var function: String?
-        /// The endpoint that runs it, where it is another, such as one of a login node.
-        var endpoint: String?
-        var isOn = false
-        /// Its order, JSON: scheduler, servers, jobs.
-        var order: String?
-        var intervalSeconds = 60.0
-    }
-
-    /// Consent that other sites' nodes submit to the endpoint themselves while this site's nodes cannot be reached.
-    struct Direct: Equatable, Sendable {
-        /// Sites whose nodes may.
-        var entrySites: [String]
-        /// How old this site's rules may be there.
-        var maxAgeSeconds = 300.0
-    }
-
-    static let deadlineSecondsAllowed = 1.0...86_400.0
-    static let directSecondsAllowed = 1.0...86_400.0
 }

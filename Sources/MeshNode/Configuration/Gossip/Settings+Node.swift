@@ -7,10 +7,14 @@ extension Settings {
     private static let measured = ["requestOverheadBytes", "answerOverheadBytes", "acknowledgementBytes"]
     private static let fieldsOfNode = SettingField.all.filter { !measured.contains($0.name) }
 
-    static func decodeOfNode(_ cursor: ConfigurationCursor) -> Settings {
-        cursor.objectOrDefaults { fields in
-            var settings = Settings()
-            for setting in fieldsOfNode { setting.read(fields[setting.name], &settings) }
+    /// Only what differs from the defaults is written.
+    static func visitOfNode(_ settings: inout Settings, _ table: SettingsTable) {
+        let table = table.comment("How it gossips, where that differs: docs/reference/configuration.md.")
+        table.written(if: settings != Settings()).object("gossip") { table in
+            for setting in fieldsOfNode {
+                table.custom(setting.name, write: setting.write(settings)) { setting.read($0, &settings) }
+            }
+            guard let fields = table.reading else { return }
             if settings.lowestVersion > settings.highestVersion {
                 let given = fields["highestVersion"].isPresent ? fields["highestVersion"] : fields["lowestVersion"]
                 given.fail(
@@ -24,16 +28,6 @@ extension Settings {
                     "a node would be dead before it is unreachable; allowed: more than suspicionMultiplier x "
                         + "suspicionMaximumMultiplier x periodSeconds")
             }
-            return settings
-        }
-    }
-
-    /// What differs from the defaults.
-    func renderOfNode(_ out: inout ConfigurationWriter) {
-        guard self != Settings() else { return }
-        out.comment("How it gossips, where that differs: docs/reference/configuration.md.")
-        out.object("gossip") { out in
-            for setting in Self.fieldsOfNode { out.field(setting.name, setting.write(self)) }
         }
     }
 }

@@ -3,40 +3,38 @@ import Routing
 
 /// `quotas`: how much of the federation's use may be whose.
 extension QuotaRule {
-    static let requestsAllowed = 0...1_000_000_000
-    static let tokensAllowed = 0...1_000_000_000_000
-    static let concurrentAllowed = 0...1_000_000
-
     /// - Parameter projects: those of the same file.
-    static func decodeAll(_ cursor: ConfigurationCursor, projects: [Project]) -> [QuotaRule] {
+    static func visit(_ rules: inout [QuotaRule], _ table: SettingsTable, projects: [Project]) {
         let names = UniqueNames()
-        return cursor.list(atMost: allowed) { item in
-            item.object { fields in
-                let rule = decode(fields)
-                names.claim(rule.name, by: fields["name"])
-                rule.check(fields, projects: projects)
-                return rule
-            }
+        let table = table.comment("How much may be whose: docs/usage.md.")
+        table.objects("quotas", &rules, initial: QuotaRule(name: ""), atMost: allowed) { rule, table in
+            rule.visit(table)
+            guard let fields = table.reading else { return }
+            names.claim(rule.name, by: fields["name"])
+            rule.check(fields, projects: projects)
         }
     }
 
-    private static func decode(_ fields: ConfigurationFields) -> QuotaRule {
-        QuotaRule(
-            name: fields["name"].string(
+    private mutating func visit(_ table: SettingsTable) {
+        table.text("name", &name) {
+            $0.string(
                 length: 1...Project.nameBytesAllowed, allowed: "a name such as students (letters, digits, and -_. inside)",
-                where: Project.isName),
-            each: fields["each"].optional { $0.enumeration(Each.self) } ?? nil,
-            who: AccessRule.decodeUsers(fields),
-            projects: fields["projects"].list(atMost: Project.allowed) {
-                $0.string(length: 1...Project.nameBytesAllowed, allowed: "a project's name", where: Project.isName)
-            },
-            models: fields["models"].list(atMost: NodeConfiguration.modelsAllowed) { $0.modelName() },
-            peers: fields["peers"].list(atMost: Vouching.sitesAllowed) { $0.holds(anyPeer) ? anyPeer : $0.siteName() },
-            requestsPerMinute: fields["requestsPerMinute"].optional { $0.integer(in: requestsAllowed) },
-            tokensPerMinute: fields["tokensPerMinute"].optional { $0.integer(in: tokensAllowed) },
-            tokensPerDay: fields["tokensPerDay"].optional { $0.integer(in: tokensAllowed) },
-            concurrentRequests: fields["concurrentRequests"].optional { $0.integer(in: concurrentAllowed) },
-            isShared: fields["shared"].boolean(default: false))
+                where: Project.isName)
+        }
+        table.custom("each", write: self.each.map { .text($0.rawValue) }) {
+            self.each = $0.optional { $0.enumeration(Each.self) } ?? nil
+        }
+        who.visitUsers(table)
+        table.list("projects", &projects, atMost: Project.allowed) {
+            $0.string(length: 1...Project.nameBytesAllowed, allowed: "a project's name", where: Project.isName)
+        }
+        table.list("models", &models, atMost: NodeConfiguration.modelsAllowed) { $0.modelName() }
+        table.list("peers", &peers, atMost: Vouching.sitesAllowed) { $0.holds(Self.anyPeer) ? Self.anyPeer : $0.siteName() }
+        table.integer("requestsPerMinute", &requestsPerMinute, in: 0...1_000_000_000)
+        table.integer("tokensPerMinute", &tokensPerMinute, in: 0...1_000_000_000_000)
+        table.integer("tokensPerDay", &tokensPerDay, in: 0...1_000_000_000_000)
+        table.integer("concurrentRequests", &concurrentRequests, in: 0...1_000_000)
+        table.flag("shared", &isShared)
     }
 
     /// Records what would never limit anything, or not what was meant.
@@ -60,26 +58,6 @@ extension QuotaRule {
             fields["projects"].fail(
                 "found \(Quoting.excerpt(name)), which projects does not define; allowed: \(Quoting.list(known.map(\.name)))"
             )
-        }
-    }
-
-    static func render(_ rules: [QuotaRule], _ out: inout ConfigurationWriter) {
-        if rules.isEmpty { return }
-        out.line()
-        out.comment("How much may be whose: docs/usage.md.")
-        out.list("quotas", rules) { out, rule in
-            out.field("name", .text(rule.name))
-            out.field("each", rule.each.map { .text($0.rawValue) })
-            rule.who.renderUsers(&out)
-            for (name, entries) in [("projects", rule.projects), ("models", rule.models), ("peers", rule.peers)]
-            where !entries.isEmpty {
-                out.field(name, .texts(entries))
-            }
-            out.field("requestsPerMinute", rule.requestsPerMinute.map { .integer($0) })
-            out.field("tokensPerMinute", rule.tokensPerMinute.map { .integer($0) })
-            out.field("tokensPerDay", rule.tokensPerDay.map { .integer($0) })
-            out.field("concurrentRequests", rule.concurrentRequests.map { .integer($0) })
-            if rule.isShared { out.field("shared", .boolean(true)) }
         }
     }
 }

@@ -3,8 +3,6 @@ import Routing
 
 /// A link with another federation.
 struct LinkConfiguration: Equatable, Sendable {
-    static let gatewaysAllowed = 16
-
     var link: LinkedFederation
     /// Its roots, PEM; an absolute path. Read anew when it changes; the link waits while it is not there.
     var caFile: String
@@ -13,53 +11,38 @@ struct LinkConfiguration: Equatable, Sendable {
 }
 
 extension LinkConfiguration {
-    static func decode(_ cursor: ConfigurationCursor, own: ConfigurationCursor) -> [LinkConfiguration] {
+    /// - Parameter own: the name of this node's federation in the file that is read.
+    static func visit(_ links: inout [LinkConfiguration], _ table: SettingsTable, own: ConfigurationCursor?) {
         let names = UniqueNames()
-        return cursor.list(atMost: LinkedFederation.allowed) { item in
-            item.object { fields in
-                let federation = fields["federation"].federation()
-                names.claim(federation, by: fields["federation"])
-                if own.holds(federation), !federation.isEmpty {
-                    fields["federation"].fail(
-                        "found \(fields["federation"].found), which is this node's own; allowed: another's")
-                }
-                var link = LinkedFederation(federation: federation)
-                if fields["offers"].isPresent {
-                    fields["offers"].object { offers in
-                        link.offers = models(offers["models"])
-                        link.users = AccessRule.decodeUsers(offers)
-                    }
-                }
-                link.takes = models(fields["takes"])
-                link.vouches = fields["vouches"].list(atMost: Vouching.domainsAllowed) { $0.domainOrAny() }
-                return LinkConfiguration(
-                    link: link, caFile: fields["caFile"].futureFile(),
-                    gateways: fields["gateways"].list(atMost: gatewaysAllowed) { $0.hostAndPort() })
+        let initial = Self(link: LinkedFederation(federation: ""), caFile: "")
+        let table = table.comment("Other federations: what of ours is offered to them, and what of theirs is taken.")
+        table.objects("links", &links, initial: initial, atMost: LinkedFederation.allowed) { item, table in
+            item.visit(table)
+            guard let given = table.reading?["federation"] else { return }
+            names.claim(item.link.federation, by: given)
+            if own?.holds(item.link.federation) == true, !item.link.federation.isEmpty {
+                given.fail("found \(given.found), which is this node's own; allowed: another's")
             }
         }
     }
 
-    private static func models(_ cursor: ConfigurationCursor) -> [String] {
-        let names = UniqueNames()
-        return cursor.list(atMost: LinkedFederation.modelsAllowed) { item in
-            let name = item.holds(LinkedFederation.any) ? LinkedFederation.any : item.modelName()
-            names.claim(name, by: item)
-            return name
+    mutating func visit(_ table: SettingsTable) {
+        table.order(first: ["federation", "caFile", "gateways"])
+        table.text("federation", &link.federation) { $0.federation() }
+        table.written(if: !link.offers.isEmpty || !link.users.isEmpty).object("offers", .optional) { table in
+            Self.visitModels("models", &link.offers, table.written(if: true))
+            link.users.visitUsers(table)
         }
+        Self.visitModels("takes", &link.takes, table)
+        table.list("vouches", &link.vouches, atMost: Vouching.domainsAllowed) { $0.domainOrAny() }
+        table.text("caFile", &caFile) { $0.futureFile() }
+        table.written(if: true).list("gateways", &gateways, atMost: 16) { $0.hostAndPort() }
     }
 
-    func render(_ out: inout ConfigurationWriter) {
-        out.field("federation", .text(link.federation))
-        out.field("caFile", .text(caFile))
-        out.field("gateways", .texts(gateways.map(\.description)))
-        if !link.offers.isEmpty || !link.users.isEmpty {
-            out.object("offers") { out in
-                out.field("models", .texts(link.offers))
-                link.users.renderUsers(&out)
-            }
+    private static func visitModels(_ key: String, _ models: inout [String], _ table: SettingsTable) {
+        table.list(key, &models, atMost: LinkedFederation.modelsAllowed, unique: true) {
+            $0.holds(LinkedFederation.any) ? LinkedFederation.any : $0.modelName()
         }
-        if !link.takes.isEmpty { out.field("takes", .texts(link.takes)) }
-        if !link.vouches.isEmpty { out.field("vouches", .texts(link.vouches)) }
     }
 }
 

@@ -45,35 +45,23 @@ struct ProxyConfiguration: Equatable, Sendable {
     }
 }
 
-extension ProxyConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> ProxyConfiguration {
-        cursor.object { fields in
-            let proxy = ProxyConfiguration(
-                url: fields["url"].webAddress(schemes: ["http"], allowsPath: false),
-                userFile: fields["userFile"].optional { $0.file() },
-                passwordFile: fields["passwordFile"].optional { $0.file() },
-                noProxy: fields["noProxy"].optional { list in
-                    list.list(atMost: noProxyAllowed) { item in
-                        item.string(
-                            length: 1...253, allowed: "a host, a domain such as .lab.gov, or a block such as 10.0.0.0/8",
-                            where: { HTTPProxy.Bypass($0) != nil })
-                    }
-                })
-            if (proxy.userFile == nil) != (proxy.passwordFile == nil) {
-                fields[proxy.userFile == nil ? "userFile" : "passwordFile"].fail(
-                    "is missing; allowed: userFile and passwordFile together, or neither")
-            }
-            return proxy
-        }
-    }
+extension ProxyConfiguration: ConfigurationSection {
+    static var initial: Self { Self(url: "") }
+    static let comment = "What connections outwards go through."
 
-    func render(_ out: inout ConfigurationWriter) {
-        out.comment("What connections outwards go through.")
-        out.object("proxy") { out in
-            out.field("url", .text(url))
-            out.field("userFile", userFile.map { .text($0) })
-            out.field("passwordFile", passwordFile.map { .text($0) })
-            out.field("noProxy", noProxy.map { .texts($0) })
+    mutating func visit(_ table: SettingsTable) {
+        table.text("url", &url) { $0.webAddress(schemes: ["http"], allowsPath: false) }
+        table.file("userFile", &userFile)
+        table.file("passwordFile", &passwordFile)
+        table.list("noProxy", &noProxy, atMost: Self.noProxyAllowed) { item in
+            item.string(
+                length: 1...253, allowed: "a host, a domain such as .lab.gov, or a block such as 10.0.0.0/8",
+                where: { HTTPProxy.Bypass($0) != nil })
+        }
+        guard let fields = table.reading else { return }
+        if (userFile == nil) != (passwordFile == nil) {
+            fields[userFile == nil ? "userFile" : "passwordFile"].fail(
+                "is missing; allowed: userFile and passwordFile together, or neither")
         }
     }
 }

@@ -35,102 +35,65 @@ extension NodeConfiguration {
     }
 }
 
-extension AccessConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> AccessConfiguration {
-        cursor.objectOrDefaults { fields in
-            AccessConfiguration(
-                federation: fields["federation"].optional(AccessRule.decode),
-                site: fields["site"].optional(AccessRule.decode),
-                roles: fields["roles"].objectOrDefaults { roles in
-                    RoleRules(
-                        operator: roles["operator"].optional(AccessRule.decode),
-                        viewer: roles["viewer"].optional(AccessRule.decode),
-                        user: roles["user"].optional(AccessRule.decode))
-                },
-                vouching: decodeVouching(fields["vouching"]))
-        }
-    }
+extension AccessConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "Who may use what, beside having a token."
 
-    /// An empty list is allowed: that site's word is taken for nobody.
-    private static func decodeVouching(_ cursor: ConfigurationCursor) -> [String: [String]] {
-        cursor.objectOrDefaults { fields in
-            let entries = fields.entries()
-            if entries.count > Vouching.sitesAllowed {
-                cursor.fail("found \(entries.count) sites; allowed: at most \(Vouching.sitesAllowed)")
-            }
-            var vouching: [String: [String]] = [:]
-            for (site, domains, _) in entries.prefix(Vouching.sitesAllowed) {
-                if !Names.isLabel(site) {
-                    domains.fail("stands under \(Quoting.excerpt(site)); allowed: a site's name (a-z, 0-9, and - inside)")
-                }
-                vouching[site] = domains.list(atMost: Vouching.domainsAllowed) { $0.domainOrAny() }
-            }
-            return vouching
+    mutating func visit(_ table: SettingsTable) {
+        table.order(last: ["roles"])
+        table.section("federation", &federation)
+        table.section("site", &site)
+        table.written(if: roles != RoleRules()).object("roles") { table in
+            table.section("operator", &roles.operator)
+            table.section("viewer", &roles.viewer)
+            table.section("user", &roles.user)
         }
-    }
-
-    func render(_ out: inout ConfigurationWriter) {
-        guard self != AccessConfiguration() else { return }
-        out.line()
-        out.comment("Who may use what, beside having a token.")
-        out.object("access") { out in
-            federation?.render("federation", &out)
-            site?.render("site", &out)
-            if !vouching.isEmpty {
-                out.object("vouching") { out in
-                    for (site, domains) in vouching.sorted(by: { $0.key < $1.key }) {
-                        out.field(Quoting.json(site), .texts(domains))
-                    }
-                }
+        table.written(if: !vouching.isEmpty).object("vouching") { table in
+            let sites = table.keys(vouching.keys.sorted(), atMost: Vouching.sitesAllowed, "sites") {
+                Names.isLabel($0)
+                    ? nil : "stands under \(Quoting.excerpt($0)); allowed: a site's name (a-z, 0-9, and - inside)"
             }
-            guard roles != RoleRules() else { return }
-            out.object("roles") { out in
-                roles.operator?.render("operator", &out)
-                roles.viewer?.render("viewer", &out)
-                roles.user?.render("user", &out)
+            // An empty list is allowed: that site's word is taken for nobody.
+            for site in sites {
+                table.written(if: true).list(site, &vouching[site, default: []], atMost: Vouching.domainsAllowed) {
+                    $0.domainOrAny()
+                }
             }
         }
     }
 }
 
-extension AccessRule {
-    static let loginAgeSecondsAllowed = 60...31_536_000
+extension AccessRule: ConfigurationSection {
+    static var initial: Self { Self() }
 
-    /// Reads a rule. One that says nothing is an error: it would look like a lock and admit everyone.
-    static func decode(_ cursor: ConfigurationCursor) -> AccessRule {
-        cursor.object { fields in
-            let rule = AccessRule(
-                domains: fields["domains"].list(atMost: entriesAllowed) { $0.domain() },
-                identityProviders: fields["identityProviders"].list(atMost: entriesAllowed) { $0.identityProvider() },
-                groups: fields["groups"].list(atMost: entriesAllowed) { $0.group() },
-                policies: fields["policies"].list(atMost: entriesAllowed) { $0.uuid() }
-                    + fields["assurance"].list(atMost: entriesAllowed) { $0.assurance() },
-                users: fields["users"].list(atMost: entriesAllowed) {
-                    $0.string(length: 1...entryBytesAllowed, allowed: "a user name or subject", where: Names.isVisible)
-                },
-                authenticatedWithinSeconds: fields["authenticatedWithinSeconds"].optional {
-                    UInt64($0.integer(in: loginAgeSecondsAllowed))
-                })
-            if cursor.isPresent, rule.isEmpty {
-                cursor.fail("has nothing in it and would admit everyone; leave it out, or say who is admitted")
-            }
-            if rule.policies.contains(where: Names.isUUID), rule.policies.contains(where: UserIdentity.isOpenID) {
-                fields["assurance"].fail("stands beside policies, and no login meets both; allowed: one of the two")
-            }
-            return rule
+    mutating func visit(_ table: SettingsTable) {
+        visitUsers(table, withPolicies: true)
+        table.custom("authenticatedWithinSeconds", write: authenticatedWithinSeconds.map { .integer(Int($0)) }) { cursor in
+            authenticatedWithinSeconds = cursor.optional { UInt64($0.integer(in: 60...31_536_000)) }
+        }
+        guard let fields = table.reading else { return }
+        // An empty rule would look like a lock and admit everyone.
+        if isEmpty {
+            fields.failIfPresent("has nothing in it and would admit everyone; leave it out, or say who is admitted")
+        }
+        if policies.contains(where: Names.isUUID), policies.contains(where: UserIdentity.isOpenID) {
+            fields["assurance"].fail("stands beside policies, and no login meets both; allowed: one of the two")
         }
     }
 
-    func render(_ key: String, _ out: inout ConfigurationWriter) {
-        out.object(key) { out in
-            for (name, entries) in [
-                ("domains", domains), ("identityProviders", identityProviders), ("groups", groups),
-                ("policies", policies.filter(Names.isUUID)), ("assurance", policies.filter { !Names.isUUID($0) }),
-                ("users", users),
-            ] where !entries.isEmpty {
-                out.field(name, .texts(entries))
-            }
-            out.field("authenticatedWithinSeconds", authenticatedWithinSeconds.map { .integer(Int($0)) })
+    /// Whom a rule binds. In rules about data, projects and quotas these fields stand beside the rule's own, and none binds everyone.
+    mutating func visitUsers(_ table: SettingsTable, withPolicies: Bool = false) {
+        table.list("domains", &domains, atMost: Self.entriesAllowed) { $0.domain() }
+        table.list("identityProviders", &identityProviders, atMost: Self.entriesAllowed) { $0.identityProvider() }
+        table.list("groups", &groups, atMost: Self.entriesAllowed) { $0.group() }
+        if withPolicies {
+            var (globus, assurance) = (policies.filter(Names.isUUID), policies.filter { !Names.isUUID($0) })
+            table.list("policies", &globus, atMost: Self.entriesAllowed) { $0.uuid() }
+            table.list("assurance", &assurance, atMost: Self.entriesAllowed) { $0.assurance() }
+            policies = globus + assurance
+        }
+        table.list("users", &users, atMost: Self.entriesAllowed) {
+            $0.string(length: 1...Self.entryBytesAllowed, allowed: "a user name or subject", where: Names.isVisible)
         }
     }
 }

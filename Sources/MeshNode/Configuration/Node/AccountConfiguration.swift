@@ -18,31 +18,16 @@ struct AccountConfiguration: Equatable, Sendable {
     }
 }
 
-extension AccountConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> AccountConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = AccountConfiguration()
-            return AccountConfiguration(
-                requestCount: fields["requestCount"].integer(in: 0...100_000_000, default: own.requestCount),
-                requestDays: fields["requestDays"].integer(in: 1...3650, default: own.requestDays),
-                totalCount: fields["totalCount"].integer(in: 1000...100_000_000, default: own.totalCount),
-                totalDays: fields["totalDays"].integer(in: 1...36_500, default: own.totalDays),
-                reconcileSeconds: fields["reconcileSeconds"].number(in: 0.5...3600, default: own.reconcileSeconds),
-                disputeSeconds: fields["disputeSeconds"].number(in: 1...86_400, default: own.disputeSeconds))
-        }
-    }
+extension AccountConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "How much is kept of what was used: docs/usage.md."
 
-    /// Writes it; nothing where all is as without it.
-    func render(_ out: inout ConfigurationWriter) {
-        guard self != AccountConfiguration() else { return }
-        out.comment("How much is kept of what was used: docs/usage.md.")
-        out.object("accounts") { out in
-            out.field("requestCount", .integer(requestCount))
-            out.field("requestDays", .integer(requestDays))
-            out.field("totalCount", .integer(totalCount))
-            out.field("totalDays", .integer(totalDays))
-            out.field("reconcileSeconds", .number(reconcileSeconds))
-            out.field("disputeSeconds", .number(disputeSeconds))
-        }
+    mutating func visit(_ table: SettingsTable) {
+        table.integer("requestCount", &requestCount, in: 0...100_000_000)
+        table.integer("requestDays", &requestDays, in: 1...3650)
+        table.integer("totalCount", &totalCount, in: 1000...100_000_000)
+        table.integer("totalDays", &totalDays, in: 1...36_500)
+        table.number("reconcileSeconds", &reconcileSeconds, in: 0.5...3600)
+        table.number("disputeSeconds", &disputeSeconds, in: 1...86_400)
     }
 }

@@ -11,32 +11,17 @@ struct AdmissionConfiguration: Equatable, Sendable {
     var feedback: Bool?
     /// The most that may be found, where neither `slots` nor the server says how many there are.
     var mostSlots: Int?
+}
 
-    static let batchShareAllowed = 0.0...0.9
-    static let mostSlotsAllowed = 1...100_000
+extension AdmissionConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
 
-    static func decode(_ cursor: ConfigurationCursor) -> AdmissionConfiguration {
-        cursor.objectOrDefaults { fields in
-            AdmissionConfiguration(
-                queueRequests: fields["queueRequests"].optional { $0.integer(in: LimitConfiguration.queueRequestsAllowed) },
-                queueSeconds: fields["queueSeconds"].optional {
-                    $0.duration(in: LimitConfiguration.queueSecondsAllowed, default: 0)
-                },
-                batchShare: fields["batchShare"].optional { $0.number(in: batchShareAllowed) },
-                feedback: fields["feedback"].optional { $0.boolean(default: false) },
-                mostSlots: fields["mostSlots"].optional { $0.integer(in: mostSlotsAllowed) })
-        }
-    }
-
-    func render(_ out: inout ConfigurationWriter) {
-        guard self != AdmissionConfiguration() else { return }
-        out.object("admission") { out in
-            out.field("queueRequests", queueRequests.map { .integer($0) })
-            out.field("queueSeconds", queueSeconds.map { .number($0) })
-            out.field("batchShare", batchShare.map { .number($0) })
-            if let feedback { out.line("feedback: \(feedback),") }
-            out.field("mostSlots", mostSlots.map { .integer($0) })
-        }
+    mutating func visit(_ table: SettingsTable) {
+        table.integer("queueRequests", &queueRequests, in: LimitConfiguration.queueRequestsAllowed)
+        table.seconds("queueSeconds", &queueSeconds, in: LimitConfiguration.queueSecondsAllowed)
+        table.number("batchShare", &batchShare, in: 0...0.9)
+        table.boolean("feedback", &feedback)
+        table.integer("mostSlots", &mostSlots, in: 1...100_000)
     }
 }
 

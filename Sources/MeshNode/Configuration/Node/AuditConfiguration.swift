@@ -18,46 +18,31 @@ struct AuditConfiguration: Equatable, Sendable {
     var usesJournal: Bool { journald ?? (Environment.value("JOURNAL_STREAM") != nil) }
 }
 
-extension AuditConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> AuditConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = AuditConfiguration()
-            return AuditConfiguration(
-                journald: fields["journald"].optional { $0.boolean(default: false) },
-                journaldSocket: fields["journaldSocket"].isPresent
-                    ? fields["journaldSocket"].string(length: 1...100, allowed: "the path of a socket") { $0.hasPrefix("/") }
-                    : own.journaldSocket,
-                syslog: fields["syslog"].optional(Syslog.decode))
-        }
-    }
+extension AuditConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "Where the audit log goes beside its own file."
 
-    /// Writes it; nothing where all is as without it.
-    func render(_ out: inout ConfigurationWriter) {
-        guard self != AuditConfiguration() else { return }
-        out.comment("Where the audit log goes beside its own file.")
-        out.object("audit") { out in
-            if let journald { out.field("journald", .boolean(journald)) }
-            if journaldSocket != AuditConfiguration().journaldSocket { out.field("journaldSocket", .text(journaldSocket)) }
-            if let syslog {
-                out.object("syslog") { out in
-                    out.field("host", .text(syslog.host))
-                    out.field("port", .integer(syslog.port))
-                    out.field("caFile", syslog.caFile.map { .text($0) })
-                }
-            }
+    mutating func visit(_ table: SettingsTable) {
+        table.boolean("journald", &journald)
+        table.custom("journaldSocket", write: journaldSocket == Self().journaldSocket ? nil : .text(journaldSocket)) {
+            cursor in
+            guard cursor.isPresent else { return }
+            journaldSocket = cursor.string(length: 1...100, allowed: "the path of a socket") { $0.hasPrefix("/") }
         }
+        table.section("syslog", &syslog)
     }
 }
 
-extension AuditConfiguration.Syslog {
-    static func decode(_ cursor: ConfigurationCursor) -> AuditConfiguration.Syslog {
-        cursor.object { fields in
-            AuditConfiguration.Syslog(
-                host: fields["host"].string(length: 1...255, allowed: "a host name or IP address") { text in
-                    text.utf8.allSatisfy { $0 > 32 && $0 < 127 && $0 != UInt8(ascii: "/") }
-                },
-                port: fields["port"].integer(in: 1...65535, default: 6514),
-                caFile: fields["caFile"].optional { $0.file() })
+extension AuditConfiguration.Syslog: ConfigurationSection {
+    static var initial: Self { Self(host: "") }
+
+    mutating func visit(_ table: SettingsTable) {
+        table.text("host", &host) {
+            $0.string(length: 1...255, allowed: "a host name or IP address") {
+                Names.isVisible($0) && !$0.utf8.contains(UInt8(ascii: "/"))
+            }
         }
+        table.integer("port", &port, in: 1...65535)
+        table.file("caFile", &caFile)
     }
 }

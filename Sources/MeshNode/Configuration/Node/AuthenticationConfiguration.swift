@@ -6,10 +6,18 @@ struct AuthenticationConfiguration: Equatable, Sendable {
     var issuers: [IssuerConfiguration] = []
 }
 
+extension AuthenticationConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "How people log in."
+
+    mutating func visit(_ table: SettingsTable) {
+        table.section("globus", &globus)
+        IssuerConfiguration.visit(&issuers, table)
+    }
+}
+
 /// Globus Auth, as a resource server of it: this node introspects the tokens that users bring.
 struct GlobusConfiguration: Equatable, Sendable {
-    static let policiesAllowed = 32
-    static let preferredDomainsAllowed = 32
     static let cacheSecondsAllowed = 30.0...600.0
     static let staleSecondsAllowed = 0.0...86_400.0
 
@@ -46,6 +54,42 @@ struct GlobusConfiguration: Equatable, Sendable {
     var wantedScope: String { scope ?? "https://auth.globus.org/scopes/\(clientID)/action_all" }
 }
 
+extension GlobusConfiguration: ConfigurationSection {
+    static var initial: Self { Self(clientID: "") }
+
+    mutating func visit(_ table: SettingsTable) {
+        table.text("clientId", &clientID) { $0.uuid() }
+        table.file("secretFile", &secretFile)
+        table.text("secretEnvironment", &secretEnvironment) { $0.environmentVariable() }
+        table.text("scope", &scope) {
+            $0.string(length: 1...512, allowed: "a scope in visible ASCII") {
+                Names.isVisible($0) && !$0.utf8.contains(where: "\"\\".utf8.contains)
+            }
+        }
+        table.flag("shared", &isShared)
+        table.text("nativeClientId", &nativeClientID) { $0.uuid() }
+        table.list("policies", &policies, atMost: 32) { $0.uuid() }
+        table.written(if: !groups).boolean("groups", &groups)
+        table.seconds("cacheSeconds", &cacheSeconds, in: Self.cacheSecondsAllowed)
+        table.seconds("staleSeconds", &staleSeconds, in: Self.staleSecondsAllowed)
+        table.section("services", &reach)
+        table.list("preferredDomains", &preferredDomains, atMost: 32) { $0.domain() }
+        table.text("redirectURL", &redirectURL) { $0.webAddress() }
+        guard let fields = table.reading else { return }
+        switch (secretFile, secretEnvironment) {
+        case (nil, nil):
+            fields["secretFile"].fail("is missing; allowed: the client's secret in secretFile or secretEnvironment")
+        case (_?, _?): fields["secretEnvironment"].fail("stands beside secretFile; allowed: one of the two")
+        default: break
+        }
+        if let url = redirectURL, WebAddress(url)?.path != "/login/callback" {
+            fields["redirectURL"].fail(
+                "found \(fields["redirectURL"].found); allowed: this node's address with the path /login/callback, as registered "
+                    + "with the client")
+        }
+    }
+}
+
 /// API keys.
 struct KeyConfiguration: Equatable, Sendable {
     var maximumDays = 90
@@ -53,4 +97,17 @@ struct KeyConfiguration: Equatable, Sendable {
     var unseenDays = 30
     var recheckSeconds = 600.0
     var perUser = 50
+}
+
+extension KeyConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "API keys that users make for themselves."
+
+    mutating func visit(_ table: SettingsTable) {
+        table.integer("maximumDays", &maximumDays, in: 0...365)
+        table.integer("reauthenticationDays", &reauthenticationDays, in: 1...365)
+        table.integer("unseenDays", &unseenDays, in: 1...365)
+        table.seconds("recheckSeconds", &recheckSeconds, in: 10...86_400)
+        table.integer("perUser", &perUser, in: 1...1000)
+    }
 }

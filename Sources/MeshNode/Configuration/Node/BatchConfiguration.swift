@@ -26,38 +26,20 @@ struct BatchConfiguration: Equatable, Sendable {
     }
 }
 
-extension BatchConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> BatchConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = BatchConfiguration()
-            let terabytes = 1_099_511_627_776
-            return BatchConfiguration(
-                store: fields["store"].boolean(default: own.store),
-                directory: fields["directory"].optional { $0.directory() },
-                fileBytes: fields["fileBytes"].size(in: 1024...terabytes, default: own.fileBytes),
-                filesPerUser: fields["filesPerUser"].integer(in: 1...1_000_000, default: own.filesPerUser),
-                bytesPerUser: fields["bytesPerUser"].size(in: 1024...1000 * terabytes, default: own.bytesPerUser),
-                lines: fields["lines"].integer(in: 1...10_000_000, default: own.lines),
-                lineBytes: fields["lineBytes"].size(in: 1024...16_777_216, default: own.lineBytes),
-                batchesPerUser: fields["batchesPerUser"].integer(in: 1...10_000, default: own.batchesPerUser),
-                keptDays: fields["keptDays"].integer(in: 1...3650, default: own.keptDays))
-        }
-    }
+extension BatchConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "Files that users upload, and their batches: docs/batches.md."
 
-    /// Writes it; nothing where all is as without it.
-    func render(_ out: inout ConfigurationWriter) {
-        guard self != BatchConfiguration() else { return }
-        out.comment("Files that users upload, and their batches: docs/batches.md.")
-        out.object("batches") { out in
-            out.field("store", .boolean(store))
-            out.field("directory", directory.map { .text($0) })
-            out.field("fileBytes", .integer(fileBytes))
-            out.field("filesPerUser", .integer(filesPerUser))
-            out.field("bytesPerUser", .integer(bytesPerUser))
-            out.field("lines", .integer(lines))
-            out.field("lineBytes", .integer(lineBytes))
-            out.field("batchesPerUser", .integer(batchesPerUser))
-            out.field("keptDays", .integer(keptDays))
-        }
+    mutating func visit(_ table: SettingsTable) {
+        let terabytes = 1_099_511_627_776
+        table.boolean("store", &store)
+        table.text("directory", &directory) { $0.directory() }
+        table.integer("fileBytes", &fileBytes, in: 1024...terabytes)
+        table.integer("filesPerUser", &filesPerUser, in: 1...1_000_000)
+        table.integer("bytesPerUser", &bytesPerUser, in: 1024...1000 * terabytes)
+        table.integer("lines", &lines, in: 1...10_000_000)
+        table.integer("lineBytes", &lineBytes, in: 1024...16_777_216)
+        table.integer("batchesPerUser", &batchesPerUser, in: 1...10_000)
+        table.integer("keptDays", &keptDays, in: 1...3650)
     }
 }

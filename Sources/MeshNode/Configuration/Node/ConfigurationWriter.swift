@@ -1,12 +1,25 @@
 /// Writes JSON5 with comments, two spaces a level.
 struct ConfigurationWriter {
     /// A value on one line.
-    enum Value {
+    enum Value: Equatable {
         case text(String)
         case texts([String])
         case integer(Int)
         case number(Double)
         case boolean(Bool)
+        /// Written as it is.
+        case json(String)
+
+        var json: String {
+            switch self {
+            case .text(let text): Quoting.json(text)
+            case .texts(let texts): "[\(texts.map(Quoting.json).joined(separator: ", "))]"
+            case .integer(let integer): "\(integer)"
+            case .number(let number): ConfigurationCursor.text(of: number)
+            case .boolean(let boolean): "\(boolean)"
+            case .json(let text): text
+            }
+        }
     }
 
     private(set) var text = ""
@@ -20,14 +33,13 @@ struct ConfigurationWriter {
 
     /// Writes a field; nil is left out.
     mutating func field(_ key: String, _ value: Value?) {
-        switch value {
-        case nil: return
-        case .text(let text): line("\(key): \(Quoting.json(text)),")
-        case .texts(let texts): line("\(key): [\(texts.map(Quoting.json).joined(separator: ", "))],")
-        case .boolean(let boolean): line("\(key): \(boolean),")
-        case .integer(let integer): line("\(key): \(integer),")
-        case .number(let number): line("\(key): \(ConfigurationCursor.text(of: number)),")
-        }
+        if let value { line("\(key): \(value.json),") }
+    }
+
+    /// Writes the settings that `visit` names.
+    mutating func settings<Subject>(of subject: Subject, _ visit: (inout Subject, SettingsTable) -> Void) {
+        var subject = subject
+        for text in SettingsTable.lines({ visit(&subject, $0) }) { line(text) }
     }
 
     /// Writes an object; without a key, the top one.

@@ -1,18 +1,16 @@
 import API
 
 /// `cors` of a configuration.
-extension CrossOriginPolicy {
-    static let originsAllowed = 64
+extension CrossOriginPolicy: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "Pages that may call this node from a browser."
 
-    static func decode(_ cursor: ConfigurationCursor) -> CrossOriginPolicy {
-        cursor.objectOrDefaults { fields in
-            CrossOriginPolicy(
-                origins: fields["origins"].list(atMost: originsAllowed) { origin in
-                    let text = origin.string(
-                        length: 1...256, allowed: "an origin such as https://chat.example.org, without a path, or *",
-                        where: { Self.origin($0) != nil })
-                    return Self.origin(text) ?? ""
-                })
+    mutating func visit(_ table: SettingsTable) {
+        table.list("origins", &origins, atMost: 64) { origin in
+            let text = origin.string(
+                length: 1...256, allowed: "an origin such as https://chat.example.org, without a path, or *",
+                where: { Self.origin($0) != nil })
+            return Self.origin(text) ?? ""
         }
     }
 
@@ -34,11 +32,5 @@ extension CrossOriginPolicy {
             })
         else { return nil }
         return text
-    }
-
-    func render(_ out: inout ConfigurationWriter) {
-        guard !origins.isEmpty else { return }
-        out.comment("Pages that may call this node from a browser.")
-        out.object("cors") { $0.field("origins", .texts(origins)) }
     }
 }

@@ -24,24 +24,13 @@ struct LogConfiguration: Equatable, Sendable {
     var users = Users.digest
 }
 
-extension LogConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> LogConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = LogConfiguration()
-            return LogConfiguration(
-                level: fields["level"].enumeration(Level.self, default: own.level),
-                format: fields["format"].enumeration(Format.self, default: own.format),
-                requests: fields["requests"].enumeration(Requests.self, default: own.requests),
-                users: fields["users"].enumeration(Users.self, default: own.users))
-        }
-    }
+extension LogConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
 
-    func render(_ out: inout ConfigurationWriter) {
-        out.object("log") { out in
-            out.field("level", .text(level.rawValue))
-            out.field("format", .text(format.rawValue))
-            out.field("requests", .text(requests.rawValue))
-            out.field("users", .text(users.rawValue))
-        }
+    mutating func visit(_ table: SettingsTable) {
+        table.choice("level", &level)
+        table.choice("format", &format)
+        table.choice("requests", &requests)
+        table.choice("users", &users)
     }
 }

@@ -1,7 +1,7 @@
 import Gossip
 
 /// What data a model takes, by which way, and whether on another site's word.
-struct ModelDataConfiguration: Equatable, Sendable {
+struct ModelDataConfiguration: ConfigurationSection, Sendable {
     /// Takes no other site's word on who a user is.
     var highAssurance = false
     /// Labels of data that it accepts; each is one of the site's `data.classes`.
@@ -9,22 +9,13 @@ struct ModelDataConfiguration: Equatable, Sendable {
     /// The way that data takes to its backend; nil: that of the backend's kind.
     var path: DataPath?
 
-    /// The fields stand in the model's own object, `path` in its backend's.
-    static func decode(_ fields: ConfigurationFields) -> ModelDataConfiguration {
-        let names = UniqueNames()
-        return ModelDataConfiguration(
-            highAssurance: fields["highAssurance"].boolean(default: false),
-            dataClasses: fields["dataClasses"].list(atMost: DataClass.allowed) { item in
-                let name = item.label()
-                names.claim(name, by: item)
-                return name
-            },
-            path: fields["backend"].declaredPath)
-    }
+    static var initial: Self { Self() }
 
-    func render(_ out: inout ConfigurationWriter) {
-        if highAssurance { out.line("highAssurance: true,") }
-        if !dataClasses.isEmpty { out.field("dataClasses", .texts(dataClasses)) }
+    /// The fields stand in the model's own object, `path` in its backend's.
+    mutating func visit(_ table: SettingsTable) {
+        table.flag("highAssurance", &highAssurance)
+        table.list("dataClasses", &dataClasses, atMost: DataClass.allowed, unique: true) { $0.label() }
+        if let fields = table.reading { path = fields["backend"].declaredPath }
     }
 
     /// Records what of it the site's policy makes senseless.
@@ -40,26 +31,6 @@ struct ModelDataConfiguration: Equatable, Sendable {
             cursor.fail(
                 "the model \(Quoting.excerpt(model)) accepts the data class \(Quoting.excerpt(name)), whose paths do not hold "
                     + "its own, \(path.rawValue): no such data could ever go to it")
-        }
-    }
-}
-
-extension BackendConfiguration {
-    var kind: BackendKind {
-        switch self {
-        case .openAI: .openai
-        case .globusCompute: .globusCompute
-        case .simulated: .simulated
-        case .first: .first
-        }
-    }
-
-    /// Checks the `path` of a backend; whoever reads the model takes it.
-    static func checkPath(_ fields: ConfigurationFields, kind: BackendKind) {
-        guard fields["path"].isPresent, let path = fields["path"].enumeration(DataPath.self) else { return }
-        if kind == .globusCompute, path != .globusCloud {
-            fields["path"].fail(
-                "found \(fields["path"].found), but every task goes through Globus Compute; allowed: \"globusCloud\"")
         }
     }
 }

@@ -36,6 +36,31 @@ struct ModelConfiguration: Equatable, Sendable {
     }
 }
 
+extension ModelConfiguration {
+    static func visit(_ models: inout [ModelConfiguration], _ table: SettingsTable) {
+        let names = UniqueNames()
+        let initial = Self(id: "", backend: .simulated(url: ""))
+        table.comment("What this node offers.").written(if: true)
+            .objects("models", &models, initial: initial, atMost: NodeConfiguration.modelsAllowed) { $0.visit($1, names) }
+    }
+
+    /// - Parameter names: ids and aliases share one space of names, because a request gives either.
+    private mutating func visit(_ table: SettingsTable, _ names: UniqueNames) {
+        table.order(first: ["id", "aliases", "retires", "successor"])
+        backend.visit(table, path: data.path)
+        table.text("id", &id) { $0.modelName(among: names) }
+        table.list("aliases", &aliases, atMost: Self.aliasesAllowed) { $0.modelName(among: names) }
+        description.visit(table)
+        table.choice("policy", &policy)
+        table.section("access", &access)
+        table.section("admission", &admission)
+        data.visit(table)
+        let isByCommand = !backend.startsByRequest
+        table.section("start", &start) { if isByCommand { Starter.Settings.checkCommand($0) } }
+        Retirement.visit(&retirement, table)
+    }
+}
+
 /// What is declared of a model. What is left out is asked of its server, where that tells.
 struct ModelDescription: Equatable, Sendable {
     /// Where the weights come from, such as `meta-llama/Llama-3.1-8B-Instruct`.
@@ -49,101 +74,35 @@ struct ModelDescription: Equatable, Sendable {
     var capabilities: [ModelCapability]?
 }
 
-/// What a model can do, in the words of the catalog.
-enum ModelCapability: String, CaseIterable, Sendable {
-    case chat, completions, embeddings, tools, images, audio, structuredOutput, reasoning, logprobs
-    case rerank, score, tokenization, transcription, speech, imageGeneration, pooling
-}
+/// The fields stand beside `id`, in the model's own object.
+extension ModelDescription: ConfigurationSection {
+    static let contextTokensAllowed = 1...100_000_000
+    static var initial: Self { Self() }
 
-/// The server behind a model.
-enum BackendConfiguration: Equatable, Sendable {
-    /// Any server that speaks the OpenAI API: vLLM, llama.cpp, SGLang and others.
-    case openAI(OpenAIBackend)
-    /// A function at a Globus Compute endpoint, beside an inference server there.
-    case globusCompute(GlobusComputeBackend)
-    /// A stand-in that answers with made-up text and says so. `url` is its base URL.
-    case simulated(url: String)
-    /// A cluster behind a FIRST gateway, version 1.
-    case first(FirstBackend)
-}
-
-/// An inference server with the OpenAI API.
-struct OpenAIBackend: Equatable, Sendable {
-    /// The base URL, `/v1` included.
-    var url: String
-    /// Where its API key is: in a file (absolute path) or in an environment variable; neither for none.
-    var keyFile: String?
-    var keyEnvironment: String?
-    /// Where its bearer token is instead, if that changes while the node runs: in a file (absolute path), or told by a program.
-    var tokenFile: String?
-    var tokenCommand: TokenCommandConfiguration?
-    /// The root that its certificate must lead to, instead of the system's; `https` only.
-    var caFile: String?
-    /// The model's name at the server, where it is not `id`.
-    var upstreamModel: String?
-    /// Requests it runs at once; nil: asked of the server.
-    var slots: Int?
-}
-
-/// A program that writes a bearer token to its standard output.
-struct TokenCommandConfiguration: Equatable, Sendable {
-    static let argumentsAllowed = 64
-    static let secondsAllowed = 1.0...86400.0
-
-    /// The program first; run without a shell.
-    var arguments: [String]
-    /// How long a token holds.
-    var seconds = 600.0
-    /// Variables that it gets although they hold secrets.
-    var environment: [String] = []
-}
-
-/// A cluster behind a FIRST gateway.
-struct FirstBackend: Equatable, Sendable {
-    /// The gateway's base URL, such as `https://first.example.org/resource_server`.
-    var url: String
-    var cluster: String
-    var framework: String
-    /// The model's name at the gateway, where it is not `id`.
-    var upstreamModel: String?
-    /// Requests it takes at once; nil: as for any server that does not tell.
-    var slots: Int?
-    /// The root that its certificate must lead to, instead of the system's; `https` only.
-    var caFile: String?
-    /// How long a job may run there, in seconds; nil: the walltime that remains is not told.
-    var walltimeSeconds: Double?
-    /// Where the token of this site's account comes from: exactly one of the three.
-    var token: TokenClientConfiguration?
-    var tokenFile: String?
-    var tokenCommand: TokenCommandConfiguration?
-}
-
-/// A client of Globus Auth that gets its tokens by its own secret (OAuth 2.0 client credentials, RFC 6749 §4.4).
-struct TokenClientConfiguration: Equatable, Sendable {
-    var clientID: String
-    /// Where the secret is: in a file (absolute path) or in an environment variable.
-    var secretFile: String?
-    var secretEnvironment: String?
-    /// Of one service: the token is asked for by the name of that service in it.
-    var scope: String
-    /// Base URL of Globus Auth, where it is not the usual one.
-    var authURL: String?
-
-    /// The service that a scope belongs to, as Globus Auth names it in its answers: `ID` in
-    /// `https://auth.globus.org/scopes/ID/NAME` and in `urn:globus:auth:scope:ID:NAME`; nil for other scopes.
-    static func resourceServer(ofScope scope: String) -> String? {
-        guard !scope.contains(where: { $0 == " " || $0 == "[" }) else { return nil }
-        if scope.hasPrefix("urn:globus:auth:scope:") {
-            let parts = scope.split(separator: ":", omittingEmptySubsequences: false)
-            return parts.count == 6 && !parts[4].isEmpty ? String(parts[4]) : nil
+    mutating func visit(_ table: SettingsTable) {
+        table.text("repository", &repository, Self.text)
+        table.text("revision", &revision, Self.text)
+        table.text("dtype", &dtype, Self.text)
+        table.text("engine", &engine, Self.text)
+        table.integer("contextTokens", &contextTokens, in: Self.contextTokensAllowed)
+        let names = UniqueNames()
+        table.list("capabilities", &capabilities, atMost: ModelCapability.allCases.count) { item in
+            let capability = item.enumeration(ModelCapability.self)
+            names.claim(capability?.rawValue ?? "", by: item)
+            return capability ?? .chat
         }
-        let parts = scope.split(separator: "/", omittingEmptySubsequences: false)
-        guard scope.hasPrefix("https://"), parts.count == 6, parts[3] == "scopes", !parts[4].isEmpty else { return nil }
-        return String(parts[4])
+    }
+
+    /// These go into response fields, so they are visible ASCII.
+    private static func text(_ cursor: ConfigurationCursor) -> String {
+        cursor.string(length: 1...256, allowed: "a text in visible ASCII", where: Names.isVisible)
     }
 }
 
-/// The kinds of backend; those of a later version are known, to be refused by name.
-enum BackendKind: String, CaseIterable, Sendable {
-    case openai, simulated, globusCompute, first
+/// What a model can do, in the words of the catalog.
+enum ModelCapability: String, CaseIterable, Sendable, SettingText {
+    case chat, completions, embeddings, tools, images, audio, structuredOutput, reasoning, logprobs
+    case rerank, score, tokenization, transcription, speech, imageGeneration, pooling
+
+    var settingText: String { rawValue }
 }

@@ -47,56 +47,48 @@ struct HealthConfiguration: Equatable, Sendable {
     var timeoutSeconds = 5.0
 }
 
-extension LimitConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> LimitConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = LimitConfiguration()
-            let limits = LimitConfiguration(
-                bodyBytes: fields["bodyBytes"].size(in: 1024...1_073_741_824, default: own.bodyBytes),
-                heldBodiesBytes: fields["heldBodiesBytes"].size(in: 1024...1_099_511_627_776, default: own.heldBodiesBytes),
-                connections: fields["connections"].integer(in: 1...1_000_000, default: own.connections),
-                queueRequests: fields["queueRequests"].integer(in: queueRequestsAllowed, default: own.queueRequests),
-                queueSeconds: fields["queueSeconds"].duration(in: queueSecondsAllowed, default: own.queueSeconds),
-                startsForOthers: fields["startsForOthers"].integer(in: 0...1000, default: own.startsForOthers))
-            if limits.heldBodiesBytes < limits.bodyBytes {
-                let given = fields["heldBodiesBytes"].isPresent ? fields["heldBodiesBytes"] : fields["bodyBytes"]
-                given.fail(
-                    "heldBodiesBytes is \(limits.heldBodiesBytes), bodyBytes \(limits.bodyBytes); "
-                        + "allowed: room for at least one whole body")
-            }
-            return limits
+extension LimitConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+
+    mutating func visit(_ table: SettingsTable) {
+        table.integer("bodyBytes", &bodyBytes, in: 1024...1_073_741_824)
+        table.integer("heldBodiesBytes", &heldBodiesBytes, in: 1024...1_099_511_627_776)
+        table.integer("connections", &connections, in: 1...1_000_000)
+        table.integer("queueRequests", &queueRequests, in: Self.queueRequestsAllowed)
+        table.seconds("queueSeconds", &queueSeconds, in: Self.queueSecondsAllowed)
+        table.integer("startsForOthers", &startsForOthers, in: 0...1000)
+        guard let fields = table.reading else { return }
+        if heldBodiesBytes < bodyBytes {
+            let given = fields["heldBodiesBytes"].isPresent ? fields["heldBodiesBytes"] : fields["bodyBytes"]
+            given.fail(
+                "heldBodiesBytes is \(heldBodiesBytes), bodyBytes \(bodyBytes); "
+                    + "allowed: room for at least one whole body")
         }
     }
 }
 
-extension TimeoutConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> TimeoutConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = TimeoutConfiguration()
-            return TimeoutConfiguration(
-                headSeconds: fields["headSeconds"].duration(in: 0.1...300, default: own.headSeconds),
-                bodySeconds: fields["bodySeconds"].duration(in: 0.1...3600, default: own.bodySeconds),
-                idleSeconds: fields["idleSeconds"].duration(in: 0.1...3600, default: own.idleSeconds),
-                writeSeconds: fields["writeSeconds"].duration(in: 0.1...3600, default: own.writeSeconds),
-                connectSeconds: fields["connectSeconds"].duration(in: 0.1...60, default: own.connectSeconds),
-                firstByteSeconds: fields["firstByteSeconds"].duration(in: 0.1...86400, default: own.firstByteSeconds),
-                stallSeconds: fields["stallSeconds"].duration(in: 0.1...86400, default: own.stallSeconds),
-                startSeconds: fields["startSeconds"].duration(in: 0...3600, default: own.startSeconds),
-                streamKeepAliveSeconds: fields["streamKeepAliveSeconds"].duration(
-                    in: 0.1...300, default: own.streamKeepAliveSeconds),
-                linkKeepAliveSeconds: fields["linkKeepAliveSeconds"].duration(
-                    in: 0.1...300, default: own.linkKeepAliveSeconds))
-        }
+extension TimeoutConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+
+    mutating func visit(_ table: SettingsTable) {
+        table.seconds("headSeconds", &headSeconds, in: 0.1...300)
+        table.seconds("bodySeconds", &bodySeconds, in: 0.1...3600)
+        table.seconds("idleSeconds", &idleSeconds, in: 0.1...3600)
+        table.seconds("writeSeconds", &writeSeconds, in: 0.1...3600)
+        table.seconds("connectSeconds", &connectSeconds, in: 0.1...60)
+        table.seconds("firstByteSeconds", &firstByteSeconds, in: 0.1...86400)
+        table.seconds("stallSeconds", &stallSeconds, in: 0.1...86400)
+        table.seconds("startSeconds", &startSeconds, in: 0...3600)
+        table.seconds("streamKeepAliveSeconds", &streamKeepAliveSeconds, in: 0.1...300)
+        table.seconds("linkKeepAliveSeconds", &linkKeepAliveSeconds, in: 0.1...300)
     }
 }
 
-extension HealthConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> HealthConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = HealthConfiguration()
-            return HealthConfiguration(
-                intervalSeconds: fields["intervalSeconds"].duration(in: 0.1...300, default: own.intervalSeconds),
-                timeoutSeconds: fields["timeoutSeconds"].duration(in: 0.1...60, default: own.timeoutSeconds))
-        }
+extension HealthConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+
+    mutating func visit(_ table: SettingsTable) {
+        table.seconds("intervalSeconds", &intervalSeconds, in: 0.1...300)
+        table.seconds("timeoutSeconds", &timeoutSeconds, in: 0.1...60)
     }
 }

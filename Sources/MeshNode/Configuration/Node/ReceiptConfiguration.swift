@@ -28,35 +28,18 @@ struct ReceiptConfiguration: Equatable, Sendable {
     var records: RequestShelf.Limits { RequestShelf.Limits(count: recordCount, days: recordDays) }
 }
 
-extension ReceiptConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> ReceiptConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = ReceiptConfiguration()
-            return ReceiptConfiguration(
-                recentCount: fields["recentCount"].integer(in: 16...10_000, default: own.recentCount),
-                recentBytes: fields["recentBytes"].size(in: 262_144...1_073_741_824, default: own.recentBytes),
-                sampledShare: fields["sampledShare"].number(in: 0...1, default: own.sampledShare),
-                keptCount: fields["keptCount"].integer(in: 0...10_000_000, default: own.keptCount),
-                keptBytes: fields["keptBytes"].size(in: 1_048_576...1_099_511_627_776, default: own.keptBytes),
-                keptDays: fields["keptDays"].integer(in: 1...3650, default: own.keptDays),
-                recordCount: fields["recordCount"].integer(in: 0...100_000_000, default: own.recordCount),
-                recordDays: fields["recordDays"].integer(in: 1...3650, default: own.recordDays))
-        }
-    }
+extension ReceiptConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "How many receipts of routing are remembered, and kept on disk: docs/troubleshooting.md."
 
-    /// Writes it; nothing where all is as without it.
-    func render(_ out: inout ConfigurationWriter) {
-        guard self != ReceiptConfiguration() else { return }
-        out.comment("How many receipts of routing are remembered, and kept on disk: docs/troubleshooting.md.")
-        out.object("receipts") { out in
-            out.field("recentCount", .integer(recentCount))
-            out.field("recentBytes", .integer(recentBytes))
-            out.field("sampledShare", .number(sampledShare))
-            out.field("keptCount", .integer(keptCount))
-            out.field("keptBytes", .integer(keptBytes))
-            out.field("keptDays", .integer(keptDays))
-            out.field("recordCount", .integer(recordCount))
-            out.field("recordDays", .integer(recordDays))
-        }
+    mutating func visit(_ table: SettingsTable) {
+        table.integer("recentCount", &recentCount, in: 16...10_000)
+        table.integer("recentBytes", &recentBytes, in: 262_144...1_073_741_824)
+        table.number("sampledShare", &sampledShare, in: 0...1)
+        table.integer("keptCount", &keptCount, in: 0...10_000_000)
+        table.integer("keptBytes", &keptBytes, in: 1_048_576...1_099_511_627_776)
+        table.integer("keptDays", &keptDays, in: 1...3650)
+        table.integer("recordCount", &recordCount, in: 0...100_000_000)
+        table.integer("recordDays", &recordDays, in: 1...3650)
     }
 }

@@ -18,29 +18,15 @@ struct ResponseConfiguration: Equatable, Sendable {
     }
 }
 
-extension ResponseConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> ResponseConfiguration {
-        cursor.objectOrDefaults { fields in
-            let own = ResponseConfiguration()
-            return ResponseConfiguration(
-                store: fields["store"].boolean(default: own.store),
-                keptDays: fields["keptDays"].integer(in: 1...3650, default: own.keptDays),
-                countPerUser: fields["countPerUser"].integer(in: 1...1_000_000, default: own.countPerUser),
-                bytesPerUser: fields["bytesPerUser"].size(in: 65_536...1_099_511_627_776, default: own.bytesPerUser),
-                keptBytes: fields["keptBytes"].size(in: 1_048_576...1_099_511_627_776, default: own.keptBytes))
-        }
-    }
+extension ResponseConfiguration: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "Responses that users ask to be kept: docs/compatibility.md."
 
-    /// Writes it; nothing where all is as without it.
-    func render(_ out: inout ConfigurationWriter) {
-        guard self != ResponseConfiguration() else { return }
-        out.comment("Responses that users ask to be kept: docs/compatibility.md.")
-        out.object("responses") { out in
-            out.field("store", .boolean(store))
-            out.field("keptDays", .integer(keptDays))
-            out.field("countPerUser", .integer(countPerUser))
-            out.field("bytesPerUser", .integer(bytesPerUser))
-            out.field("keptBytes", .integer(keptBytes))
-        }
+    mutating func visit(_ table: SettingsTable) {
+        table.boolean("store", &store)
+        table.integer("keptDays", &keptDays, in: 1...3650)
+        table.integer("countPerUser", &countPerUser, in: 1...1_000_000)
+        table.integer("bytesPerUser", &bytesPerUser, in: 65_536...1_099_511_627_776)
+        table.integer("keptBytes", &keptBytes, in: 1_048_576...1_099_511_627_776)
     }
 }

@@ -4,24 +4,22 @@ import Gossip
 import Routing
 
 extension Retirement {
-    /// Reads `retires` and `successor`, which stand beside the model's `id`.
-    static func decode(_ fields: ConfigurationFields) -> Retirement? {
-        let day = fields["retires"].optional {
+    /// `retires` and `successor` stand beside the model's `id`.
+    static func visit(_ retirement: inout Retirement?, _ table: SettingsTable) {
+        var day = retirement.map { String(Timestamp.text(seconds: $0.at).prefix(10)) }
+        var successor = retirement?.successor
+        table.text("retires", &day) {
             $0.string(length: 10...10, allowed: "a day such as \"2027-03-01\"") { seconds(ofDay: $0) != nil }
         }
-        let successor = fields["successor"].optional { $0.modelName() }
+        table.text("successor", &successor) { $0.modelName() }
+        guard let fields = table.reading else { return }
         if let successor, fields["id"].holds(successor) {
             fields["successor"].fail("found the model's own id; allowed: another model")
         }
         if successor != nil, day == nil {
             fields["retires"].fail("is missing beside successor; allowed: a day such as \"2027-03-01\"")
         }
-        return day.flatMap(seconds).map { Retirement(at: $0, successor: successor) }
-    }
-
-    func render(_ out: inout ConfigurationWriter) {
-        out.field("retires", .text(String(Timestamp.text(seconds: at).prefix(10))))
-        out.field("successor", successor.map { .text($0) })
+        retirement = day.flatMap(seconds).map { Retirement(at: $0, successor: successor) }
     }
 
     private static func seconds(ofDay day: String) -> UInt64? {

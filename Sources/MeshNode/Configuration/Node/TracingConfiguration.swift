@@ -18,24 +18,15 @@ struct TracingConfiguration: Equatable, Sendable {
     }
 }
 
-extension TracingConfiguration {
-    static func decode(_ cursor: ConfigurationCursor) -> TracingConfiguration {
-        cursor.object { fields in
-            TracingConfiguration(
-                endpoint: fields["endpoint"].webAddress(), ratio: fields["ratio"].number(in: 0...1, default: 0.01),
-                headersFile: fields["headersFile"].optional { $0.file() }, caFile: fields["caFile"].optional { $0.file() },
-                users: fields["users"].boolean(default: false))
-        }
-    }
+extension TracingConfiguration: ConfigurationSection {
+    static var initial: Self { Self(endpoint: "") }
+    static let comment = "Where traces of requests go (OTLP): docs/monitoring.md."
 
-    func render(_ out: inout ConfigurationWriter) {
-        out.comment("Where traces of requests go (OTLP): docs/monitoring.md.")
-        out.object("tracing") { out in
-            out.field("endpoint", .text(endpoint))
-            out.field("ratio", .number(ratio))
-            out.field("headersFile", headersFile.map { .text($0) })
-            out.field("caFile", caFile.map { .text($0) })
-            out.field("users", .boolean(users))
-        }
+    mutating func visit(_ table: SettingsTable) {
+        table.text("endpoint", &endpoint) { $0.webAddress() }
+        table.number("ratio", &ratio, in: 0...1)
+        table.file("headersFile", &headersFile)
+        table.file("caFile", &caFile)
+        table.boolean("users", &users)
     }
 }

@@ -1,72 +1,51 @@
 import Routing
 
 /// `routing` of a configuration: which policy requests follow, and which some models' do.
-extension RoutingPolicies {
-    static let modelsAllowed = 256
-    static let sitesAllowed = 64
-    static let aliasesAllowed = 256
+extension RoutingPolicies: ConfigurationSection {
+    static var initial: Self { Self() }
+    static let comment = "How sites are chosen: docs/routing.md."
 
-    static func decode(_ cursor: ConfigurationCursor) -> RoutingPolicies {
-        cursor.objectOrDefaults { fields in
-            let names = UniqueNames()
-            var policies = RoutingPolicies(usual: Rule.decode(fields))
-            let models = fields["models"].list(atMost: modelsAllowed) { item in
-                item.object { own in
-                    let id = own["id"].modelName()
-                    names.claim(id, by: own["id"])
-                    return (id, Rule.decode(own))
-                }
-            }
-            for (id, rule) in models { policies.models[id] = rule }
-            let given = UniqueNames()
-            let aliases = fields["aliases"].list(atMost: aliasesAllowed) { item in
-                item.object { own in
-                    let name = own["name"].modelName()
-                    given.claim(name, by: own["name"])
-                    let model = own["model"].modelName()
-                    return (name, own["site"].optional { $0.label() }.map { "\(model)@\($0)" } ?? model)
-                }
-            }
-            for (name, model) in aliases { policies.aliases[name] = model }
-            if fields["hedge"].isPresent { policies.hedge = fields["hedge"].object(HedgeRule.decode) }
-            policies.headers = HeaderForwarding.decode(fields["forwardHeaders"])
-            return policies
-        }
+    mutating func visit(_ table: SettingsTable) {
+        usual.visit(table)
+        visitModels(table)
+        visitAliases(table)
+        table.section("hedge", &hedge)
+        table.section("forwardHeaders", &headers)
     }
 
-    func render(_ out: inout ConfigurationWriter) {
-        guard self != RoutingPolicies() else { return }
-        out.comment("How sites are chosen: docs/routing.md.")
-        out.object("routing") { out in
-            usual.render(&out)
-            out.list("models", models.sorted { $0.key < $1.key }) { out, model in
-                out.field("id", .text(model.key))
-                model.value.render(&out)
-            }
-            if !aliases.isEmpty {
-                out.list("aliases", aliases.sorted { $0.key < $1.key }) { out, alias in
-                    let parts = alias.value.split(separator: "@")
-                    out.field("name", .text(alias.key))
-                    out.field("model", .text(String(parts[0])))
-                    if parts.count > 1 { out.field("site", .text(String(parts[1]))) }
-                }
-            }
-            hedge?.render(&out)
-            headers.render(&out)
+    private mutating func visitModels(_ table: SettingsTable) {
+        let names = UniqueNames()
+        var list = models.sorted { $0.key < $1.key }
+        table.written(if: true).objects("models", &list, initial: (key: "", value: Rule()), atMost: 256) { model, table in
+            table.text("id", &model.key) { $0.modelName(among: names) }
+            model.value.visit(table)
         }
+        for (id, rule) in list { models[id] = rule }
+    }
+
+    /// An alias stands for `MODEL` or `MODEL@SITE`.
+    private mutating func visitAliases(_ table: SettingsTable) {
+        let names = UniqueNames()
+        var list = aliases.sorted { $0.key < $1.key }
+        table.objects("aliases", &list, initial: (key: "", value: ""), atMost: 256) { alias, table in
+            let parts = alias.value.split(separator: "@").map(String.init)
+            var (model, site) = (parts.first ?? "", parts.dropFirst().first)
+            table.text("name", &alias.key) { $0.modelName(among: names) }
+            table.text("model", &model) { $0.modelName() }
+            table.text("site", &site) { $0.label() }
+            alias.value = site.map { "\(model)@\($0)" } ?? model
+        }
+        for (name, model) in list { aliases[name] = model }
     }
 }
 
 extension RoutingPolicies.Rule {
-    fileprivate static func decode(_ fields: ConfigurationFields) -> Self {
-        let names = UniqueNames()
-        let policy = fields["policy"].enumeration(RoutingPolicy.self, default: .best)
-        let sites = fields["sites"].list(atMost: RoutingPolicies.sitesAllowed) { item in
-            let site = item.string(
-                length: 1...190, allowed: "a site such as site-a, or of a linked federation site-a.federation")
-            names.claim(site, by: item)
-            return site
+    fileprivate mutating func visit(_ table: SettingsTable) {
+        table.choice("policy", &policy)
+        table.list("sites", &sites, atMost: 64, unique: true) {
+            $0.string(length: 1...190, allowed: "a site such as site-a, or of a linked federation site-a.federation")
         }
+        guard let fields = table.reading else { return }
         if policy == .pinned, sites.isEmpty {
             fields["policy"].fail("pinned needs sites; allowed: beside sites: [\"SITE\", …], in their order")
         }
@@ -74,32 +53,26 @@ extension RoutingPolicies.Rule {
             fields["sites"].fail(
                 "there are sites, which \(policy.rawValue) has no use for; allowed: beside policy: \"pinned\"")
         }
-        return Self(policy, sites: sites)
-    }
-
-    fileprivate func render(_ out: inout ConfigurationWriter) {
-        out.field("policy", .text(policy.rawValue))
-        if !sites.isEmpty { out.field("sites", .texts(sites)) }
     }
 }
 
-extension HedgeRule {
-    fileprivate static func decode(_ fields: ConfigurationFields) -> Self {
-        Self(
-            promptTokens: fields["promptTokens"].integer(in: 1...8192, default: Self().promptTokens),
-            share: fields["share"].number(in: 0.0001...mostShare, default: mostShare))
-    }
+extension HedgeRule: ConfigurationSection {
+    static var initial: Self { Self() }
 
-    fileprivate func render(_ out: inout ConfigurationWriter) {
-        out.object("hedge") { out in
-            out.field("promptTokens", .integer(promptTokens))
-            out.field("share", .number(share))
-        }
+    mutating func visit(_ table: SettingsTable) {
+        table.integer("promptTokens", &promptTokens, in: 1...8192)
+        table.number("share", &share, in: 0.0001...Self.mostShare)
     }
 }
 
-extension HeaderForwarding {
-    static let namesAllowed = 64
+extension HeaderForwarding: ConfigurationSection {
+    static var initial: Self { Self() }
+
+    mutating func visit(_ table: SettingsTable) {
+        table.list("sites", &sites, atMost: 64, unique: true, Self.name)
+        table.list("servers", &servers, atMost: 64, unique: true, Self.name)
+    }
+
     /// They belong to one connection or one node, or are written anew for each receiver.
     private static let neverForwarded: Set<String> = [
         "accept-encoding", "authorization", "connection", "content-length", "cookie", "expect", "host", "idempotency-key",
@@ -107,29 +80,13 @@ extension HeaderForwarding {
         "x-client-request-id", "x-forwarded-for", "x-request-id",
     ]
 
-    fileprivate static func decode(_ cursor: ConfigurationCursor) -> Self {
-        cursor.objectOrDefaults { fields in Self(sites: names(fields["sites"]), servers: names(fields["servers"])) }
-    }
-
-    private static func names(_ cursor: ConfigurationCursor) -> [String] {
-        let names = UniqueNames()
-        return cursor.list(atMost: namesAllowed) { item in
-            let name = item.string(length: 1...128, allowed: "the name of a header field such as X-Request-Purpose") {
-                $0.utf8.allSatisfy { Names.isLetter($0) || Names.isDigit($0) || "-_.".utf8.contains($0) }
-            }.lowercased()
-            if neverForwarded.contains(name) || name.hasPrefix("meshnode-") {
-                item.fail("\(name) is never forwarded; allowed: other header fields")
-            }
-            names.claim(name, by: item)
-            return name
+    private static func name(_ item: ConfigurationCursor) -> String {
+        let name = item.string(length: 1...128, allowed: "the name of a header field such as X-Request-Purpose") {
+            $0.utf8.allSatisfy { Names.isLetter($0) || Names.isDigit($0) || "-_.".utf8.contains($0) }
+        }.lowercased()
+        if neverForwarded.contains(name) || name.hasPrefix("meshnode-") {
+            item.fail("\(name) is never forwarded; allowed: other header fields")
         }
-    }
-
-    fileprivate func render(_ out: inout ConfigurationWriter) {
-        guard self != Self() else { return }
-        out.object("forwardHeaders") { out in
-            if !sites.isEmpty { out.field("sites", .texts(sites)) }
-            if !servers.isEmpty { out.field("servers", .texts(servers)) }
-        }
+        return name
     }
 }

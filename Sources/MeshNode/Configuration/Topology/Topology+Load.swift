@@ -16,7 +16,7 @@ extension Topology {
     static func decode(_ fields: ConfigurationFields) -> Topology {
         let names = UniqueNames()
         let ports = UniqueNames()
-        let projects = Project.decodeAll(fields["projects"])
+        let projects = SettingsTable.read([Project](), from: fields) { Project.visit(&$0, $1) }
         let topology = Topology(
             federation: fields["federation"].federation(),
             description: fields["description"].optional { $0.string(length: 0...4096) },
@@ -30,7 +30,7 @@ extension Topology {
             data: DataPolicy.decode(fields["data"]),
             keys: KeyConfiguration.decode(fields["keys"]),
             projects: projects,
-            quotas: QuotaRule.decodeAll(fields["quotas"], projects: projects),
+            quotas: SettingsTable.read([], from: fields) { QuotaRule.visit(&$0, $1, projects: projects) },
             clusters: ClusterNames.decode(fields["clusters"]),
             cors: CrossOriginPolicy.decode(fields["cors"]),
             receipts: ReceiptConfiguration.decode(fields["receipts"]),
@@ -100,7 +100,7 @@ extension Topology.Site {
                 carriers: fields["carriers"].list(atMost: OutboundConfiguration.carriersAllowed) { item in
                     item.string(length: 1...127, allowed: "a site such as site-a, or a node such as site-a/a1")
                 },
-                links: LinkConfiguration.decode(fields["links"], own: federation),
+                links: SettingsTable.read([], from: fields) { LinkConfiguration.visit(&$0, $1, own: federation) },
                 vouches: fields["vouches"].optional { cursor in
                     cursor.list(atMost: Vouching.domainsAllowed) { $0.domainOrAny() }
                 } ?? [Vouching.any])
@@ -135,10 +135,8 @@ extension Topology.Model {
                 simulated: { .simulated(SimulatedServer.decode($0, contextTokens: description.contextTokens)) },
                 globusCompute: { EmulatedEndpoint.decode($0, description).map { .emulatedGlobus($0) } })
             return Topology.Model(
-                id: ModelConfiguration.decodeName(fields["id"], names),
-                aliases: fields["aliases"].list(atMost: ModelConfiguration.aliasesAllowed) {
-                    ModelConfiguration.decodeName($0, names)
-                },
+                id: fields["id"].modelName(among: names),
+                aliases: fields["aliases"].list(atMost: ModelConfiguration.aliasesAllowed) { $0.modelName(among: names) },
                 state: fields["state"].enumeration(Topology.State.self, default: .running),
                 backend: backend,
                 description: description,
@@ -146,9 +144,14 @@ extension Topology.Model {
                 access: fields["access"].optional(AccessRule.decode),
                 admission: AdmissionConfiguration.decode(fields["admission"]),
                 data: ModelDataConfiguration.decode(fields),
-                start: fields["start"].optional {
-                    Starter.Settings.decode($0, isByCommand: !backend.startsByRequest)
-                }, retirement: Retirement.decode(fields))
+                start: fields["start"].optional { cursor in
+                    cursor.object { fields in
+                        let start = Starter.Settings.decode(fields)
+                        if !backend.startsByRequest { Starter.Settings.checkCommand(fields) }
+                        return start
+                    }
+                },
+                retirement: SettingsTable.read(Retirement?.none, from: fields) { Retirement.visit(&$0, $1) })
         }
     }
 }

@@ -64,7 +64,7 @@ struct NodeFile {
             out.comment("Nobody can connect to this site: these nodes pass connections on to it, unread.")
             out.field("carriers", .texts(carriers))
         }
-        proxy?.render(&out)
+        out.settings(of: proxy) { $1.section("proxy", &$0) }
     }
 
     private func renderTrust(_ out: inout ConfigurationWriter) {
