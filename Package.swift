@@ -5,7 +5,6 @@ let settings: [SwiftSetting] = [
     .swiftLanguageMode(.v6),
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("MemberImportVisibility"),
-    .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
 ]
 
@@ -28,9 +27,15 @@ func module(
     .target(name: name, dependencies: dependencies, resources: resources, swiftSettings: settings)
 }
 
-func tests(_ name: String, _ dependencies: [Target.Dependency], data: [String] = []) -> Target {
+/// A feature of the node. None depends on another.
+func capability(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
+    module(name, ["NodeCore"] + dependencies, optimizedInReleases)
+}
+
+func tests(_ name: String, _ dependencies: [Target.Dependency] = [], data: [String] = []) -> Target {
     .testTarget(
-        name: "\(name)Tests", dependencies: dependencies, path: "Tests/\(name)", exclude: data, swiftSettings: unoptimized)
+        name: "\(name)Tests", dependencies: [.target(name: name), "TestSupport"] + dependencies, path: "Tests/\(name)",
+        exclude: data, swiftSettings: unoptimized)
 }
 
 let package = Package(
@@ -64,17 +69,29 @@ let package = Package(
         // Apart, since a compiler takes its time over a list of bytes.
         module("Console", resources: [.embedInCode("Page")], optimizedInReleases),
         module(
-            "API", ["Base", "Console", "Routing", "Gossip", "Globus", "Storage", "Transport", "Trust", "CLinux"],
-            optimizedInReleases),
-        module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")],
             optimizedInReleases),
         module("Simulation", ["Gossip", "Routing"]),
+
+        module("Host", ["Routing", "Storage"], optimizedInReleases),
+        module("API", ["Host"], optimizedInReleases),
+        module("Configuration", ["API"], optimizedInReleases),
+        module("NodeCore", ["Configuration"], optimizedInReleases),
+        module("Client", ["Configuration"], optimizedInReleases),
+        module("Lab", ["Client", "Emulation", "Simulation"], optimizedInReleases),
+
+        capability("Access"),
+        capability("Backends"),
+        capability("Batches"),
+        capability("Federation"),
+        capability("FirstAPI"),
+        capability("Operations", ["Client", "Console"]),
+        capability("Quotas"),
+        capability("Usage", ["CCurl"]),
         .executableTarget(
             name: "MeshNode",
             dependencies: [
-                "Base", "API", "Routing", "Gossip", "Trust", "Transport", "Globus", "Storage", "Emulation", "Simulation",
-                "CLinux", "CCurl",
+                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage", "Lab",
             ],
             swiftSettings: optimizedInReleases),
 
@@ -86,20 +103,16 @@ let package = Package(
             name: "LimitsBenchmark", dependencies: ["Routing", "Gossip", "CAllocations"], path: "Benchmarks/LimitsBenchmark",
             swiftSettings: settings),
 
-        tests("Base", ["Base"]),
-        tests("Transport", ["Base", "Transport", "Trust", "CLinux"]),
-        tests("Trust", ["Trust"]),
-        tests("Gossip", ["Gossip"]),
-        tests("Simulation", ["Simulation", "Gossip", "Routing"]),
-        tests("Storage", ["Base", "Storage", "Trust"]),
-        tests("Globus", ["Base", "Globus", "Transport", "Trust", "CLinux"], data: ["Wire/Golden", "Auth/Golden"]),
-        tests("Routing", ["Base", "Routing", "Gossip", "Globus", "Transport", "CLinux"]),
-        tests("API", ["Base", "API", "Routing", "Gossip", "Globus", "Storage", "Transport", "Trust"]),
-        tests("Emulation", ["Base", "Emulation", "Transport", "CLinux"]),
-        tests(
-            "MeshNode",
-            ["Base", "MeshNode", "API", "Routing", "Globus", "Gossip", "Simulation", "Storage", "Trust", "CLinux"]),
+        .target(name: "TestSupport", path: "Tests/Support", swiftSettings: unoptimized),
+        tests("Transport", ["Trust"]),
+        tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
     ]
+        + [
+            "Base", "Trust", "Gossip", "Storage", "Routing", "Emulation", "Simulation", "Host", "API", "Configuration",
+            "NodeCore",
+            "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
+            "MeshNode",
+        ].map { tests($0) }
 )
 
 // `scripts/quick` names the module whose tests it wants: nothing else is compiled for them.

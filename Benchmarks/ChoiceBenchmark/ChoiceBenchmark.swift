@@ -45,7 +45,7 @@ enum ChoiceBenchmark {
         func choose(_ candidates: [[Candidate]], _ model: Int, _ now: UInt64, _ random: inout SplitMix64) -> Int {
             var needs = needs[model]
             needs.affinity = random.next() | 1
-            var journey = Journey()
+            var journey = AttemptPlan()
             trail.begin(
                 requestID: "", user: "", entry: candidates[0][0].node, needs: needs, candidates: candidates[model], at: now,
                 now: now)

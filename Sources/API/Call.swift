@@ -5,52 +5,48 @@ import Storage
 import Synchronization
 import Transport
 
-/// One request as the API sees it, by whatever way it came: over a connection of its own, as a line of a batch, or for all who sent it.
-class Call {
-    let client: RequestBytes
+/// One API request, whatever its source: a connection, a line of a batch, or a run shared by several clients.
+package class Call {
+    package let client: RequestBytes
     let sink: any ResponseSink
-    let cancellation: RequestCancellation
-    let worker: WorkerContext
-    let requestID: String
-    let entry: String
-    /// Monotonic nanoseconds when it came.
-    let startedAt: UInt64
-    var caller: Caller?
-    var route: Route?
-    /// The route that does the same by its usual name, where it came by another.
-    var countsAs: Route?
-    /// How it stands in its trace; nil: nothing is traced, or it asks no model for anything.
+    package let cancellation: RequestCancellation
+    package let worker: WorkerContext
+    package let requestID: String
+    package let entry: String
+    /// Arrival time, in monotonic nanoseconds.
+    package let startedAt: UInt64
+    package var caller: Caller?
+    package var kind = RouteKind()
+    /// The inference route under which it is counted, if it came by another path.
+    package var canonicalRoute: InferenceRoute?
+    /// The request's trace; nil if tracing is off or this is not an inference request.
     var trace: RequestTrace?
-    /// It came to a port where operators' routes are not.
-    var isForUsers = false
-    /// A place was looked for: whatever came of it, there is an account.
+    /// Whether routing was attempted. If so, an accounting record exists, whatever the outcome.
     var isRouted = false
-    /// It is the one run of a request that several clients may wait for.
-    var isShared = false
-    /// It is a line of a batch; nil: somebody waits for its answer.
-    var batch: BatchTurn?
-    /// Whether a batch line that breaks has no tries left.
-    var isLastTry = false
-    /// What limits it, as far as it has come.
-    var quotas: MetQuotas?
-    /// The end of the model that it asks for.
+    /// Whether this is the single run of a request that several clients may be waiting for.
+    package var isShared = false
+    /// Set for a line of a batch; nil for an interactive request.
+    package var batch: BatchAdmission?
+    /// Whether this is a batch line's last attempt.
+    package var isLastTry = false
+    /// The quotas that the request has been checked against so far.
+    package var quotas: AppliedQuotas?
+    /// The retirement of the requested model, if scheduled.
     var retirement: Retirement?
     /// The caller, for audit entries.
-    var actor: String { caller?.user.identity.auditName ?? "unknown" }
-    /// The API whose error format the client gets.
-    /// Anthropic's clients read their own errors alone, also where both dialects have a route.
-    var dialect: Dialect {
-        let known = route?.dialect ?? .openAI
-        return known == .openAI && route?.inference == nil && isOfAnthropic ? .anthropic : known
+    package var actor: String { caller?.user.identity.auditName ?? "unknown" }
+    /// The API whose error format the client gets. Anthropic's clients only understand their own errors, even on routes that both dialects share.
+    package var dialect: Dialect {
+        kind.dialect == .openAI && kind.inference == nil && isAnthropicClient ? .anthropic : kind.dialect
     }
 
-    /// Its client is one of Anthropic's.
-    private(set) lazy var isOfAnthropic = client.withHead { $0.first(named: "anthropic-version", in: $1) != nil }
+    /// Whether the request comes from an Anthropic client.
+    private(set) lazy var isAnthropicClient = client.withHead { $0.first(named: "anthropic-version", in: $1) != nil }
 
-    /// As the router knows it.
-    private(set) lazy var inFlight = makeInFlight()
+    /// The router's view of this request.
+    package private(set) lazy var inFlight = makeInFlight()
 
-    init(
+    package init(
         _ client: RequestBytes, to sink: any ResponseSink, _ cancellation: RequestCancellation, on worker: WorkerContext,
         requestID: String, entry: String, startedAt: UInt64
     ) {
@@ -65,16 +61,16 @@ class Call {
 
     fileprivate func makeInFlight() -> InFlightRequest { InFlightRequest(client, to: sink, cancellation, on: worker) }
 
-    /// The body, whole: where it stands in the client's bytes.
-    func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
+    /// Reads the whole body and returns its range in the client's bytes.
+    package func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
         guard client.body.count <= limit else {
             throw HTTPSyntaxError(status: 413, reason: "the request body is larger than the \(limit) bytes allowed here")
         }
         return client.body
     }
 
-    /// The fields of every answer.
-    func fields(_ sink: any ResponseSink) {
+    /// Writes the headers common to all responses.
+    package func fields(_ sink: any ResponseSink) {
         sink.field("X-Request-Id", requestID)
         // Where Anthropic's SDKs look for it.
         if dialect == .anthropic { sink.field("Request-Id", requestID) }
@@ -84,7 +80,7 @@ class Call {
         retirement?.write(to: sink)
     }
 
-    /// The client's own name of its request.
+    /// Echoes the client's own request ID.
     func echoRequestID(_ sink: any ResponseSink) {
         client.withHead { head, bytes in
             guard let range = head.first(.xRequestID), range.count <= 256 else { return }
@@ -95,10 +91,13 @@ class Call {
 }
 
 /// A request that came over a connection.
-final class HTTPCall: Call {
-    let exchange: HTTPExchange
-    /// Without the query, and without slips.
-    lazy var path = exchange.path
+package final class HTTPCall: Call {
+    package let exchange: HTTPExchange
+    /// The matched route; nil until the lookup succeeds.
+    package var route: Route?
+
+    /// The request path, without the query and with common mistakes corrected.
+    package lazy var path = exchange.path
     /// The value of `Access-Control-Allow-Origin`; nil if the request has no origin, or one that is not allowed.
     var allowedOrigin: String?
 
@@ -111,18 +110,26 @@ final class HTTPCall: Call {
 
     fileprivate override func makeInFlight() -> InFlightRequest { exchange.inFlight }
 
-    override func fields(_ sink: any ResponseSink) {
+    package override func fields(_ sink: any ResponseSink) {
         super.fields(sink)
         writeAllowedOrigin(to: sink)
     }
 
-    /// A byte order mark before it is left out: no server reads JSON that begins with one.
-    override func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
+    /// Reads the body and drops a leading byte order mark, which no server accepts in JSON.
+    package override func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
         let body = try await exchange.readBody(limit: limit)
         return exchange.headBytes[body].starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
     }
 
-    func json(_ text: String, status: Int = 200) async {
+    /// The whole body, as a copy.
+    package func body(limit: Int) async throws(APIError) -> [UInt8] {
+        do throws(HTTPSyntaxError) {
+            let range = try await readBody(limit: limit)
+            return Array(exchange.headBytes[range])
+        } catch { throw APIError(error) }
+    }
+
+    package func json(_ text: String, status: Int = 200) async {
         await exchange.respond(status: status, contentType: "application/json", body: text) {
             $0.field("Cache-Control", "no-store")
             self.fields($0)
@@ -130,23 +137,23 @@ final class HTTPCall: Call {
     }
 }
 
-/// What a line of a batch does where no slot is free.
-enum BatchTurn {
-    /// It is refused, and sent again later.
-    case comesAgain
-    /// It waits behind all that is not of a batch.
-    case standsInLine
+/// What a batch line does when no slot is free.
+package enum BatchAdmission {
+    /// The line is rejected and retried later.
+    case rejectWhenFull
+    /// The line is queued behind all interactive requests.
+    case queuesWhenFull
 }
 
-/// Our own names of requests: 32 hexadecimal digits, which are the trace's too. 12 tell the milliseconds since 1970, so that what is written
-/// together is filed together; 80 bits are random.
-enum RequestID {
+/// Generates request IDs: 32 hexadecimal digits, also used as the trace ID. The first 12 are Unix time in milliseconds, so that records written
+/// together are stored together; the other 80 bits are random.
+package enum RequestID {
     private final class Source {
         var generator: SplitMix64
         init() { generator = SplitMix64(seed: UInt64.random(in: 0 ... .max)) }
     }
 
-    static func make(_ worker: WorkerContext) -> String {
+    package static func make(_ worker: WorkerContext) -> String {
         let source = worker.attachment(Source.self) { Source() }
         let milliseconds = mesh_realtime_ns() / 1_000_000
         let high = milliseconds << 16 | source.generator.next() >> 48

@@ -1,4 +1,4 @@
-/// Text as it stands between a JSON string's quotes (RFC 8259 §7). C1 control characters are escaped too: some terminals obey them.
+/// Escapes text for a JSON string (RFC 8259 §7). C1 control characters are escaped too, because some terminals interpret them.
 public func jsonEscaped(_ text: String) -> String {
     var escaped = TextBuffer(capacity: text.utf8.count)
     escaped.appendEscaped(text)
@@ -23,7 +23,7 @@ public func percentEncoded(_ text: String) -> String {
 /// Text for the value of a label in Prometheus' text format.
 public func prometheusEscaped(_ value: String) -> String {
     guard value.utf8.contains(where: { $0 == 0x22 || $0 == 0x5C || $0 == 0x0A }) else { return value }
-    // By scalars: a character may be one of these with an accent.
+    // Iterate over scalars, because a character may combine one of these with an accent.
     return value.unicodeScalars.reduce(into: "") { text, scalar in
         switch scalar {
         case "\\": text += "\\\\"

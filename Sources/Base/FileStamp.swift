@@ -1,6 +1,6 @@
 import Glibc
 
-/// What changes of a file when another stands in its place or it is written again: enough to tell that it is to be read anew.
+/// File metadata that changes when the file is replaced or rewritten; enough to detect that it must be reloaded.
 public struct FileStamp: Equatable, Sendable {
     private var device: UInt64
     private var inode: UInt64
@@ -8,7 +8,7 @@ public struct FileStamp: Equatable, Sendable {
     private var nanoseconds: Int
     private var bytes: Int
 
-    /// nil: there is no such file, or it may not be looked at; `errno` says which.
+    /// Returns nil if the file does not exist or is not accessible; `errno` distinguishes the two.
     public init?(_ path: String) {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }

@@ -1,10 +1,10 @@
-public import Synchronization
+import Synchronization
 
-/// Shared state that is reached only under a lock. The program's one way to share mutable values between threads.
+/// Mutable state that is only accessible under a lock. All state shared between threads uses this type.
 ///
-/// It wraps a `Mutex` for one reason: `withLock` is never inlined into its caller. A `Mutex` identifies its owner by thread-local storage. When
-/// its code is inlined into an `async` function, the optimizer keeps the address of that storage over a suspension, the function goes on on
-/// another thread, and the lock traps or is left locked.
+/// It wraps `Mutex` so that `withLock` is never inlined into its caller. A `Mutex` identifies its owner by thread-local storage. If its code is
+/// inlined into an `async` function, the optimizer caches that storage's address across a suspension point; the function then resumes on another
+/// thread, and the lock traps or stays locked.
 public struct Locked<Value: ~Copyable>: ~Copyable {
     @usableFromInline
     let mutex: Mutex<Value>

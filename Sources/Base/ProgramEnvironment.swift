@@ -1,18 +1,18 @@
 import Glibc
 
-/// The environment of programs that this one starts: its own, without the variables that hold secrets.
+/// The environment for child processes: this process's own, minus variables that hold secrets.
 ///
 /// A scheduler such as Slurm copies the environment of `sbatch` to the job, where others may read it.
 public enum ProgramEnvironment {
     private static let named = Locked<Set<String>>([])
 
-    /// Variables that this program was told to read secrets from.
+    /// Variables that this process is configured to read secrets from.
     public static var secretVariables: Set<String> { named.withLock { $0 } }
 
-    /// Withholds variables from all programs that are started from now on, whatever they are called.
+    /// Hides the given variables from all future child processes, even if their names do not look secret.
     public static func withhold(_ names: [String]) { named.withLock { $0.formUnion(names) } }
 
-    /// - Parameter passing: variables that the program needs although they hold secrets.
+    /// - Parameter passing: variables that the child needs even though they hold secrets.
     public static func variables(passing: [String] = []) -> [String: String] {
         var entries: [String] = []
         var next = environ
@@ -23,7 +23,7 @@ public enum ProgramEnvironment {
         return variables(of: entries, withholding: secretVariables, passing: passing)
     }
 
-    /// - Parameter entries: `NAME=VALUE` each.
+    /// - Parameter entries: variables in the form `NAME=VALUE`.
     static func variables(of entries: [String], withholding secrets: Set<String>, passing: [String]) -> [String: String] {
         var found: [String: String] = [:]
         for entry in entries {
@@ -36,7 +36,7 @@ public enum ProgramEnvironment {
         return found
     }
 
-    /// Variables of this program's own commands (`MESHNODE_TOKEN`, `MESHNODE_PASSPHRASE`), and those that are called a key, token, secret or
+    /// Whether the name belongs to MeshNode's own commands (`MESHNODE_TOKEN`, `MESHNODE_PASSPHRASE`) or suggests a key, token, secret or
     /// password.
     static func isNamedLikeSecret(_ name: String) -> Bool {
         let name = name.uppercased()

@@ -1,6 +1,6 @@
 import Glibc
 
-/// How to start a program. It gets a process group of its own, which can be ended as one, and none of our blocked signals.
+/// How to start a program. It gets its own process group, which can be terminated as a whole, and inherits no blocked signals.
 public struct ProgramLaunch: Sendable {
     /// Sets up one descriptor of the new process.
     public enum Descriptor: Sendable {

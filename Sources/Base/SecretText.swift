@@ -1,6 +1,6 @@
-/// Reads a key, token or passphrase as its owner sees it in an editor.
+/// Decodes a key, token or passphrase from a file that may have been edited by hand.
 public enum SecretText {
-    /// The text of a file in UTF-8 or UTF-16, without a byte order mark and final line ends; nil for any other encoding.
+    /// Decodes UTF-8 or UTF-16 and strips the byte order mark and trailing newlines. Returns nil for any other encoding.
     public static func decode(_ bytes: [UInt8]) -> String? {
         let isBigEndian = bytes.starts(with: [0xFE, 0xFF]) || bytes.first == 0
         let decoded: String?
@@ -16,8 +16,8 @@ public enum SecretText {
         return String(scalars)
     }
 
-    /// The key or token in a file or variable: without spaces, comment lines, `export API_KEY=`, quotes and `Bearer`. What cannot be read so
-    /// is left for the caller to refuse.
+    /// Extracts the key or token from a file or variable, stripping whitespace, comment lines, `export API_KEY=`, quotes and `Bearer`. Malformed
+    /// input is returned for the caller to reject.
     public static func token(in bytes: [UInt8]) -> String {
         var lines = (decode(bytes) ?? String(decoding: bytes, as: UTF8.self)).split(whereSeparator: \.isNewline).map(trim)
             .filter { !$0.isEmpty }
@@ -30,7 +30,7 @@ public enum SecretText {
         return String(token.prefix(7).lowercased() == "bearer " ? trim(token.dropFirst(7)) : token)
     }
 
-    /// The value of `NAME=value`, where the name is one that people give to secrets: a token itself may hold `=`.
+    /// The value of `NAME=value`, but only if the name is typical of a secret, because a token itself may contain `=`.
     public static func assignedValue(in line: Substring) -> Substring? {
         guard let sign = line.firstIndex(of: "=") else { return nil }
         let name = trim(line[..<sign].dropFirst(line.hasPrefix("export ") ? 7 : 0)).uppercased()

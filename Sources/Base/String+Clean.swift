@@ -1,10 +1,10 @@
 extension String {
-    /// The text for a line of a log or a terminal: what others sent is shown, never obeyed.
+    /// The text, made safe to print to a log or terminal even if it is untrusted.
     ///
-    /// Control characters become spaces, those of C1 too, by which some terminals are steered as by ESC (ECMA-48 §5.3); so do separators of
-    /// lines, and format characters, which can turn the order of what is read.
+    /// Replaces with spaces: control characters (including C1, which some terminals treat like ESC, ECMA-48 §5.3), line and paragraph separators,
+    /// and format characters, which can reorder the displayed text.
     public var withoutControlCharacters: String {
-        guard !isPlain else { return self }
+        guard !isPrintableASCII else { return self }
         var clean = ""
         clean.reserveCapacity(utf8.count)
         for scalar in unicodeScalars {
@@ -16,11 +16,11 @@ extension String {
         return clean
     }
 
-    /// All of it is printable ASCII.
-    private var isPlain: Bool {
+    /// Whether the string is entirely printable ASCII.
+    private var isPrintableASCII: Bool {
         var text = self
         return text.withUTF8 { bytes in
-            // No branch a byte: eight or more are looked at together.
+            // No branch per byte, so the loop is vectorized.
             var others: UInt8 = 0
             for byte in bytes { others |= byte &- 0x20 < 0x5F ? 0 : 1 }
             return others == 0
@@ -28,7 +28,7 @@ extension String {
     }
 }
 
-/// Text from outside, cut and with all but visible ASCII replaced: safe in a log line or on a terminal.
+/// Makes untrusted text safe for a log or terminal by truncating it and replacing everything but printable ASCII.
 public func printable(_ text: some Sequence<UInt8>, limit: Int = 256) -> String {
     let shown = text.prefix(limit + 1).map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") }
     return String(decoding: shown.prefix(limit), as: UTF8.self) + (shown.count > limit ? "..." : "")

@@ -1,27 +1,27 @@
 import Glibc
 
-/// Points in time as text: RFC 3339 in UTC.
+/// Formats and parses RFC 3339 timestamps in UTC.
 public enum Timestamp {
     /// 9999-12-31T23:59:59.999Z.
     private static let latestMilliseconds: UInt64 = 253_402_300_799_999
 
-    /// This moment, to the second.
+    /// The current time, to the second.
     public static var now: String {
         var time = timespec()
         clock_gettime(CLOCK_REALTIME, &time)
         return text(seconds: time.tv_sec)
     }
 
-    /// - Parameter seconds: since 1970; from the year 10000 on, the last second before it.
+    /// - Parameter seconds: Unix time, clamped to the end of the year 9999.
     public static func text(seconds: some BinaryInteger) -> String { format(seconds, "%Y-%m-%dT%H:%M:%SZ") }
 
-    /// - Parameter milliseconds: since 1970; from the year 10000 on, the last moment before it.
+    /// - Parameter milliseconds: Unix time, clamped to the end of the year 9999.
     public static func text(milliseconds: UInt64) -> String {
         let bounded = min(milliseconds, latestMilliseconds)
         return "\(format(bounded / 1000, "%Y-%m-%dT%H:%M:%S")).\(String(1000 + bounded % 1000).dropFirst())Z"
     }
 
-    /// The form of HTTP's header fields (RFC 9110 §5.6.7).
+    /// The date format of HTTP headers (RFC 9110 §5.6.7).
     public static func httpDate(seconds: UInt64) -> String { format(seconds, "%a, %d %b %Y %H:%M:%S GMT") }
 
     private static func format(_ seconds: some BinaryInteger, _ pattern: String) -> String {
@@ -33,10 +33,10 @@ public enum Timestamp {
         return String(decoding: bytes[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// As `milliseconds`, in whole seconds.
+    /// Parses a timestamp like `milliseconds`, but returns whole seconds.
     public static func seconds(_ text: String) -> Int64? { milliseconds(text).map { Int64($0 / 1000) } }
 
-    /// Milliseconds since 1970 of `2026-11-25T14:03:00Z`, with or without a fraction of a second; nil for all else.
+    /// Parses `2026-11-25T14:03:00Z`, with optional fractional seconds, to milliseconds since 1970. Returns nil for any other format.
     public static func milliseconds(_ text: String) -> UInt64? {
         let bytes = Array(text.utf8)
         guard bytes.count >= 20, bytes.count <= 30, bytes[bytes.count - 1] == UInt8(ascii: "Z") else { return nil }
@@ -58,7 +58,7 @@ public enum Timestamp {
         var parts = tm()
         (parts.tm_year, parts.tm_mon, parts.tm_mday) = (Int32(year - 1900), Int32(month - 1), Int32(day))
         let midnight = timegm(&parts)
-        // It moves a day that the month lacks into another month.
+        // `timegm` normalizes an invalid day into another month.
         guard parts.tm_mday == day else { return nil }
         var thousandths = 0
         if bytes.count > 20 {

@@ -5,7 +5,7 @@ public final class WriteQueue<Record: Sendable>: Sendable {
         /// Index of the oldest group that is not removed yet.
         var first = 0
         var waiting = 0
-        var isAwaited = false
+        var hasWriter = false
         var written: UInt64 = 0
         var dropped: UInt64 = 0
     }
@@ -27,8 +27,8 @@ public final class WriteQueue<Record: Sendable>: Sendable {
             guard room > 0 else { return false }
             state.groups.append(room == records.count ? records : Array(records.prefix(room)))
             state.waiting += room
-            defer { state.isAwaited = true }
-            return !state.isAwaited
+            defer { state.hasWriter = true }
+            return !state.hasWriter
         }
     }
 
@@ -76,11 +76,11 @@ public final class WriteQueue<Record: Sendable>: Sendable {
         state.first = 0
     }
 
-    /// Whether the queue is empty, so that its writer can stop. After true, the next `put` asks for a new writer.
-    public func endsWait() -> Bool {
+    /// Whether the queue is empty, so that its writer can stop. After it returns true, the next `put` asks for a new writer.
+    public func stopIfEmpty() -> Bool {
         state.withLock { state in
-            if state.waiting == 0 { state.isAwaited = false }
-            return !state.isAwaited
+            if state.waiting == 0 { state.hasWriter = false }
+            return !state.hasWriter
         }
     }
 

@@ -1,4 +1,4 @@
-/// One file of the web console, as a browser gets it. They stand in `Page` as they are, and are embedded in the program.
+/// A static file of the web console. The files live in `Page` and are embedded unchanged in the binary.
 public struct ConsoleFile: Sendable {
     public let contentType: StaticString
     public let bytes: [UInt8]
@@ -6,7 +6,7 @@ public struct ConsoleFile: Sendable {
     /// The page itself.
     public static let page = ConsoleFile(contentType: "text/html; charset=utf-8", bytes: PackageResources.index_html)
 
-    /// What it loads, by name.
+    /// The scripts, styles and images that the page loads, by file name.
     public static let parts: [String: ConsoleFile] = [
         "base.css": style(PackageResources.base_css),
         "batches.js": script(PackageResources.batches_js),

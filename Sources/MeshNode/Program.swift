@@ -1,25 +1,15 @@
+import Client
+import Configuration
 import Glibc
-
-/// The program's version.
-enum Version {
-    static let text = "0.1.0"
-    /// The day on which it was written, for its manual.
-    static let date = "2026-12-19"
-}
+import Gossip
+import Host
+import Lab
 
 @main
 struct Program {
     static func main() {
         run()
-        leave(0)
-    }
-
-    /// Ends the process at once. Threads may still be at work, for curl and for OpenSSL among others: what libraries would tidy up at an ordinary
-    /// exit they would do under those, which now and then ends in a crash.
-    static func leave(_ code: Int32) -> Never {
-        LogOutput.shared.flush()
-        fflush(nil)
-        _exit(code)
+        Exit.leave(0)
     }
 
     private static func run() {
@@ -38,8 +28,8 @@ struct Program {
 
     private static func run(_ invocation: Invocation) {
         do throws(CommandFailure) {
-            // The doctor says by itself what keeps FIPS from working.
-            if invocation.command != .doctor { try FIPSRequirement.obeyEnvironment() }
+            // `doctor` reports FIPS problems itself.
+            if invocation.command != .doctor { try FIPSRequirement.applyFromEnvironment() }
             Width.choose(for: invocation)
             switch invocation.command {
             case .demo: try DemoCommand.run(invocation)
@@ -121,6 +111,6 @@ struct Program {
         LogOutput.shared.flush()
         var line = message.hasSuffix("\n") ? "meshnode: \(message)" : "meshnode: \(message)\n"
         line.withUTF8 { _ = write(2, $0.baseAddress, $0.count) }
-        leave(code)
+        Exit.leave(code)
     }
 }

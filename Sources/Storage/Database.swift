@@ -1,31 +1,31 @@
 import CSQLite
 import Glibc
 
-/// One connection to an SQLite file; closed with its owner. To be used by one thread at a time.
+/// A connection to an SQLite file, closed on deinit. Use it from one thread at a time.
 ///
-/// `@unchecked Sendable`: it cannot be copied, so that one owner at a time has it, and SQLite lets a connection go from
-/// thread to thread as long as two never use it at once (SQLITE_OPEN_NOMUTEX; sqlite.org/threadsafe.html, multi-thread).
+/// `@unchecked Sendable`: the type is noncopyable, so it has one owner at a time, and SQLite allows a connection to move between threads as long
+/// as two never use it at once (SQLITE_OPEN_NOMUTEX; sqlite.org/threadsafe.html, multi-thread).
 public struct Database: ~Copyable, @unchecked Sendable {
     private let handle: OpaquePointer
-    private let kept = KeptStatements()
+    private let kept = StatementCache()
     public let path: String
-    /// Where a damaged file is now that was found at the path; nil: none was.
+    /// Where the previous file at this path was moved if it was corrupt; otherwise nil.
     public internal(set) var damagedFile: String?
 
-    /// Milliseconds that a statement waits for another process.
+    /// How long a statement waits for another process's lock.
     static let busyMilliseconds: Int32 = 5000
-    private static let pieceBytes: Int32 = 1200
-    private static let pieces: Int32 = 100
+    private static let lookasideSlotBytes: Int32 = 1200
+    private static let lookasideSlots: Int32 = 100
 
-    /// Opens a file, or makes it, as it is: `DatabaseFile.open` is what looks after it.
+    /// Opens or creates a file without checks or migrations; `DatabaseFile.open` does those.
     ///
-    /// - Parameter creates: make a file that is not there.
-    init(path: String, creates: Bool = true) throws(StorageError) {
+    /// - Parameter creates: whether to create a missing file.
+    public init(path: String, creates: Bool = true) throws(StorageError) {
         var opened: OpaquePointer?
         let base = SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_NOFOLLOW
         let flags = creates ? base | SQLITE_OPEN_CREATE : base
         let result = sqlite3_open_v2(Self.resolvingDirectory(of: path), &opened, flags, nil)
-        guard let opened else { throw StorageError(.library, "no memory to open \(path)") }
+        guard let opened else { throw StorageError(.library, "out of memory while opening \(path)") }
         guard result == SQLITE_OK else {
             let error = Self.error(opened, result, path)
             sqlite3_close_v2(opened)
@@ -33,29 +33,30 @@ public struct Database: ~Copyable, @unchecked Sendable {
         }
         handle = opened
         self.path = path
-        // Room for the small pieces that a statement needs while it runs, so that few of them come from the heap.
-        _ = mesh_sqlite_lookaside(handle, Self.pieceBytes, Self.pieces)
+        // Lookaside memory serves a statement's small allocations, so that few of them use the heap.
+        _ = mesh_sqlite_lookaside(handle, Self.lookasideSlotBytes, Self.lookasideSlots)
         sqlite3_extended_result_codes(handle, 1)
         sqlite3_busy_timeout(handle, Self.busyMilliseconds)
     }
 
-    /// The path without links in its directories. SQLite refuses them from 3.39 on, where only the file itself must not be one.
+    /// The path with symbolic links in its directories resolved. SQLite 3.39 and later reject those too, although only the file itself must not
+    /// be a link.
     static func resolvingDirectory(of path: String) -> String {
         guard let slash = path.lastIndex(of: "/"), let directory = realpath(String(path[..<slash]), nil) else { return path }
         defer { free(directory) }
         return String(cString: directory) + path[slash...]
     }
 
-    // Statements that outlive it keep it open until they end too.
+    // The connection stays open until any remaining statements are finalized.
     deinit { sqlite3_close_v2(handle) }
 
-    /// Runs statements that give nothing back.
+    /// Runs statements that return no rows.
     public func execute(_ sql: String) throws(StorageError) {
         let result = sqlite3_exec(handle, sql, nil, nil, nil)
         guard result == SQLITE_OK else { throw Self.error(handle, result, path) }
     }
 
-    /// Makes one statement ready. Values go in by `bind`, never into the text.
+    /// Prepares a statement. Pass values with `bind`, never in the SQL text.
     public func prepare(_ sql: String) throws(StorageError) -> Statement {
         var made: OpaquePointer?
         let result = sqlite3_prepare_v2(handle, sql, -1, &made, nil)
@@ -63,22 +64,22 @@ public struct Database: ~Copyable, @unchecked Sendable {
         return Statement(adopting: made, path: path)
     }
 
-    /// The same for a text that is used again and again: it is parsed once, and the statement waits here between its uses.
+    /// Like `prepare`, but caches the statement, so that frequently used SQL is parsed only once.
     public func statement(_ sql: String) throws(StorageError) -> Statement {
-        if let waiting = kept.take(sql) { return Statement(adopting: waiting, path: path, keptAs: sql, in: kept) }
+        if let waiting = kept.take(sql) { return Statement(adopting: waiting, path: path, cacheKey: sql, in: kept) }
         var made: OpaquePointer?
         let result = sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &made, nil)
         guard result == SQLITE_OK, let made else { throw Self.error(handle, result, path) }
-        return Statement(adopting: made, path: path, keptAs: sql, in: kept)
+        return Statement(adopting: made, path: path, cacheKey: sql, in: kept)
     }
 
-    /// Runs one statement that gives nothing back, and keeps it for the next time.
+    /// Runs a cached statement that returns no rows.
     func run(_ sql: String) throws(StorageError) {
         var statement = try statement(sql)
         try statement.run()
     }
 
-    /// Runs `body` as a whole or not at all.
+    /// Runs `body` in a transaction, which is rolled back if it throws.
     public func transaction<Result>(
         _ body: (borrowing Database) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
@@ -88,28 +89,28 @@ public struct Database: ~Copyable, @unchecked Sendable {
             try run("COMMIT")
             return result
         } catch {
-            // What failed may have ended the transaction already.
+            // The failure may already have rolled back the transaction.
             if sqlite3_get_autocommit(handle) == 0 { sqlite3_exec(handle, "ROLLBACK", nil, nil, nil) }
             throw error
         }
     }
 
-    /// Reads as if nobody wrote meanwhile; nothing waits for it.
-    func snapshot<Result>(_ body: (borrowing Database) throws(StorageError) -> Result) throws(StorageError) -> Result {
+    /// Runs `body` on a consistent snapshot without blocking writers.
+    public func snapshot<Result>(_ body: (borrowing Database) throws(StorageError) -> Result) throws(StorageError) -> Result
+    {
         try run("BEGIN")
         defer { sqlite3_exec(handle, "COMMIT", nil, nil, nil) }
         return try body(self)
     }
 
-    /// Brings what was deleted to its end: until then it still stands in the file of changes beside this one, and in a copy that was kept
-    /// for the way back to an earlier version.
+    /// Erases deleted data from the places where it remains: the write-ahead log and pre-migration backups.
     ///
     /// - Throws: `.busy` while a reader still needs the write-ahead log.
-    public func forgetDeleted() throws(StorageError) {
-        EarlierCopy.removeAll(of: path)
+    public func scrubDeletedData() throws(StorageError) {
+        MigrationBackup.removeAll(of: path)
         sqlite3_busy_timeout(handle, 1000)
         defer { sqlite3_busy_timeout(handle, Self.busyMilliseconds) }
-        // A blocked checkpoint is no error to SQLite: it says so in its row.
+        // SQLite reports a blocked checkpoint in the result row, not as an error.
         guard try integer("PRAGMA wal_checkpoint(TRUNCATE)") == 0 else {
             throw StorageError(
                 .busy, "\(path): deleted data stays in the write-ahead log until another program stops reading")
@@ -120,7 +121,7 @@ public struct Database: ~Copyable, @unchecked Sendable {
     public var changes: Int { Int(sqlite3_changes(handle)) }
 
     /// The first column of the first row, as a number; nil without a row.
-    func integer(_ sql: String) throws(StorageError) -> Int64? {
+    public func integer(_ sql: String) throws(StorageError) -> Int64? {
         var statement = try prepare(sql)
         return try statement.step() ? statement.integer(0) : nil
     }
@@ -137,5 +138,180 @@ public struct Database: ~Copyable, @unchecked Sendable {
         }
         if code == .file { DatabaseFailures.note(path) }
         return StorageError(code, "\(path): \(text)")
+    }
+}
+
+/// A prepared statement. On deinit it is finalized or returned to the cache. As in SQLite, parameters count from 1 and columns from 0.
+public struct Statement: ~Copyable {
+    private let handle: OpaquePointer
+    private let path: String
+    private let sql: String
+    private let kept: StatementCache?
+
+    /// Takes ownership of a statement handle.
+    ///
+    /// - Parameters:
+    ///   - sql: the SQL text, if the statement is to be cached.
+    ///   - kept: the cache to return it to; if nil, it is finalized.
+    init(adopting handle: OpaquePointer, path: String, cacheKey sql: String = "", in kept: StatementCache? = nil) {
+        self.handle = handle
+        self.path = path
+        self.sql = sql
+        self.kept = kept
+    }
+
+    deinit { if let kept { kept.put(handle, sql) } else { sqlite3_finalize(handle) } }
+
+    // MARK: Binding
+
+    /// Binds a string; nil binds NULL.
+    public mutating func bind(_ index: Int, _ text: String?) throws(StorageError) {
+        guard let text else { return try check(sqlite3_bind_null(handle, Int32(index))) }
+        try check(sqlite3_bind_text(handle, Int32(index), text, Int32(text.utf8.count), mesh_sqlite_transient()))
+    }
+
+    /// Binds an integer; nil binds NULL.
+    public mutating func bind(_ index: Int, _ integer: Int64?) throws(StorageError) {
+        guard let integer else { return try check(sqlite3_bind_null(handle, Int32(index))) }
+        try check(sqlite3_bind_int64(handle, Int32(index), integer))
+    }
+
+    /// Binds a blob, never NULL.
+    public mutating func bind(_ index: Int, _ bytes: [UInt8]) throws(StorageError) {
+        // An empty array may have no pointer, which SQLite would bind as NULL.
+        guard !bytes.isEmpty else { return try check(sqlite3_bind_zeroblob(handle, Int32(index), 0)) }
+        let result = bytes.withUnsafeBytes {
+            sqlite3_bind_blob(handle, Int32(index), $0.baseAddress, Int32($0.count), mesh_sqlite_transient())
+        }
+        try check(result)
+    }
+
+    /// Binds a string without copying it. The memory must stay valid until the statement has run.
+    mutating func bind(_ index: Int, staying text: UnsafeRawBufferPointer) throws(StorageError) {
+        // Without a pointer SQLite would bind NULL.
+        guard let start = text.baseAddress, !text.isEmpty else { return try bind(index, "") }
+        let bytes = start.assumingMemoryBound(to: CChar.self)
+        try check(sqlite3_bind_text(handle, Int32(index), bytes, Int32(text.count), nil))
+    }
+
+    // MARK: Execution
+
+    /// Advances to the next row; returns false if there is none.
+    public mutating func step() throws(StorageError) -> Bool {
+        let result = sqlite3_step(handle)
+        switch result {
+        case SQLITE_ROW: return true
+        case SQLITE_DONE: return false
+        default:
+            throw Database.error(sqlite3_db_handle(handle), result, path)
+        }
+    }
+
+    /// Runs the statement to completion, ignoring any rows.
+    public mutating func run() throws(StorageError) { while try step() {} }
+
+    /// Resets the statement for another run, keeping its bindings.
+    public mutating func reset() { sqlite3_reset(handle) }
+
+    // MARK: Column values
+
+    public func integer(_ column: Int) -> Int64 { sqlite3_column_int64(handle, Int32(column)) }
+
+    /// nil for NULL.
+    public func real(_ column: Int) -> Double? { isNull(column) ? nil : sqlite3_column_double(handle, Int32(column)) }
+
+    public func isNull(_ column: Int) -> Bool { sqlite3_column_type(handle, Int32(column)) == SQLITE_NULL }
+
+    /// nil for NULL.
+    public func text(_ column: Int) -> String? {
+        guard let bytes = sqlite3_column_text(handle, Int32(column)) else { return nil }
+        let count = Int(sqlite3_column_bytes(handle, Int32(column)))
+        return String(decoding: UnsafeBufferPointer(start: bytes, count: count), as: UTF8.self)
+    }
+
+    public func bytes(_ column: Int) -> [UInt8] {
+        guard let bytes = sqlite3_column_blob(handle, Int32(column)) else { return [] }
+        return Array(UnsafeRawBufferPointer(start: bytes, count: Int(sqlite3_column_bytes(handle, Int32(column)))))
+    }
+
+    private func check(_ result: Int32) throws(StorageError) {
+        guard result == SQLITE_OK else { throw Database.error(sqlite3_db_handle(handle), result, path) }
+    }
+}
+
+/// Caches the prepared statements of one database. Use it only on the thread that owns the database.
+final class StatementCache {
+    private static let limit = 64
+
+    private var waiting: [(sql: String, handle: OpaquePointer)] = []
+
+    deinit { for statement in waiting { sqlite3_finalize(statement.handle) } }
+
+    /// Removes and returns the cached statement for `sql`, if any.
+    func take(_ sql: String) -> OpaquePointer? {
+        guard let index = waiting.lastIndex(where: { $0.sql == sql }) else { return nil }
+        return waiting.remove(at: index).handle
+    }
+
+    func put(_ handle: OpaquePointer, _ sql: String) {
+        sqlite3_reset(handle)
+        // Bindings may point to memory that has been freed.
+        sqlite3_clear_bindings(handle)
+        guard waiting.count < Self.limit else {
+            sqlite3_finalize(handle)
+            return
+        }
+        waiting.append((sql, handle))
+    }
+}
+
+/// Inserts many rows with one statement. A row's strings share a buffer that is reused for the next row, so neither Swift nor SQLite allocates
+/// for them.
+public struct RowWriter: ~Copyable {
+    private var statement: Statement
+    private var texts = UnsafeMutableRawBufferPointer.allocate(byteCount: 4096, alignment: 1)
+    private var used = 0
+    /// The parameter index and end offset of each string.
+    private var bindings: [(index: Int, end: Int)] = []
+
+    public init(_ statement: consuming Statement) { self.statement = statement }
+
+    deinit { texts.deallocate() }
+
+    public mutating func bind(_ index: Int, _ text: String) {
+        var text = text
+        text.withUTF8 { add(UnsafeRawBufferPointer($0)) }
+        bindings.append((index, used))
+    }
+
+    private mutating func add(_ bytes: UnsafeRawBufferPointer) {
+        if texts.count - used < bytes.count {
+            let larger = UnsafeMutableRawBufferPointer.allocate(
+                byteCount: max(texts.count * 2, used + bytes.count), alignment: 1)
+            larger.copyMemory(from: UnsafeRawBufferPointer(rebasing: texts[..<used]))
+            texts.deallocate()
+            texts = larger
+        }
+        UnsafeMutableRawBufferPointer(rebasing: texts[used...]).copyMemory(from: bytes)
+        used += bytes.count
+    }
+
+    mutating func bind(_ index: Int, _ text: String?) throws(StorageError) {
+        if let text { bind(index, text) } else { try statement.bind(index, text) }
+    }
+
+    public mutating func bind(_ index: Int, _ integer: Int64?) throws(StorageError) { try statement.bind(index, integer) }
+
+    /// Writes the row and resets for the next one.
+    public mutating func run() throws(StorageError) {
+        var start = 0
+        for binding in bindings {
+            try statement.bind(binding.index, staying: UnsafeRawBufferPointer(rebasing: texts[start..<binding.end]))
+            start = binding.end
+        }
+        used = 0
+        bindings.removeAll(keepingCapacity: true)
+        try statement.run()
+        statement.reset()
     }
 }

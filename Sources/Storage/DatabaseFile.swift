@@ -1,20 +1,19 @@
 import CSQLite
 import Glibc
 
-/// Opens the files that a node keeps its state in.
+/// Opens the databases that hold a node's state.
 public enum DatabaseFile {
-    /// Opens a file for its owner alone (mode 0600), checks it, and brings its tables up to date. A damaged file is set aside
-    /// as `PATH.damaged-TIME` and a new one begun: a node goes on without what it held rather than not at all. So is a directory that
-    /// stands in its place. Before its tables are changed, a copy is kept (`EarlierCopy`).
+    /// Opens a file with mode 0600, checks its integrity and migrates its schema. A corrupt file, or a directory at the path, is moved to
+    /// `PATH.damaged-TIME` and a new file is created, so that the node can still start. A backup (`MigrationBackup`) is made before migrating.
     ///
     /// - Parameters:
-    ///   - migrations: what each version adds, the first from nothing; as many as there are is the file's version.
-    ///   - nowSeconds: since 1970, for the names of files that are set aside or kept.
+    ///   - migrations: the SQL for each schema version, starting from an empty database. Their count is the current version.
+    ///   - nowSeconds: seconds since 1970, used to name backups and corrupt files.
     /// - Throws: `.file`, `.newer`, `.busy`; never `.damaged`.
     public static func open(
         _ path: String, migrations: [String], nowSeconds: UInt64
     ) throws(StorageError) -> Database {
-        // On a full disk a new file stays empty, and must not look damaged at the next start.
+        // On a full disk a new file stays empty, and must not look corrupt at the next start.
         let isNew = access(path, F_OK) != 0
         defer { if isNew, isEmpty(path) { unlink(path) } }
         do throws(StorageError) {
@@ -30,7 +29,7 @@ public enum DatabaseFile {
         return database
     }
 
-    /// SQLite would take an empty file for a new database.
+    /// SQLite would treat an empty file as a new database.
     static func refuseEmpty(_ path: String) throws(StorageError) {
         if isEmpty(path) { throw StorageError(.damaged, "\(path) is empty") }
     }
@@ -40,7 +39,7 @@ public enum DatabaseFile {
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG && status.st_size == 0
     }
 
-    /// Sees that the path can hold a database that nobody else reads. SQLite gives its side files the same mode.
+    /// Ensures that the path is a regular file that only its owner can access. SQLite gives its auxiliary files the same mode.
     private static func prepare(_ path: String) throws(StorageError) {
         var status = stat()
         if lstat(path, &status) == 0 {
@@ -66,14 +65,14 @@ public enum DatabaseFile {
         guard found >= 0 else { throw StorageError(.damaged, "\(path): its version is \(found)") }
         guard found <= migrations.count else { throw newer(path, version: found, than: migrations.count) }
         try quickCheck(database)
-        // Readers and the writer do not wait for each other; a crash loses at most what the last moment wrote. What is deleted is
-        // overwritten, not only given up.
+        // Readers and the writer do not block each other, and a crash loses at most the latest writes. Deleted content is overwritten, not just
+        // freed.
         try database.execute(
             "PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL; PRAGMA foreign_keys=ON; PRAGMA secure_delete=ON")
         if found > 0, found < migrations.count {
-            try EarlierCopy.keep(database, version: Int(found), nowSeconds: nowSeconds)
+            try MigrationBackup.keep(database, version: Int(found), nowSeconds: nowSeconds)
         } else {
-            EarlierCopy.removeOld(of: path, nowSeconds: nowSeconds)
+            MigrationBackup.removeOld(of: path, nowSeconds: nowSeconds)
         }
         for version in Int(found)..<migrations.count {
             try database.transaction { (database) throws(StorageError) in
@@ -84,17 +83,17 @@ public enum DatabaseFile {
         return database
     }
 
-    /// SQLite before 3.37 (RHEL 9 has 3.34) does not know strict tables. Without the word they hold the same: this program binds what
-    /// their columns say, and the word is a guard against its mistakes alone.
+    /// Removes `STRICT` for SQLite before 3.37 (RHEL 9 has 3.34), which does not support it. The stored data is the same: values are always bound
+    /// with their column's type, and `STRICT` only guards against bugs.
     static func understood(_ sql: String, by library: Int32) -> String {
         if library >= 3_037_000 { return sql }
         return sql.replacing(") STRICT, WITHOUT ROWID", with: ") WITHOUT ROWID").replacing(") STRICT", with: ")")
     }
 
-    /// What to do about a file that this program cannot read yet.
+    /// The error, with advice, for a file whose schema is newer than this program supports.
     private static func newer(_ path: String, version: Int64, than known: Int) -> StorageError {
         let back =
-            EarlierCopy.list(of: path).last(where: { $0.version <= known })
+            MigrationBackup.list(of: path).last(where: { $0.version <= known })
             .map { "go back to how it was before that one changed it: meshnode restore \($0.path)" }
             ?? "restore a backup (meshnode restore), or move the file away"
         return StorageError(
@@ -118,7 +117,7 @@ public enum DatabaseFile {
             aside = "\(path).damaged-\(nowSeconds)-\(number)"
         }
         guard rename(path, aside) == 0 else { throw failure("set aside", path) }
-        // They belong to the damaged file, and would spoil the new one.
+        // These belong to the corrupt file and would corrupt the new one.
         for side in ["-wal", "-shm", "-journal"] where access(path + side, F_OK) == 0 { rename(path + side, aside + side) }
         try prepare(path)
         return aside

@@ -1,6 +1,6 @@
-/// Numbers and texts side by side in one value of a database. A number is LEB128: seven bits a byte, the lowest first. A text follows its length.
+/// Packs numbers and strings into one database value. Numbers are LEB128 (seven bits per byte, lowest first); strings have a length prefix.
 extension [UInt8] {
-    mutating func append(packed number: UInt64) {
+    public mutating func append(packed number: UInt64) {
         var rest = number
         while rest >= 0x80 {
             append(UInt8(truncatingIfNeeded: rest) | 0x80)
@@ -9,7 +9,7 @@ extension [UInt8] {
         append(UInt8(rest))
     }
 
-    mutating func append(packed text: String) {
+    public mutating func append(packed text: String) {
         var text = text
         text.withUTF8 {
             append(packed: UInt64($0.count))
@@ -18,29 +18,29 @@ extension [UInt8] {
     }
 }
 
-/// Reads what `append(packed:)` wrote. Each method returns nil where the bytes are damaged.
-struct PackedReader {
+/// Reads what `append(packed:)` wrote. Each method returns nil if the data is corrupt.
+public struct PackedReader {
     private let bytes: [UInt8]
-    private var place = 0
+    private var offset = 0
 
-    init(_ bytes: [UInt8]) { self.bytes = bytes }
+    public init(_ bytes: [UInt8]) { self.bytes = bytes }
 
-    var isAtEnd: Bool { place == bytes.count }
+    public var isAtEnd: Bool { offset == bytes.count }
 
-    mutating func byte() -> UInt8? {
-        guard place < bytes.count else { return nil }
-        defer { place += 1 }
-        return bytes[place]
+    public mutating func byte() -> UInt8? {
+        guard offset < bytes.count else { return nil }
+        defer { offset += 1 }
+        return bytes[offset]
     }
 
-    /// Eight bytes, the lowest first.
-    mutating func word() -> UInt64? {
-        guard bytes.count - place >= 8 else { return nil }
-        defer { place += 8 }
-        return bytes.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: place, as: UInt64.self)) }
+    /// Reads a little-endian 64-bit word.
+    public mutating func word() -> UInt64? {
+        guard bytes.count - offset >= 8 else { return nil }
+        defer { offset += 8 }
+        return bytes.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: offset, as: UInt64.self)) }
     }
 
-    mutating func number() -> UInt64? {
+    public mutating func number() -> UInt64? {
         var number: UInt64 = 0
         for shift in stride(from: UInt64(0), to: 64, by: 7) {
             guard let byte = byte() else { return nil }
@@ -50,9 +50,9 @@ struct PackedReader {
         return nil
     }
 
-    mutating func text() -> String? {
-        guard let count = number(), count <= bytes.count - place else { return nil }
-        defer { place += Int(count) }
-        return String(decoding: bytes[place..<place + Int(count)], as: UTF8.self)
+    public mutating func text() -> String? {
+        guard let count = number(), count <= bytes.count - offset else { return nil }
+        defer { offset += Int(count) }
+        return String(decoding: bytes[offset..<offset + Int(count)], as: UTF8.self)
     }
 }

@@ -1,13 +1,13 @@
-/// A request's id as this program makes them: `req_` and 32 hexadecimal digits, of which 12 are the milliseconds since 1970.
+/// A request ID in MeshNode's format: `req_` and 32 hex digits, of which the first 12 are milliseconds since 1970.
 ///
-/// Every request's id is written once and read several times, so both work on eight digits in one word.
+/// Every ID is formatted once and parsed several times, so both operations process eight digits per machine word.
 public struct RequestNumber: Equatable {
-    var high: UInt64
-    var low: UInt64
+    public var high: UInt64
+    public var low: UInt64
 
-    var milliseconds: UInt64 { high >> 16 }
+    public var milliseconds: UInt64 { high >> 16 }
 
-    /// `req_`, the first byte lowest.
+    /// `req_` in little-endian order.
     private static let prefix: UInt32 = 0x5F71_6572
     private static let ones: UInt64 = 0x0101_0101_0101_0101
     private static let lowNibbles: UInt64 = 0x0F0F_0F0F_0F0F_0F0F
@@ -17,8 +17,8 @@ public struct RequestNumber: Equatable {
         self.low = low
     }
 
-    /// nil: another program made it.
-    init?(_ text: String) {
+    /// Fails if the ID is not in MeshNode's format.
+    public init?(_ text: String) {
         var text = text
         guard let number = text.withUTF8({ Self.read(UnsafeRawBufferPointer($0)) }) else { return nil }
         self = number
@@ -45,7 +45,7 @@ public struct RequestNumber: Equatable {
         }
     }
 
-    /// The eight digits of 32 bits in lower case, the first digit highest.
+    /// The eight lowercase hex digits of a 32-bit value, with the first digit in the highest byte.
     private static func digits(of value: UInt64) -> UInt64 {
         var nibbles = (value | value << 16) & 0x0000_FFFF_0000_FFFF
         nibbles = (nibbles | nibbles << 8) & 0x00FF_00FF_00FF_00FF
@@ -54,7 +54,7 @@ public struct RequestNumber: Equatable {
         return nibbles &+ ones &* 48 &+ letters &* 39
     }
 
-    /// The reverse; nil unless all eight bytes are such digits.
+    /// The inverse of `digits(of:)`; nil unless all eight bytes are lowercase hex digits.
     private static func value(ofDigits word: UInt64) -> UInt64? {
         var value = (word &+ 9 &* (word >> 6 & ones)) & lowNibbles
         value = (value | value >> 4) & 0x00FF_00FF_00FF_00FF

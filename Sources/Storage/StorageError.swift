@@ -1,27 +1,27 @@
-/// Why something could not be kept or found. Never holds a value that was to be stored.
+/// A storage failure. It never contains the data that was being stored.
 public struct StorageError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// What happened, for code to decide on.
+    /// The machine-readable kind of failure.
     public enum Code: Sendable, Equatable {
-        /// The path cannot be used: a directory, no rights, no room.
+        /// The path is unusable: it is a directory, permission is denied, or the disk is full.
         case file
-        /// The file is no database, or is damaged.
+        /// The file is corrupt or is not a database.
         case damaged
-        /// A later version of this program wrote it.
+        /// A later version of MeshNode wrote the file.
         case newer
-        /// Another process holds it for longer than the busy time.
+        /// Another process held a lock for longer than the busy timeout.
         case busy
-        /// What was to be stored breaks a rule of its table.
+        /// The data violates a table constraint.
         case constraint
-        /// It is more than its user, or anybody, may have there.
+        /// A per-user or global limit was exceeded.
         case limit
-        /// Another owner has taken it over.
+        /// Another owner has taken over the batch.
         case taken
         /// SQLite failed in a way that no input explains.
         case library
     }
 
     public var code: Code
-    /// One line for people: what is wrong, where, and what to do.
+    /// A human-readable line: what failed, where, and what to do.
     public var message: String
 
     public init(_ code: Code, _ message: String) {
@@ -29,8 +29,8 @@ public struct StorageError: Error, Equatable, Sendable, CustomStringConvertible 
         self.message = message
     }
 
-    /// It may be well later without anybody doing anything about what was to be stored.
-    public var mayPass: Bool { code == .file || code == .busy }
+    /// Whether the same operation may succeed later.
+    public var isTransient: Bool { code == .file || code == .busy }
 
     public var description: String { message }
 }

@@ -1,10 +1,10 @@
 import Glibc
 import Synchronization
 
-/// A thread for what waits on the disk: the executor of the actors that own databases, so that no event loop ever does.
+/// A thread for blocking disk I/O. It is the executor of the actors that own databases, so that event loops never block on the disk.
 ///
-/// `@unchecked Sendable`: `jobs` is touched only with `mutex` held; `mutex` and `condition` are made in `init`, never moved,
-/// and never freed: a node has three such threads at most, which live as long as the process.
+/// `@unchecked Sendable`: `jobs` is only accessed with `mutex` held. `mutex` and `condition` are allocated in `init` and never moved or freed: a
+/// node has at most three such threads, which live as long as the process.
 public final class StorageThread: SerialExecutor, @unchecked Sendable {
     private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
     private let condition = UnsafeMutablePointer<pthread_cond_t>.allocate(capacity: 1)
@@ -18,7 +18,7 @@ public final class StorageThread: SerialExecutor, @unchecked Sendable {
 
     /// Starts the thread.
     ///
-    /// - Throws: `.library` if there is no thread to be had.
+    /// - Throws: `.library` if the thread cannot be created.
     public func start() throws(StorageError) {
         guard !isRunning.exchange(true, ordering: .relaxed) else { return }
         var thread = pthread_t()

@@ -1,28 +1,28 @@
-/// Why bytes could not be moved.
+/// A network or protocol failure.
 public struct TransportError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// What happened, for code to decide on.
+    /// The machine-readable kind of failure.
     public enum Code: Sendable, Equatable {
-        /// The peer ended the stream in order.
+        /// The peer closed the stream cleanly.
         case endOfStream
         /// The connection broke: reset, refused, unreachable.
         case connectionLost
         /// A deadline passed.
         case timedOut
-        /// Somebody here gave it up: the client left, another attempt won, the program ends.
+        /// Cancelled locally: the client disconnected, another attempt won, or the process is shutting down.
         case cancelled
-        /// An operator, or the federation, withdrew the trust that it rested on.
+        /// An operator or the federation revoked the trust that the connection relied on.
         case revoked
-        /// The HTTP proxy in between would not, or could not, connect us.
+        /// The HTTP proxy refused or failed to connect.
         case proxy
-        /// The certificate of one side, by which it was proven, is past its end.
+        /// The certificate that authenticated one side has expired.
         case expired
         /// The TLS handshake or a record failed.
         case tls
-        /// The peer was gone, without a word, before the TLS handshake was done.
+        /// The peer disconnected without an alert before the TLS handshake finished.
         case handshakeCut
-        /// The peer's bytes are not what the protocol allows.
+        /// The peer violated the protocol.
         case protocolViolation
-        /// A limit of ours was passed.
+        /// A local limit was exceeded.
         case limitExceeded
         /// A host name has no address.
         case unknownHost
@@ -31,7 +31,7 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
     }
 
     public var code: Code
-    /// One line for people: what was being done and what came of it.
+    /// A human-readable line: what was attempted and what happened.
     public var message: String
 
     public init(_ code: Code, _ message: String) {
@@ -41,11 +41,11 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
 
     public var description: String { message }
 
-    /// Whether something is there that would not have us, or that we would not have.
+    /// Whether something is reachable but one side refused the other.
     public var isRefusal: Bool { code == .tls || code == .handshakeCut || code == .proxy }
 
-    /// Whether a caller was turned away, or turned away from us, rather than gone or silent before it was known.
-    public var wasTurnedAway: Bool {
+    /// Whether one side rejected the other, as opposed to the caller disconnecting or timing out before authentication.
+    public var wasRejected: Bool {
         switch code {
         case .handshakeCut, .connectionLost, .endOfStream, .timedOut, .cancelled: false
         default: true

@@ -1,39 +1,39 @@
 import COpenSSL
 
-/// Why a key, a certificate, a token or a file of the trust layer cannot be used. Never holds a secret.
+/// Why a key, certificate, token or file of the trust layer is unusable. It never contains secrets.
 public struct TrustError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// What happened, for code to decide on.
+    /// The machine-readable kind of failure.
     public enum Code: Sendable, Equatable {
         /// A file or directory could not be read or written.
         case file
-        /// A file that holds secrets may be read by others, or a directory may be changed by them.
+        /// Others can read a secret file or write to its directory.
         case exposedFile
-        /// Something that must not be overwritten is there already.
+        /// Something that must not be overwritten already exists.
         case alreadyExists
-        /// Not the encoding that it should be (base64, PEM, DER).
+        /// Invalid base64, PEM or DER.
         case malformedEncoding
-        /// A passphrase that does not open the key.
+        /// The passphrase does not decrypt the key.
         case wrongPassphrase
-        /// Not a key that is used here.
+        /// The key is invalid or unsupported.
         case unusableKey
-        /// Not a certificate that is used here.
+        /// The certificate is invalid or unsupported.
         case unusableCertificate
-        /// A name that breaks the rules of names.
+        /// A name is invalid.
         case malformedName
-        /// A token that is not a JWS of the one kind used here.
+        /// A token is not in the supported format.
         case malformedToken
-        /// A signature that does not hold.
+        /// A signature is invalid.
         case badSignature
-        /// A limit was passed.
+        /// A limit was exceeded.
         case limitExceeded
-        /// FIPS is required and OpenSSL cannot give it.
+        /// FIPS mode is required but OpenSSL cannot provide it.
         case noFIPS
         /// OpenSSL failed in a way that no input explains.
         case library
     }
 
     public var code: Code
-    /// One line for people: what is wrong, where, and what to do.
+    /// A human-readable line: what failed, where, and what to do.
     public var message: String
 
     public init(_ code: Code, _ message: String) {

@@ -2,6 +2,8 @@ import FoundationEssentials
 import Gossip
 import Testing
 
+@testable import API
+
 private func decode<Value: Decodable>(_ type: Value.Type, _ text: String) throws -> Value {
     try JSONDecoder().decode(type, from: Data(text.utf8))
 }

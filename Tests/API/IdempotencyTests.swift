@@ -4,14 +4,14 @@ import Trust
 @testable import API
 @testable import Transport
 
-private let head = SharedAnswer.Head(status: 200, fields: [], length: nil, isEventStream: true)
+private let head = SharedResponse.Head(status: 200, fields: [], length: nil, isEventStream: true)
 private let second: UInt64 = 1_000_000_000
 
-private func answer() -> SharedAnswer {
-    SharedAnswer(own: BodyBudget(bytes: 1 << 20), total: BodyBudget(bytes: 1 << 30))
+private func answer() -> SharedResponse {
+    SharedResponse(own: BodyBudget(bytes: 1 << 20), total: BodyBudget(bytes: 1 << 30))
 }
 
-private func offer(_ answer: SharedAnswer, _ count: Int, of byte: UInt8 = 7) -> Bool {
+private func offer(_ answer: SharedResponse, _ count: Int, of byte: UInt8 = 7) -> Bool {
     [UInt8](repeating: byte, count: count).withUnsafeBytes { answer.offer($0) }
 }
 
@@ -22,7 +22,7 @@ private struct Found: Equatable {
 }
 
 /// All that a reader finds without waiting.
-private func read(_ answer: SharedAnswer, _ reader: Int) -> Found {
+private func read(_ answer: SharedResponse, _ reader: Int) -> Found {
     var bytes: [UInt8] = []
     while true {
         switch answer.next(reader, wantsHead: false) {
@@ -75,14 +75,14 @@ private func read(_ answer: SharedAnswer, _ reader: Int) -> Found {
 @Test(arguments: [(1 << 20, 1 << 30), (1 << 30, 1 << 20)])
 func anAnswerThatIsTooLongGoesOnInAWindow(_ ownBytes: Int, _ totalBytes: Int) throws {
     let (own, total) = (BodyBudget(bytes: ownBytes), BodyBudget(bytes: totalBytes))
-    let answer = SharedAnswer(own: own, total: total)
+    let answer = SharedResponse(own: own, total: total)
     let reader = try #require(answer.join())
     answer.begin(head)
-    let most = 1 << 20 - SharedAnswer.baseBytes
+    let most = 1 << 20 - SharedResponse.baseBytes
     #expect(offer(answer, most))
     #expect(!answer.isTooLong)
     #expect(own.inUse == 1 << 20 && total.inUse == 1 << 20)
-    #expect(!offer(answer, SharedAnswer.baseBytes), "whoever writes waits for its readers")
+    #expect(!offer(answer, SharedResponse.baseBytes), "whoever writes waits for its readers")
     #expect(answer.isTooLong)
     #expect(own.inUse == 0 && total.inUse == 0)
     #expect(read(answer, reader).bytes.count == 1 << 20)
@@ -98,12 +98,12 @@ func anAnswerThatIsTooLongGoesOnInAWindow(_ ownBytes: Int, _ totalBytes: Int) th
 @Test func whatIsHeldIsPaidForUntilItIsGone() throws {
     let (own, total) = (BodyBudget(bytes: 1 << 20), BodyBudget(bytes: 1 << 20))
     do {
-        let answer = SharedAnswer(own: own, total: total)
+        let answer = SharedResponse(own: own, total: total)
         answer.begin(head)
         #expect(offer(answer, 10_000))
         #expect(own.inUse == 16_384)
         #expect(answer.settle { _, _ in true })
-        #expect(own.inUse == 10_000 + SharedAnswer.baseBytes && total.inUse == own.inUse)
+        #expect(own.inUse == 10_000 + SharedResponse.baseBytes && total.inUse == own.inUse)
     }
     #expect(own.inUse == 0 && total.inUse == 0)
 }
@@ -125,8 +125,8 @@ func anAnswerThatIsTooLongGoesOnInAWindow(_ ownBytes: Int, _ totalBytes: Int) th
     (400, "", false), (429, "", false), (503, "", false),
 ])
 func errorsAreAskedForAgain(_ status: Int, _ body: String, _ isKept: Bool) {
-    let head = SharedAnswer.Head(status: status, fields: [], length: nil, isEventStream: true)
-    #expect(IdempotentRequests.isWorthKeeping(head, Array(body.utf8)) == isKept)
+    let head = SharedResponse.Head(status: status, fields: [], length: nil, isEventStream: true)
+    #expect(IdempotentRequests.isCacheable(head, Array(body.utf8)) == isKept)
 }
 
 // MARK: Which requests are the same
@@ -178,7 +178,8 @@ private func run(
     }
     let run = IdempotentRequests.Run(name: name, answer: answer)
     requests.begin(head, run)
-    #expect([UInt8](repeating: 7, count: max(0, bytes - SharedAnswer.baseBytes)).withUnsafeBytes { requests.offer($0, run) })
+    #expect(
+        [UInt8](repeating: 7, count: max(0, bytes - SharedResponse.baseBytes)).withUnsafeBytes { requests.offer($0, run) })
     #expect(answer.settle { _, _ in true })
     _ = requests.keep(name, answer, now: now)
     answer.end(isWhole: true)

@@ -4,6 +4,8 @@ import Routing
 import Testing
 import Trust
 
+@testable import API
+
 /// A federation's authority with two nodes, and a stranger's that claims the same name.
 struct World: Sendable {
     struct Member: Sendable {

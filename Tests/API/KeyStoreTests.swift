@@ -1,6 +1,5 @@
 import FoundationEssentials
 import Gossip
-import Routing
 import Storage
 import Synchronization
 import Testing
@@ -57,7 +56,7 @@ private final class Shop: Sendable {
 @Test func aKeyStandsForItsOwner() async throws {
     let shop = try Shop()
     defer { shop.remove() }
-    let made = try await shop.store.make(KeyOrder(name: "laptop"), for: alice, nowSeconds: now)
+    let made = try await shop.store.make(CreateKeyRequest(name: "laptop"), for: alice, nowSeconds: now)
     guard case .caller(let caller) = shop.identify(made.text) else { throw CancellationError() }
     #expect(caller.user.identity == alice)
     #expect(caller.role == .user)
@@ -83,19 +82,20 @@ func whatIsNoKeyIsRefused(_ text: String, _ code: String) throws {
 @Test func aKeyEndsWithItsTimeAndItsOwnersLogin() async throws {
     let shop = try Shop()
     defer { shop.remove() }
-    let short = try await shop.store.make(KeyOrder(name: "s", expiresInSeconds: 60), for: alice, nowSeconds: now)
+    let short = try await shop.store.make(CreateKeyRequest(name: "s", expiresInSeconds: 60), for: alice, nowSeconds: now)
     #expect(shop.code(short.text, at: now + 59) == nil)
     #expect(shop.code(short.text, at: now + 60) == "key_expired")
     // Logged in a day ago, and to log in again after 30: 29 are left, whatever is asked for.
-    let long = try await shop.store.make(KeyOrder(name: "l", expiresInSeconds: 365 * day), for: alice, nowSeconds: now)
+    let long = try await shop.store.make(
+        CreateKeyRequest(name: "l", expiresInSeconds: 365 * day), for: alice, nowSeconds: now)
     #expect(long.key.expiresAt == now + 29 * day)
-    let program = try await shop.store.make(KeyOrder(name: "p"), for: robot, token: robotToken, nowSeconds: now)
+    let program = try await shop.store.make(CreateKeyRequest(name: "p"), for: robot, token: robotToken, nowSeconds: now)
     #expect(program.key.expiresAt == now + 90 * day)
     for login in [nil, now - 30 * day, 0] {
         var user = alice
         user.authenticatedAt = login
         await #expect(throws: APIError.self) {
-            _ = try await shop.store.make(KeyOrder(name: "x"), for: user, nowSeconds: now)
+            _ = try await shop.store.make(CreateKeyRequest(name: "x"), for: user, nowSeconds: now)
         }
     }
 }
@@ -106,7 +106,7 @@ func aLoginOfTheFutureIsOneOfNow(_ login: UInt64) async throws {
     defer { shop.remove() }
     var user = alice
     user.authenticatedAt = login
-    let made = try await shop.store.make(KeyOrder(name: "x"), for: user, nowSeconds: now)
+    let made = try await shop.store.make(CreateKeyRequest(name: "x"), for: user, nowSeconds: now)
     #expect(made.key.expiresAt == now + 30 * day)
 }
 
@@ -115,7 +115,7 @@ func aLoginOfTheFutureIsOneOfNow(_ login: UInt64) async throws {
     settings.unseenDays = 7
     let shop = try Shop(settings: settings)
     defer { shop.remove() }
-    let made = try await shop.store.make(KeyOrder(name: "laptop"), for: alice, nowSeconds: now)
+    let made = try await shop.store.make(CreateKeyRequest(name: "laptop"), for: alice, nowSeconds: now)
     #expect(shop.code(made.text, at: now + 7 * day - 1) == nil)
     #expect(shop.code(made.text, at: now + 7 * day) == "key_sleeps")
     shop.store.saw(alice, nowSeconds: now + 8 * day)
@@ -126,7 +126,7 @@ func aLoginOfTheFutureIsOneOfNow(_ login: UInt64) async throws {
     let shop = try Shop(roles: RoleRules(operate: AccessRule(groups: ["ops"]), user: AccessRule(groups: ["g1"])))
     defer { shop.remove() }
     var user = alice
-    let made = try await shop.store.make(KeyOrder(name: "k"), for: user, nowSeconds: now)
+    let made = try await shop.store.make(CreateKeyRequest(name: "k"), for: user, nowSeconds: now)
     #expect(shop.code(made.text) == nil)
     // Out of the group: the key is of no use, and no other is made, at the login page neither.
     user.groups = []
@@ -134,21 +134,21 @@ func aLoginOfTheFutureIsOneOfNow(_ login: UInt64) async throws {
     guard case .refused(let refusal) = shop.identify(made.text, at: now + 1) else { throw CancellationError() }
     #expect(refusal.status == 403 && refusal.code == "access_denied")
     let error = await #expect(throws: APIError.self) {
-        _ = try await shop.store.make(KeyOrder(name: "l"), for: user, nowSeconds: now)
+        _ = try await shop.store.make(CreateKeyRequest(name: "l"), for: user, nowSeconds: now)
     }
     #expect(error?.status == 403 && error?.code == "access_denied")
     // A higher role will do, and a static token has its role by itself.
     user.groups = ["ops"]
     shop.store.saw(user, nowSeconds: now + 2)
     #expect(shop.code(made.text, at: now + 2) == nil)
-    let job = try await shop.store.make(KeyOrder(name: "job"), for: robot, token: robotToken, nowSeconds: now)
+    let job = try await shop.store.make(CreateKeyRequest(name: "job"), for: robot, token: robotToken, nowSeconds: now)
     #expect(shop.code(job.text) == nil)
 }
 
 @Test func aStaticTokensKeysEndWithIt() async throws {
     let shop = try Shop()
     defer { shop.remove() }
-    let made = try await shop.store.make(KeyOrder(name: "job"), for: robot, token: robotToken, nowSeconds: now)
+    let made = try await shop.store.make(CreateKeyRequest(name: "job"), for: robot, token: robotToken, nowSeconds: now)
     #expect(shop.code(made.text) == nil)
     // Taken out, or replaced because it was stolen.
     for token in [nil, newToken] {
@@ -157,7 +157,7 @@ func aLoginOfTheFutureIsOneOfNow(_ login: UInt64) async throws {
     // Who began to ask with the old one, and sent the rest after it was replaced, gets no key.
     let later = try Shop(folder: shop.folder, staticToken: { _ in newToken })
     let error = await #expect(throws: APIError.self) {
-        _ = try await later.store.make(KeyOrder(name: "late"), for: robot, token: robotToken, nowSeconds: now)
+        _ = try await later.store.make(CreateKeyRequest(name: "late"), for: robot, token: robotToken, nowSeconds: now)
     }
     #expect(error?.status == 401)
 }
@@ -174,7 +174,7 @@ func keysOfEarlierVersionsBelongToTheTokenThatIsThere(_ token: SHA256Digest?, _ 
     let text = "mk_argonne_0123456789ab_secret"
     do {
         let old = try DatabaseFile.open(
-            folder + "/keys.db", migrations: Array(KeyShelf.migrations.prefix(2)), nowSeconds: now)
+            folder + "/keys.db", migrations: Array(KeyDatabase.migrations.prefix(2)), nowSeconds: now)
         let identity = String(decoding: try JSONEncoder().encode(robot), as: UTF8.self)
         try old.execute(
             """
@@ -192,10 +192,10 @@ func keysOfEarlierVersionsBelongToTheTokenThatIsThere(_ token: SHA256Digest?, _ 
 @Test func whatWasKeptIsReadAgain() async throws {
     let shop = try Shop()
     defer { shop.remove() }
-    let order = KeyOrder(
+    let order = CreateKeyRequest(
         name: "laptop", limits: KeyLimits(models: ["m"], project: "p", tokensPerDay: 100, networks: ["10.0.0.0/8"]))
     let made = try await shop.store.make(order, for: alice, nowSeconds: now)
-    let gone = try await shop.store.make(KeyOrder(name: "gone"), for: alice, nowSeconds: now)
+    let gone = try await shop.store.make(CreateKeyRequest(name: "gone"), for: alice, nowSeconds: now)
     _ = try await shop.store.revoke(gone.key.id, of: alice.subject)
     let again = try Shop(folder: shop.folder)
     guard case .caller(let caller) = again.identify(made.text) else { throw CancellationError() }
@@ -213,9 +213,10 @@ func keysOfEarlierVersionsBelongToTheTokenThatIsThere(_ token: SHA256Digest?, _ 
     let old = now - 31 * day
     var user = alice
     user.authenticatedAt = old
-    let made = try await shop.store.make(KeyOrder(name: "old", expiresInSeconds: 60), for: user, nowSeconds: old)
+    let made = try await shop.store.make(CreateKeyRequest(name: "old", expiresInSeconds: 60), for: user, nowSeconds: old)
     // It takes no place once it has expired.
-    let other = try await shop.store.make(KeyOrder(name: "next", expiresInSeconds: 3 * day), for: user, nowSeconds: old + 61)
+    let other = try await shop.store.make(
+        CreateKeyRequest(name: "next", expiresInSeconds: 3 * day), for: user, nowSeconds: old + 61)
     let again = try Shop(folder: shop.folder)
     #expect(again.code(made.text) == "invalid_key")
     #expect(again.code(other.text) == "key_expired")
@@ -224,7 +225,7 @@ func keysOfEarlierVersionsBelongToTheTokenThatIsThere(_ token: SHA256Digest?, _ 
 @Test func othersKeysAreNotOnesOwn() async throws {
     let shop = try Shop()
     defer { shop.remove() }
-    let made = try await shop.store.make(KeyOrder(name: "laptop"), for: alice, nowSeconds: now)
+    let made = try await shop.store.make(CreateKeyRequest(name: "laptop"), for: alice, nowSeconds: now)
     #expect(try await shop.store.revoke(made.key.id, of: robot.subject) == nil)
     #expect(shop.code(made.text) == nil)
     #expect(shop.store.list(of: robot.subject).isEmpty)
@@ -235,9 +236,9 @@ func keysOfEarlierVersionsBelongToTheTokenThatIsThere(_ token: SHA256Digest?, _ 
 @Test func aRevocationThatTheDiskRefusedCanBeTriedAgain() async throws {
     let shop = try Shop()
     defer { shop.remove() }
-    let made = try await shop.store.make(KeyOrder(name: "laptop"), for: alice, nowSeconds: now)
+    let made = try await shop.store.make(CreateKeyRequest(name: "laptop"), for: alice, nowSeconds: now)
     let id = made.key.id
-    let file = try DatabaseFile.open(shop.folder + "/keys.db", migrations: KeyShelf.migrations, nowSeconds: now)
+    let file = try DatabaseFile.open(shop.folder + "/keys.db", migrations: KeyDatabase.migrations, nowSeconds: now)
     try file.execute("CREATE TRIGGER full BEFORE DELETE ON keys BEGIN SELECT RAISE(ABORT, 'the disk is full'); END")
     for _ in 0..<2 {
         let error = await #expect(throws: APIError.self) { _ = try await shop.store.revoke(id, of: alice.subject) }
@@ -258,7 +259,9 @@ func keysOfEarlierVersionsBelongToTheTokenThatIsThere(_ token: SHA256Digest?, _ 
     defer { shop.remove() }
     let made = await withTaskGroup(of: Bool.self) { group in
         for index in 0..<20 {
-            group.addTask { (try? await shop.store.make(KeyOrder(name: "\(index)"), for: alice, nowSeconds: now)) != nil }
+            group.addTask {
+                (try? await shop.store.make(CreateKeyRequest(name: "\(index)"), for: alice, nowSeconds: now)) != nil
+            }
         }
         return await group.reduce(0) { $0 + ($1 ? 1 : 0) }
     }
@@ -274,7 +277,7 @@ func keysOfEarlierVersionsBelongToTheTokenThatIsThere(_ token: SHA256Digest?, _ 
     // One user with any number of short-lived keys holds no more than one user may.
     var made: [String] = []
     for round in 0..<10 {
-        let order = KeyOrder(name: "\(round)", expiresInSeconds: 60)
+        let order = CreateKeyRequest(name: "\(round)", expiresInSeconds: 60)
         made.append(try await shop.store.make(order, for: alice, nowSeconds: now + 100 * UInt64(round)).text)
     }
     #expect(shop.store.list(of: nil).map(\.name) == ["9", "8", "7"])
@@ -285,11 +288,11 @@ func keysOfEarlierVersionsBelongToTheTokenThatIsThere(_ token: SHA256Digest?, _ 
     // A full node gives expired keys' places to others, the oldest first, and refuses only when all of them live.
     for number in 0..<4 {
         let user = UserIdentity(staticToken: "robot-\(number)")
-        _ = try await shop.store.make(KeyOrder(name: "r\(number)"), for: user, token: robotToken, nowSeconds: later)
+        _ = try await shop.store.make(CreateKeyRequest(name: "r\(number)"), for: user, token: robotToken, nowSeconds: later)
     }
     #expect(Set(shop.store.list(of: nil).map(\.name)) == ["r0", "r1", "r2", "r3"])
     let error = await #expect(throws: APIError.self) {
-        _ = try await shop.store.make(KeyOrder(name: "x"), for: alice, nowSeconds: later)
+        _ = try await shop.store.make(CreateKeyRequest(name: "x"), for: alice, nowSeconds: later)
     }
     #expect(error?.status == 409)
     #expect(Set(try Shop(folder: shop.folder).store.list(of: nil).map(\.name)) == ["r0", "r1", "r2", "r3"])
@@ -310,67 +313,6 @@ func blocksOfAddresses(_ block: String, _ address: String, _ isInside: Bool) thr
     "", "/8", "10.0.0.0/33", "10.0.0.1/8", "10.0.0.0/-1", "10.0.0.0/+8", "10.0.0/8", "example.org", "10.0.0.0/8/8",
 ])
 func whatIsNoBlock(_ text: String) { #expect(NetworkBlock(text) == nil) }
-
-@Suite struct LoginStateTests {
-    @Test func aStateIsOneBrowsersAndGoodOnce() {
-        let states = LoginStates()
-        let begun = states.begin(nowSeconds: now)
-        let other = states.begin(nowSeconds: now)
-        #expect(Set([begun.state, begun.browser, begun.verifier, other.state, other.browser, other.verifier]).count == 6)
-        #expect(begun.verifier.utf8.count == 43 && begun.browser.utf8.count == 43)
-        #expect(states.comeBack(begun.state, browser: begun.browser, nowSeconds: now + 599) == begun.verifier)
-        #expect(states.comeBack(begun.state, browser: begun.browser, nowSeconds: now) == nil)
-        // What was tried in another browser is void.
-        #expect(states.comeBack(other.state, browser: begun.browser, nowSeconds: now) == nil)
-        #expect(states.comeBack(other.state, browser: other.browser, nowSeconds: now) == nil)
-        let late = states.begin(nowSeconds: now)
-        #expect(states.comeBack(late.state, browser: late.browser, nowSeconds: now + 600) == nil)
-        // Another process' states are of no use, nor any that were changed.
-        let strange = LoginStates().begin(nowSeconds: now)
-        #expect(states.comeBack(strange.state, browser: strange.browser, nowSeconds: now) == nil)
-        let fine = states.begin(nowSeconds: now)
-        for wrong in ["", "B" + fine.state.dropFirst(), fine.state + "A", String(fine.state.dropLast(2)), "é", "=="] {
-            #expect(states.comeBack(wrong, browser: fine.browser, nowSeconds: now) == nil)
-        }
-    }
-
-    @Test func aTicketIsOneBrowsersAndGoodOnce() {
-        let states = LoginStates()
-        let name = states.admit(alice, browser: "b1", nowSeconds: now)
-        #expect(states.take(name + "x", browser: "b1", nowSeconds: now) == nil)
-        #expect(states.take(name, browser: "b1", nowSeconds: now + 599) == alice)
-        #expect(states.take(name, browser: "b1", nowSeconds: now) == nil)
-        let other = states.admit(alice, browser: "b1", nowSeconds: now)
-        #expect(states.take(other, browser: "b2", nowSeconds: now) == nil)
-        #expect(states.take(other, browser: "b1", nowSeconds: now) == nil)
-        let late = states.admit(alice, browser: "b1", nowSeconds: now)
-        #expect(states.take(late, browser: "b1", nowSeconds: now + 600) == nil)
-    }
-
-    @Test func noNumberOfLoginsHoldsOthersOut() {
-        let states = LoginStates()
-        let first = states.begin(nowSeconds: now)
-        // Begun by whoever, any number: nothing is kept of them.
-        for _ in 0..<10_000 { _ = states.begin(nowSeconds: now) }
-        #expect(states.comeBack(first.state, browser: first.browser, nowSeconds: now) == first.verifier)
-        // Those who are back are bounded, and so are the used states: the oldest go.
-        let oldest = states.admit(alice, browser: "b", nowSeconds: now)
-        var last = oldest
-        for _ in 0..<LoginStates.ticketsAllowed { last = states.admit(alice, browser: "b", nowSeconds: now) }
-        #expect(states.take(oldest, browser: "b", nowSeconds: now) == nil)
-        #expect(states.take(last, browser: "b", nowSeconds: now) == alice)
-        for _ in 0..<LoginStates.usedAllowed + 1 {
-            let begun = states.begin(nowSeconds: now)
-            #expect(states.comeBack(begun.state, browser: begun.browser, nowSeconds: now) == begun.verifier)
-        }
-    }
-
-    @Test func whatComesFromOutsideIsTextOnThePage() {
-        let page = LoginPage.form(user: "<script>\"'&", site: "x", ticket: "t", maximumDays: 7)
-        #expect(page.contains("&lt;script&gt;&quot;&#39;&amp;"))
-        #expect(!page.contains("<script"))
-    }
-}
 
 @Suite struct RoleRuleTests {
     @Test func theHighestThatAdmits() throws {

@@ -3,10 +3,10 @@ import Testing
 @testable import API
 
 /// Where a request lacks something; nil: nowhere.
-private func fault(_ body: String, wantsLimit: Bool = true) -> String? {
+private func fault(_ body: String, requiresMaxTokens: Bool = true) -> String? {
     Array(body.utf8).withUnsafeBytes { text in
         do throws(MessagesFault) {
-            try MessagesFault.check(text, wantsLimit: wantsLimit)
+            try MessagesFault.check(text, requiresMaxTokens: requiresMaxTokens)
             return nil
         } catch { return error.place }
     }
@@ -47,7 +47,7 @@ private func request(_ messages: String) -> String { #"{"max_tokens":1,"messages
 
     @Test("a count needs no limit; what is not JSON is for the scan to tell")
     func others() {
-        #expect(fault(#"{"messages":[{"role":"user","content":"Hi"}]}"#, wantsLimit: false) == nil)
+        #expect(fault(#"{"messages":[{"role":"user","content":"Hi"}]}"#, requiresMaxTokens: false) == nil)
         #expect(fault(#"{"messages":"#) == nil)
     }
 }

@@ -5,6 +5,8 @@ import Routing
 import Synchronization
 import Testing
 
+@testable import API
+
 private let alice = UserIdentity(
     subject: "9c8f", username: "alice@anl.gov", identityProvider: "idp-1", domain: "anl.gov", groups: ["g1"])
 

@@ -30,7 +30,9 @@ struct Harness {
         return settings
     }
 
-    func ask(_ method: StaticString, _ target: String, _ body: String = "") async -> Result<HTTPAnswer, TransportError> {
+    func ask(_ method: StaticString, _ target: String, _ body: String = "") async -> Result<
+        BufferedHTTPResponse, TransportError
+    > {
         let upstream = upstream
         return await client.run { context in
             do throws(TransportError) {
@@ -41,8 +43,10 @@ struct Harness {
         }
     }
 
-    func get(_ target: String) async throws -> HTTPAnswer { try await ask("GET", target).get() }
-    func post(_ target: String, _ body: String) async throws -> HTTPAnswer { try await ask("POST", target, body).get() }
+    func get(_ target: String) async throws -> BufferedHTTPResponse { try await ask("GET", target).get() }
+    func post(_ target: String, _ body: String) async throws -> BufferedHTTPResponse {
+        try await ask("POST", target, body).get()
+    }
 
     /// Sends a request and hands back the open connection without waiting for the answer.
     func begin(_ target: String, _ body: String, announcing length: Int? = nil) async throws -> OpenRequest {

@@ -46,7 +46,7 @@ struct TextTests {
 
     @Test("words need no escape")
     func words() {
-        #expect(MadeUpText.words.allSatisfy { $0.utf8.allSatisfy { (97...122).contains($0) } })
-        #expect(Set(MadeUpText.words).count == MadeUpText.words.count)
+        #expect(SyntheticText.words.allSatisfy { $0.utf8.allSatisfy { (97...122).contains($0) } })
+        #expect(Set(SyntheticText.words).count == SyntheticText.words.count)
     }
 }

@@ -1,4 +1,4 @@
-"""The stand-in for FIRST's function does what FIRST's does (FIRST.md 1.7, 2.2)."""
+"""The stand-in for FIRST's function does what FIRST's does."""
 
 import json
 import pathlib

@@ -71,7 +71,7 @@ def test_an_inference_server_that_is_silent(node, server, infer, misbehave, time
 
 
 def test_a_pause_is_not_an_end(node, server, infer):
-    """FIRST takes five seconds of silence for the end (FIRST.md 1.7); here it is the gate of the test."""
+    """FIRST takes five seconds of silence for the end; here it is the gate of the test."""
     worker = infer(timeouts={"firstByteSeconds": 0.5, "stallSeconds": 20})
     call, upstream = begin(node, server)
     call.socket.settimeout(1)

@@ -14,7 +14,7 @@ FUNCTIONS = pathlib.Path(__file__).resolve().parents[2] / "Sources/Globus/Functi
 # All tests run with this Python, and some with every other of `pythons` besides.
 PYTHON = os.environ.get("FUNCTION_PYTHON", sys.executable)
 
-# The first way is that of agents since 3.3.0, the second that of older ones (GLOBUS.md 2.2).
+# The first way is that of agents since 3.3.0, the second that of older ones.
 RUNNERS = {
     "one namespace": "names = {}\nexec(source, names)",
     "separate namespaces": "names = {}\nexec(source, {'__builtins__': __builtins__}, names)",

@@ -100,8 +100,10 @@ import Testing
     @Test func catalogsLeaveAPeerRoomForIdentities() {
         let settings = Settings()
         let now = Instant(nanoseconds: 1_000_000_000)
-        var standing = Standing(settings, now: now)
-        while standing.replyAllowance(.catalog, settings, now: now) >= 1000 { _ = standing.mayGet(1000, settings, now: now) }
+        var standing = PeerReputation(settings, now: now)
+        while standing.replyAllowance(.catalog, settings, now: now) >= 1000 {
+            _ = standing.admitReply(1000, settings, now: now)
+        }
         #expect(standing.replyAllowance(.state, settings, now: now) > 30_000)
     }
 

@@ -94,7 +94,7 @@ import Testing
             // What was begun before the first round is of the one before.
             #expect(begun <= 8 * Int(bench.machine.counters.ticks - before + 1))
         }
-        #expect(bench.machine.counters.exchangesPutOff > 0)
+        #expect(bench.machine.counters.exchangesDeferred > 0)
     }
 
     @Test func bytesOfOneOrigin() {

@@ -20,7 +20,7 @@ private func variant(_ classes: [String], _ path: DataPath?) -> Variant {
     Variant(id: "m", state: .running, backend: "openai", dataClasses: classes, path: path)
 }
 
-struct Journey: Sendable, CustomTestStringConvertible {
+struct AttemptPlan: Sendable, CustomTestStringConvertible {
     var classes: [String]
     var accepts: [String]
     var path: DataPath?
@@ -38,25 +38,25 @@ struct Journey: Sendable, CustomTestStringConvertible {
 }
 
 private let all = ["phi", "export-controlled", "cloud"]
-private let journeys: [Journey] = [
-    Journey([], [], .globusCloud, away: true, nil),
-    Journey([], [], nil, away: true, nil),
-    Journey(["phi"], all, .onSite, nil),
-    Journey(["phi"], [], .onSite, .classNotAccepted("phi")),
-    Journey(["phi"], all, .onSite, away: true, .path(.peer, ["phi"])),
-    Journey(["phi"], all, .globusCloud, .path(.globusCloud, ["phi"])),
-    Journey(["phi"], all, nil, .pathUnknown(["phi"])),
-    Journey(["phi"], all, .peer, .path(.peer, ["phi"])),
-    Journey(["export-controlled"], all, .onSite, away: true, nil),
-    Journey(["export-controlled"], all, .globusCloud, away: true, .path(.globusCloud, ["export-controlled"])),
-    Journey(["cloud"], all, .globusCloud, away: true, nil),
+private let journeys: [AttemptPlan] = [
+    AttemptPlan([], [], .globusCloud, away: true, nil),
+    AttemptPlan([], [], nil, away: true, nil),
+    AttemptPlan(["phi"], all, .onSite, nil),
+    AttemptPlan(["phi"], [], .onSite, .classNotAccepted("phi")),
+    AttemptPlan(["phi"], all, .onSite, away: true, .path(.peer, ["phi"])),
+    AttemptPlan(["phi"], all, .globusCloud, .path(.globusCloud, ["phi"])),
+    AttemptPlan(["phi"], all, nil, .pathUnknown(["phi"])),
+    AttemptPlan(["phi"], all, .peer, .path(.peer, ["phi"])),
+    AttemptPlan(["export-controlled"], all, .onSite, away: true, nil),
+    AttemptPlan(["export-controlled"], all, .globusCloud, away: true, .path(.globusCloud, ["export-controlled"])),
+    AttemptPlan(["cloud"], all, .globusCloud, away: true, nil),
     // Each label must be accepted, and allow the way.
-    Journey(["cloud", "phi"], ["cloud"], .onSite, .classNotAccepted("phi")),
-    Journey(["cloud", "phi"], all, .globusCloud, .path(.globusCloud, ["cloud", "phi"])),
-    Journey(["cloud", "phi"], all, .onSite, nil),
+    AttemptPlan(["cloud", "phi"], ["cloud"], .onSite, .classNotAccepted("phi")),
+    AttemptPlan(["cloud", "phi"], all, .globusCloud, .path(.globusCloud, ["cloud", "phi"])),
+    AttemptPlan(["cloud", "phi"], all, .onSite, nil),
 ]
 
-@Test(arguments: journeys) func dataGoesWhereItsClassesAllow(_ journey: Journey) throws {
+@Test(arguments: journeys) func dataGoesWhereItsClassesAllow(_ journey: AttemptPlan) throws {
     let model = variant(journey.accepts, journey.path)
     let demands = try policy.demands(of: user(), asked: journey.classes, nowSeconds: 1)
     #expect(demands.refusal(by: model, at: "gamma", isAway: journey.isAway) == journey.expected)

@@ -17,8 +17,8 @@ import Testing
         ] {
             #expect(try JSONDecoder().decode(StartOffer.self, from: JSONEncoder().encode(offer)) == offer)
         }
-        #expect(StartOffer(sites: [], seconds: 5).toldSeconds == 5)
-        #expect(StartOffer(sites: [], seconds: 5, isGuess: true).toldSeconds == nil)
+        #expect(StartOffer(sites: [], seconds: 5).knownSeconds == 5)
+        #expect(StartOffer(sites: [], seconds: 5, isGuess: true).knownSeconds == nil)
     }
 
     @Test(arguments: [

@@ -1,6 +1,6 @@
 """A stand-in for the function that FIRST registers, to test the node's FIRST callbacks.
 
-Ours, written from the observed protocol (FIRST.md 1.7, 2.1, 2.2), with its weaknesses: lines wait in a batch whose clock is only
+Ours, written from the observed protocol, with its weaknesses: lines wait in a batch whose clock is only
 looked at when the next line comes, nothing is sent twice, certificates are not verified. FIRST calls its server over https;
 here it is http, so that a test's server needs no certificate. Standard library only; it is run from its source.
 """

@@ -103,7 +103,7 @@ import Testing
         #expect(refusal(token, identity: identity(renewed), by: reader) == nil)
     }
 
-    @Test func certificatesEnd() throws {
+    @Test func certificatesExpireAt() throws {
         let token = try authority(own).sign(record(.identity(identity(own))))
         #expect(refusal(token, by: authority(certificate(1), wallSeconds: 2300)) == nil)
         #expect(refusal(token, by: authority(certificate(1), wallSeconds: 2301)) == .expired)

@@ -23,9 +23,9 @@ import Testing
 
     @Test func everySortOfTroubleIsDrawn() {
         var random = SeededGenerator(seed: 1)
-        var seen: Set<Trouble> = []
-        for _ in 0..<1000 { seen.insert(Trouble.drawn(&random)) }
-        #expect(seen.count == Trouble.allCases.count)
+        var seen: Set<ChaosFault> = []
+        for _ in 0..<1000 { seen.insert(ChaosFault.drawn(&random)) }
+        #expect(seen.count == ChaosFault.allCases.count)
     }
 
     @Test func groupsAreDrawnApart() {

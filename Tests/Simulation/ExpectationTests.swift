@@ -48,13 +48,13 @@ import Testing
         let scenario = Scenario.calm(3).expecting(.falseDeaths(atMost: 0, outside: nil, from: nil, to: nil))
         var world = World(scenario, seed: 1)
         world.run(progress: nil)
-        let known = world.sights[0, 1]
+        let known = world.observations[0, 1]
         world.judgeVerdict(0, 1, from: .alive, to: .unreachable, known)
         world.judgeVerdict(1, 1, from: .alive, to: .unreachable, known)
-        #expect(world.court.falseDeaths[0].count == 1)
+        #expect(world.tracker.falseDeaths[0].count == 1)
         world.stop(1, isSilent: false)
         world.judgeVerdict(0, 1, from: .alive, to: .unreachable, known)
-        #expect(world.court.falseDeaths[0].count == 1)
+        #expect(world.tracker.falseDeaths[0].count == 1)
     }
 
     @Test func bytesAreCounted() throws {

@@ -11,8 +11,8 @@ import Testing
         return world
     }
 
-    private func sight(_ generation: UInt64, _ state: NodeState, identity: UInt32 = 0, buried: UInt64 = 0) -> Sight {
-        var sight = Sight()
+    private func sight(_ generation: UInt64, _ state: NodeState, identity: UInt32 = 0, buried: UInt64 = 0) -> ObservedNode {
+        var sight = ObservedNode()
         sight.generation = generation
         sight.identity = identity
         sight.state = state
@@ -23,24 +23,24 @@ import Testing
     @Test func aCalmWorldIsSound() {
         let world = world()
         #expect(world.failure == nil)
-        #expect(world.court.convergence.holds)
+        #expect(world.tracker.convergence.holds)
     }
 
     @Test(arguments: [NodeState.alive, .suspect, .unreachable])
     func ghostsAreSeen(state: NodeState) {
         let world = world()
         let dead = sight(7, .dead, buried: 7)
-        #expect(world.checkSight(0, 1, dead, sight(7, state, buried: 7))?.kind == .ghost)
-        #expect(world.checkSight(0, 1, dead, sight(8, state, buried: 7)) == nil)
+        #expect(world.checkObservation(0, 1, dead, sight(7, state, buried: 7))?.kind == .ghost)
+        #expect(world.checkObservation(0, 1, dead, sight(8, state, buried: 7)) == nil)
         // Forgotten, and back.
-        var forgotten = Sight()
+        var forgotten = ObservedNode()
         forgotten.buried = 7
-        #expect(world.checkSight(0, 1, forgotten, sight(6, state))?.kind == .ghost)
+        #expect(world.checkObservation(0, 1, forgotten, sight(6, state))?.kind == .ghost)
     }
 
     @Test func theDeadAreBuriedWithTheirGeneration() {
         var shown = sight(7, .alive)
-        shown.take(Sighting(state: .dead, digest: DigestEntry(origin: 0, generation: 7)), at: 0)
+        shown.take(NodeSnapshot(state: .dead, digest: DigestEntry(origin: 0, generation: 7)), at: 0)
         #expect(shown.buried == 7)
         shown.take(nil, at: 0)
         #expect(shown.buried == 7 && shown.state == nil)
@@ -48,24 +48,24 @@ import Testing
 
     @Test func versionsThatWereNeverSignedAreSeen() {
         let world = world()
-        let known = world.sights[0, 1]
+        let known = world.observations[0, 1]
         var next = known
         next.catalog += 1
-        #expect(world.checkSight(0, 1, known, next)?.kind == .forged)
+        #expect(world.checkObservation(0, 1, known, next)?.kind == .forged)
         next = known
         next.generation += 1
-        #expect(world.checkSight(0, 1, known, next)?.kind == .forged)
+        #expect(world.checkObservation(0, 1, known, next)?.kind == .forged)
     }
 
     @Test func versionsThatGoBackAreSeen() {
         let world = world()
-        let known = world.sights[0, 1]
+        let known = world.observations[0, 1]
         var before = known
         before.identity = 0
-        #expect(world.checkSight(0, 1, known, before)?.kind == .wentBack)
+        #expect(world.checkObservation(0, 1, known, before)?.kind == .wentBack)
         before = sight(known.generation - 1, .alive)
-        #expect(world.checkSight(0, 1, known, before)?.kind == .wentBack)
-        #expect(world.checkSight(0, 1, known, known) == nil)
+        #expect(world.checkObservation(0, 1, known, before)?.kind == .wentBack)
+        #expect(world.checkObservation(0, 1, known, known) == nil)
     }
 
     @Test func recordsThatWereNeverSignedAreSeen() throws {
@@ -83,7 +83,7 @@ import Testing
 
     @Test func changesThatNobodyToldAreSeen() {
         var world = world()
-        for observer in 0..<3 { world.sights[observer, 2].catalog += 1 }
+        for observer in 0..<3 { world.observations[observer, 2].catalog += 1 }
         world.audit()
         #expect(world.failure?.kind == .untold)
     }
@@ -97,7 +97,7 @@ import Testing
         var settings = Settings()
         settings.bytesPerSecond = 4096
         settings.burstBytes = 65_536
-        var guards = Guards(settings, nodes: 1)
+        var guards = SendLimitChecker(settings, nodes: 1)
         func send(_ bytes: Int, at seconds: Double, pending: Int = 1) -> String? {
             guards.sent(
                 Message(.ping), bytes: bytes, by: 0, isRequest: true, pending: pending,
@@ -118,7 +118,7 @@ import Testing
         var settings = Settings()
         settings.deltaRecords = 2
         settings.deltaBytes = 1024
-        var guards = Guards(settings, nodes: 1)
+        var guards = SendLimitChecker(settings, nodes: 1)
         func send(_ count: Int, _ bytes: Int) -> String? {
             let item = DeltaItem(
                 origin: 1, kind: .load, version: Version(generation: 1, sequence: 1),

@@ -4,11 +4,11 @@ import Testing
 @testable import Simulation
 
 @Suite struct NetworkTests {
-    private func seconds(_ passage: Passage) -> Double? {
+    private func seconds(_ passage: DeliveryOutcome) -> Double? {
         if case .arrives(let after) = passage { VirtualTime.seconds(after) } else { nil }
     }
 
-    private func passages(_ model: NetworkModel, bytes: Int = 100, count: Int = 2000) -> [Passage] {
+    private func passages(_ model: NetworkModel, bytes: Int = 100, count: Int = 2000) -> [DeliveryOutcome] {
         var random = SeededGenerator(seed: 3)
         return (0..<count).map { _ in model.passage(bytes: bytes, pathSeconds: 0.02, &random) }
     }
@@ -75,22 +75,22 @@ import Testing
         let handshake = NetworkModel().handshake(pathSeconds: 0.02, &random)
         #expect(handshake == .arrives(afterNanoseconds: 80_000_000))
         var links = Links()
-        func use(_ now: UInt64, dialler: UInt32 = 1) -> Bool {
-            links.use(0, 1, dialler: dialler, listener: 1, now: now, keptFor: 60)
+        func use(_ now: UInt64, dialer: UInt32 = 1) -> Bool {
+            links.use(0, 1, dialer: dialer, listener: 1, now: now, keptFor: 60)
         }
         #expect(!use(0))
         #expect(use(60))
         #expect(!use(121))
-        #expect(!use(122, dialler: 2))
+        #expect(!use(122, dialer: 2))
         links.close(0, 1)
-        #expect(!use(123, dialler: 2))
+        #expect(!use(123, dialer: 2))
         // The way back is a connection of its own.
-        let wayBack = links.use(1, 0, dialler: 1, listener: 2, now: 123, keptFor: 60)
+        let wayBack = links.use(1, 0, dialer: 1, listener: 2, now: 123, keptFor: 60)
         #expect(!wayBack)
     }
 
     @Test func waysAreClosedAndOpened() {
-        var wiring = Wiring(nodes: 6)
+        var wiring = Connectivity(nodes: 6)
         wiring.split([[0, 1], [2, 3]])
         #expect(wiring.canAsk(0, 1) && !wiring.canAsk(0, 2) && !wiring.canAsk(3, 1))
         #expect(wiring.canAsk(0, 4) && wiring.canAsk(4, 2))

@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct StepTests {
     private func state(_ world: borrowing World, of node: Int, at observer: Int) -> NodeState? {
-        world.sights[observer, node].state
+        world.observations[observer, node].state
     }
 
     private func world(_ scenario: Scenario, seed: UInt64 = 1) -> World {
@@ -67,7 +67,7 @@ import Testing
         let running = world(slow)
         let roundTrip = running.nodes[0].life?.machine.node(running.nodes[1].id)?.roundTripSeconds ?? 0
         #expect(roundTrip > 0.1)
-        #expect(running.sights[0, 1].isAlive)
+        #expect(running.observations[0, 1].isAlive)
     }
 
     @Test func certificatesAreRenewedInTime() {

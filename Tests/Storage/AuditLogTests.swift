@@ -1,5 +1,6 @@
 import Base
 import FoundationEssentials
+import TestSupport
 import Testing
 import Trust
 
@@ -120,7 +121,7 @@ private func alter(_ folder: Folder, _ sql: String, file: String = AuditFile.nam
         ("DELETE FROM entries WHERE sequence = 6", 6, "missing"),
         ("DELETE FROM entries WHERE sequence > 7", 8, "cut"),
         ("DELETE FROM entries", 1, "cut"),
-        ("UPDATE chain SET hash = '" + String(repeating: "0", count: 64) + "'", 1, "begin"),
+        ("UPDATE chain SET hash = '" + String(repeating: "0", count: 64) + "'", 1, "genesis hash"),
     ] as [(String, UInt64, String)])
 func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) async throws {
     let folder = try Folder()
@@ -251,7 +252,7 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     await held.value
     await log.flush()
     let written = listener.entries.filter { $0.kind == "policy" }.count
-    let lost = listener.entries.filter { $0.kind == "audit" && $0.detail.contains("are lost") }
+    let lost = listener.entries.filter { $0.kind == "audit" && $0.detail.contains("were lost") }
         .compactMap { UInt64($0.detail.split(separator: " ")[0]) }.reduce(0, +)
     #expect(lost > 0)
     #expect(UInt64(written) + lost == UInt64(AuditLog.queueLimit * 3))

@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 import Trust
 
@@ -21,10 +22,10 @@ func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ told: AuditWitness, _ words:
     var kept: [AuditWitness] = []
     for sequence in 1...20_000 {
         kept.append(witness(UInt64(sequence)))
-        if kept.count > AuditWitness.keptOfNode { kept.remove(at: AuditWitness.leastMissed(kept)) }
+        if kept.count > AuditWitness.maxHeadsPerNode { kept.remove(at: AuditWitness.evictionIndex(kept)) }
     }
     let sequences = kept.map(\.head.sequence)
-    #expect(sequences.count == AuditWitness.keptOfNode)
+    #expect(sequences.count == AuditWitness.maxHeadsPerNode)
     #expect(sequences.first == 1 && sequences.last == 20_000)
     #expect(sequences.filter { $0 < 10_000 }.count > 8, "\(sequences)")
     #expect(sequences.filter { $0 > 19_900 }.count > 40, "\(sequences)")
@@ -32,10 +33,10 @@ func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ told: AuditWitness, _ words:
 
 @Test func manyHeadsOfOneEntryAreBounded() {
     let kept = (0..<10).map { witness(5, Character("\($0)")) }
-    #expect(AuditWitness.leastMissed(kept) == 1)
+    #expect(AuditWitness.evictionIndex(kept) == 1)
     // Two words on one entry are evidence: another goes first.
     let told = [witness(1), witness(2), witness(2, "f"), witness(3), witness(4), witness(5)]
-    #expect(told[AuditWitness.leastMissed(told)].head.sequence != 2)
+    #expect(told[AuditWitness.evictionIndex(told)].head.sequence != 2)
 }
 
 @Test func aDatabaseKeepsNoMoreThanItShould() throws {

@@ -35,7 +35,7 @@ private func refusal(_ actor: String, at: UInt64, _ detail: String = "expired") 
     }
     let last = counter.settle(now: .max)
     written += last.count
-    #expect(written <= 10 * 2 * (RefusalCounter.kindsToldApart + 1))
+    #expect(written <= 10 * 2 * (RefusalCounter.maxDistinctKeys + 1))
     #expect(last.contains { $0.actor == "others" && $0.count > 900 })
 }
 

@@ -1,26 +1,7 @@
 import FoundationEssentials
 import Storage
+import TestSupport
 import Testing
-
-/// A folder of one test, gone with it.
-final class Folder {
-    let path: String
-
-    init() throws {
-        path = FileManager.default.temporaryDirectory.path + "/storage-\(UInt64.random(in: 0 ... .max))"
-        try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
-    }
-
-    deinit { try? FileManager.default.removeItem(atPath: path) }
-
-    var file: String { path + "/keys.db" }
-
-    var names: [String] { ((try? FileManager.default.contentsOfDirectory(atPath: path)) ?? []).sorted() }
-
-    func mode(_ file: String) -> Int? {
-        (try? FileManager.default.attributesOfItem(atPath: file))?[.posixPermissions] as? Int
-    }
-}
 
 private let tables = ["CREATE TABLE fruit (name TEXT PRIMARY KEY, weight INTEGER, peel BLOB)"]
 

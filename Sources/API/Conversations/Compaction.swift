@@ -1,29 +1,30 @@
 import Base
 import FoundationEssentials
-import Globus
+import Gossip
+import Host
 import Routing
 import Transport
 
 extension NodeAPI {
-    /// `POST /v1/responses/compact`: has the model sum a conversation up.
+    /// `POST /v1/responses/compact`: asks the model to summarize a conversation.
     @inline(never)
     func compact(_ call: Call) async throws(APIError) {
         try await infer(call, .responses) { (draft, body) throws(APIError) in
-            let request = try await self.wholeRequest(call, &draft, body)
+            let request = try await self.expandedRequest(call, &draft, body)
             let items = InputItems.of(request["input"], name: "\(call.requestID.suffix(32))_")
             guard !items.isEmpty else {
                 throw APIError(
                     400, code: "missing_required_parameter", parameter: "input",
-                    "`input` is missing: a text or a list of items")
+                    "`input` is missing: expected a string or a list of items")
             }
             draft.body = Compaction.summaryRequest(request, items).json
-            draft.rewriters.append(Compaction(of: items, at: Self.nowSeconds))
+            draft.rewriters.append(Compaction(of: items, at: wallSeconds()))
         }
     }
 }
 
-/// Makes the response with a summary into a compaction (platform.openai.com/docs/api-reference/responses/compact).
-final class Compaction: AnswerRewriter {
+/// Converts a response that holds a summary into a compaction (platform.openai.com/docs/api-reference/responses/compact).
+final class Compaction: ResponseRewriter {
     private let items: [WireValue]
     private let createdAt: UInt64
 
@@ -35,7 +36,7 @@ final class Compaction: AnswerRewriter {
         self.createdAt = createdAt
     }
 
-    private static let question = """
+    private static let summaryPrompt = """
         Summarize this conversation, so that it can be continued from your summary alone. Keep what was asked for, what was decided and \
         why, what has been done, what is still to do, and every name, number and path that will be needed. Answer with the summary only.
         """
@@ -44,7 +45,7 @@ final class Compaction: AnswerRewriter {
     static func summaryRequest(_ request: WireValue, _ items: [WireValue]) -> WireValue {
         var pairs = [
             WirePair("model", request["model"] ?? .null),
-            WirePair("input", .list(items + InputItems.of(.string(question), name: "question"))),
+            WirePair("input", .list(items + InputItems.of(.string(summaryPrompt), name: "question"))),
         ]
         if let instructions = request["instructions"], !instructions.isNull {
             pairs.append(WirePair("instructions", instructions))
@@ -64,7 +65,7 @@ final class Compaction: AnswerRewriter {
         }
         let summary = parts.compactMap { $0["text"]?.text }.joined()
         let id = (response["id"]?.text ?? "").replacing("resp_", with: "")
-        // Without a summary nothing is left out.
+        // Without a summary, return the conversation unchanged.
         let output =
             summary.isEmpty
             ? items
@@ -82,20 +83,21 @@ final class Compaction: AnswerRewriter {
 
     // MARK: The summary in later requests
 
-    /// Tells summaries of nodes from what other providers made, which only they can read. Nothing is secret here: the summary is the client's.
-    private static let mark = "meshnode-summary:"
+    /// Distinguishes MeshNode's summaries from other providers' opaque ones. Nothing is encrypted, since the summary belongs to the client.
+    private static let summaryPrefix = "meshnode-summary:"
 
-    private static func pack(_ summary: String) -> String { mark + Data(summary.utf8).base64EncodedString() }
+    private static func pack(_ summary: String) -> String { summaryPrefix + Data(summary.utf8).base64EncodedString() }
 
-    /// The text that its summary became; nil: no node made it.
+    /// The summary in a compaction item; nil if no node created it.
     private static func unpack(_ item: WireValue) -> String? {
-        guard item["type"]?.text == "compaction", let content = item["encrypted_content"]?.text, content.hasPrefix(mark),
-            let data = Data(base64Encoded: String(content.dropFirst(mark.count)))
+        guard item["type"]?.text == "compaction", let content = item["encrypted_content"]?.text,
+            content.hasPrefix(summaryPrefix),
+            let data = Data(base64Encoded: String(content.dropFirst(summaryPrefix.count)))
         else { return nil }
         return String(decoding: data, as: UTF8.self)
     }
 
-    /// A request of the Responses API with the summaries in its input as messages, which every server reads.
+    /// Replaces the summaries in a Responses API request with plain messages, which every server understands.
     static func unpacked(_ request: WireValue) -> WireValue {
         guard let items = request["input"]?.items, items.contains(where: { $0["type"]?.text == "compaction" }) else {
             return request

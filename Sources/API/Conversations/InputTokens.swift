@@ -1,21 +1,20 @@
 import Base
-import Globus
 import Routing
 import Transport
 
 extension NodeAPI {
-    /// `POST /v1/responses/input_tokens`: counted as Anthropic's API has it, which every node knows.
+    /// `POST /v1/responses/input_tokens`: counts tokens through Anthropic's API, which every node supports.
     @inline(never)
     func countInputTokens(_ call: Call) async throws(APIError) {
         try await infer(call, .countTokens) { (draft, body) throws(APIError) in
-            let request = try await self.wholeRequest(call, &draft, body)
+            let request = try await self.expandedRequest(call, &draft, body)
             draft.body = try InputTokens.messagesRequest(request).json
             draft.rewriters.append(InputTokens())
         }
     }
 
-    /// A request of the Responses API with what it continues.
-    func wholeRequest(
+    /// Parses a Responses API request and inlines the conversation that it continues.
+    func expandedRequest(
         _ call: Call, _ draft: inout InferenceDraft, _ body: UnsafeRawBufferPointer
     ) async throws(APIError) -> WireValue {
         let request = Compaction.unpacked(try parse(body))
@@ -26,8 +25,8 @@ extension NodeAPI {
     }
 }
 
-/// Makes a count of Anthropic's API one of OpenAI's.
-final class InputTokens: AnswerRewriter {
+/// Converts a token count from Anthropic's format to OpenAI's.
+final class InputTokens: ResponseRewriter {
     func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
@@ -35,22 +34,23 @@ final class InputTokens: AnswerRewriter {
         return Array(#"{"object":"response.input_tokens","input_tokens":\#(tokens)}"#.utf8)
     }
 
-    /// A request of the Responses API as one of Anthropic's Messages API that has about the same prompt.
+    /// Converts a Responses API request to an Anthropic Messages request with roughly the same prompt.
     ///
-    /// - Throws: there is nothing to count.
+    /// - Throws: if there is nothing to count.
     static func messagesRequest(_ request: WireValue) throws(APIError) -> WireValue {
         var turns: [(role: String, blocks: [WireValue])] = []
         for item in InputItems.of(request["input"], name: "") {
             let (role, blocks) = turn(item)
             guard !blocks.isEmpty else { continue }
-            // Results must stand together behind the calls.
+            // Tool results must be grouped after their calls.
             if turns.last?.role == role { turns[turns.count - 1].blocks += blocks } else { turns.append((role, blocks)) }
         }
         var instructions = request["instructions"]?.text ?? ""
         if turns.isEmpty, !instructions.isEmpty { (turns, instructions) = ([("user", [text(instructions)])], "") }
         guard !turns.isEmpty else {
             throw APIError(
-                400, code: "missing_required_parameter", parameter: "input", "`input` is missing: a text or a list of items")
+                400, code: "missing_required_parameter", parameter: "input",
+                "`input` is missing: expected a string or a list of items")
         }
         var pairs = [WirePair("model", request["model"] ?? .null)]
         if !instructions.isEmpty { pairs.append(WirePair("system", .string(instructions))) }
@@ -96,9 +96,9 @@ final class InputTokens: AnswerRewriter {
                     ])
                 ]
             )
-        // Chat templates leave out what a model thought in earlier turns.
+        // Chat templates omit the reasoning of earlier turns.
         case "reasoning": return ("assistant", [])
-        // About as long as what its model reads.
+        // The item's JSON is about as long as what the model would see.
         default: return ("user", [text(String(decoding: item.json, as: UTF8.self))])
         }
     }

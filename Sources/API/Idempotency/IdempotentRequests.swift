@@ -1,34 +1,35 @@
 import Base
+import CLinux
 import Routing
 import Synchronization
-public import Transport
+import Transport
 import Trust
 
-/// Requests with an `Idempotency-Key`: each is run once, and its answer given to all who send it again to this node.
+/// Requests with an `Idempotency-Key`. Each runs once, and its response is replayed to retries that reach this node.
 ///
-/// The request does not depend on any one client: its first client reads the response as later ones do. Nothing is written to disk.
-public final class IdempotentRequests: Sendable {
-    /// What makes two requests the same, but for the body.
-    struct Name: Hashable, Sendable {
+/// The request does not depend on any one client: the first client reads the response as later ones do. Nothing is written to disk.
+package final class IdempotentRequests: Sendable {
+    /// Identifies a request, apart from its body.
+    package struct Name: Hashable, Sendable {
         /// The caller's subject.
-        var caller: String
-        /// The id of the API key that the caller came with: another may be good for less.
+        package var caller: String
+        /// The ID of the caller's API key. Another key may have fewer rights.
         var apiKey: String?
-        var path: String
-        var key: String
+        package var path: String
+        package var key: String
     }
 
     private struct Entry {
         let name: Name
         let username: String
         let body: SHA256Digest
-        let answer: SharedAnswer
-        /// When its answer was whole, monotonic nanoseconds; nil: it is under way.
+        let answer: SharedResponse
+        /// When the response completed, in monotonic nanoseconds; nil while in flight.
         var endedAt: UInt64?
     }
 
     private struct Caller {
-        /// What the caller's answers may take up, those under way among them.
+        /// The memory budget for the caller's responses, including those in flight.
         let budget: BodyBudget
         /// The oldest first.
         var entries: [Entry] = []
@@ -39,54 +40,54 @@ public final class IdempotentRequests: Sendable {
         var isSweeping = false
     }
 
-    /// What is to be done with a request.
-    enum Claim {
-        /// It is the first: it is to be run.
-        case first(SharedAnswer, reader: Int)
-        /// Its answer is there, or on its way.
-        case again(SharedAnswer, reader: Int)
-        /// Its key was used for another one.
+    /// How to handle a request.
+    package enum Claim {
+        /// The key is new: run the request.
+        case first(SharedResponse, reader: Int)
+        /// The response is cached or in flight.
+        case again(SharedResponse, reader: Int)
+        /// The key was used with a different body.
         case otherBody
-        /// There is no room to remember it: it is run as if it had no key.
+        /// The cache has no room: run the request as if it had no key.
         case full
     }
 
-    let settings: IdempotencySettings
-    /// One for each event loop, in the order of their numbers.
-    let workers: [Worker]
+    package let settings: IdempotencySettings
+    /// One per event loop, in index order.
+    package let workers: [Worker]
     let bodies: BodyBudget
     private let answers: BodyBudget
     private let state = Locked(State())
-    /// Requests that were given the answer of another.
-    let replayed = Atomic<Int>(0)
+    /// The number of requests served with a replayed response.
+    package let replayed = Atomic<Int>(0)
 
     /// - Parameter bodies: the memory that all held request bodies share.
-    public init(_ settings: IdempotencySettings, workers: [Worker], bodies: BodyBudget) {
+    package init(_ settings: IdempotencySettings, workers: [Worker], bodies: BodyBudget) {
         self.settings = settings
         self.workers = workers
         self.bodies = bodies
         answers = BodyBudget(bytes: settings.keptBytes)
     }
 
-    /// What all answers take up just now.
-    var heldBytes: Int { answers.inUse }
+    /// The memory currently used by all responses.
+    package var heldBytes: Int { answers.inUse }
 
     private var keptNanoseconds: UInt64 { UInt64(settings.keptSeconds) * 1_000_000_000 }
 
-    private func isOver(_ entry: Entry, _ now: UInt64) -> Bool {
+    private func isExpired(_ entry: Entry, _ now: UInt64) -> Bool {
         entry.endedAt.map { now > $0 && now - $0 > keptNanoseconds } ?? false
     }
 
     /// - Parameters:
-    ///   - username: by which an operator may have it forgotten.
-    ///   - body: the digest of the request's.
+    ///   - username: lets an operator purge the entry by user.
+    ///   - body: the digest of the request body.
     ///   - now: monotonic nanoseconds.
-    func claim(_ name: Name, username: String, body: SHA256Digest, now: UInt64) -> Claim {
+    package func claim(_ name: Name, username: String, body: SHA256Digest, now: UInt64) -> Claim {
         state.withLock { state in
             var caller =
                 state.callers.removeValue(forKey: name.caller) ?? Caller(budget: BodyBudget(bytes: settings.bytesPerUser))
             defer { if !caller.entries.isEmpty { state.callers[name.caller] = caller } }
-            caller.entries.removeAll { isOver($0, now) }
+            caller.entries.removeAll { isExpired($0, now) }
             if let known = caller.entries.first(where: { $0.name == name }) {
                 guard known.body == body else { return .otherBody }
                 guard let reader = known.answer.join() else { return .full }
@@ -96,14 +97,14 @@ public final class IdempotentRequests: Sendable {
                 guard let oldest = caller.entries.firstIndex(where: { $0.endedAt != nil }) else { return .full }
                 caller.entries.remove(at: oldest)
             }
-            let answer = SharedAnswer(own: caller.budget, total: answers)
+            let answer = SharedResponse(own: caller.budget, total: answers)
             guard let reader = answer.join() else { return .full }
             caller.entries.append(Entry(name: name, username: username, body: body, answer: answer))
             return .first(answer, reader: reader)
         }
     }
 
-    /// Has older answers of the same caller make room for more of one that is under way.
+    /// Evicts the caller's oldest responses to make room for more of an in-flight one.
     func makeRoom(_ name: Name, _ bytes: Int) {
         guard bytes > 0 else { return }
         state.withLock { state in
@@ -116,10 +117,10 @@ public final class IdempotentRequests: Sendable {
         }
     }
 
-    /// The answer is whole, and a retry is to have it.
+    /// Marks a response as complete and available to retries.
     ///
-    /// - Returns: true where the caller is to see to it that `sweep` is called from now on, until it returns false.
-    func keep(_ name: Name, _ answer: SharedAnswer, now: UInt64) -> Bool {
+    /// - Returns: true if the caller must now call `sweep` periodically until it returns false.
+    package func keep(_ name: Name, _ answer: SharedResponse, now: UInt64) -> Bool {
         state.withLock { state in
             guard let index = state.callers[name.caller]?.entries.firstIndex(where: { $0.answer === answer }) else {
                 return false
@@ -130,8 +131,8 @@ public final class IdempotentRequests: Sendable {
         }
     }
 
-    /// The next request of that name runs anew.
-    func forget(_ name: Name, _ answer: SharedAnswer) {
+    /// Drops the entry, so that the next request with this key runs again.
+    func forget(_ name: Name, _ answer: SharedResponse) {
         remove {
             $0.answer === answer
         } from: {
@@ -139,12 +140,12 @@ public final class IdempotentRequests: Sendable {
         }
     }
 
-    /// Lets go of what was kept for long enough.
+    /// Removes expired responses.
     ///
-    /// - Returns: whether there is anything left that will be over.
+    /// - Returns: whether any remain that will expire later.
     func sweep(now: UInt64) -> Bool {
         _ = remove {
-            self.isOver($0, now)
+            self.isExpired($0, now)
         } from: { _ in
             true
         }
@@ -155,12 +156,12 @@ public final class IdempotentRequests: Sendable {
     }
 
     @discardableResult
-    private func remove(_ isMeant: (Entry) -> Bool, from isTheirs: (String) -> Bool) -> Int {
+    private func remove(_ matches: (Entry) -> Bool, from includesCaller: (String) -> Bool) -> Int {
         state.withLock { state in
             var count = 0
-            for caller in state.callers.keys.filter(isTheirs) {
+            for caller in state.callers.keys.filter(includesCaller) {
                 let before = state.callers[caller]?.entries.count ?? 0
-                state.callers[caller]?.entries.removeAll(where: isMeant)
+                state.callers[caller]?.entries.removeAll(where: matches)
                 count += before - (state.callers[caller]?.entries.count ?? 0)
                 if state.callers[caller]?.entries.isEmpty == true { state.callers[caller] = nil }
             }
@@ -170,13 +171,125 @@ public final class IdempotentRequests: Sendable {
 }
 
 extension IdempotentRequests: PersonalStore {
-    public var holds: String { "answersForRetries" }
+    package var holds: String { "answersForRetries" }
 
-    public func purge(user: String) async throws -> Int {
+    package func purge(user: String) async throws -> Int {
         remove {
             $0.name.caller == user || $0.username == user
         } from: { _ in
             true
         }
     }
+}
+
+extension IdempotentRequests {
+    /// The single execution of a request that its clients share.
+    package struct Run: Sendable {
+        package let name: Name
+        let answer: SharedResponse
+    }
+
+    /// Runs a request on the worker of its first client. It is cancelled when no client waits for the response any more.
+    ///
+    /// - Parameter answer: runs the request and writes the response to the sink.
+    /// - Returns: false if the request does not fit into the memory for held requests.
+    package func start(
+        _ run: Run, _ text: consuming RequestText, on worker: Int,
+        _ answer: @escaping @Sendable (RequestBytes, SharedSink, RequestCancellation, WorkerContext) async -> Void
+    ) -> Bool {
+        let size = text.count
+        guard bodies.take(size) else { return false }
+        let text = Held(text)
+        workers[worker].spawn { context in
+            await self.execute(run, text, context, answer)
+            self.bodies.give(size)
+        }
+        return true
+    }
+
+    /// Moves a request into the task that runs it.
+    private final class Held: Sendable {
+        private let text: Locked<RequestText?>
+        init(_ text: consuming RequestText) { self.text = Locked(text) }
+        func take() -> RequestText? { text.withLock { $0.take() } }
+    }
+
+    /// Interval between checks that a client is still waiting.
+    private static let pollNanoseconds: UInt64 = 1_000_000_000
+    /// Interval between sweeps for expired responses. An expired response is never served, swept or not.
+    private static let sweepNanoseconds: UInt64 = 10_000_000_000
+
+    /// Runs a request, then caches or drops its response.
+    private func execute(
+        _ run: Run, _ text: Held, _ context: WorkerContext,
+        _ respond: @Sendable (RequestBytes, SharedSink, RequestCancellation, WorkerContext) async -> Void
+    ) async {
+        let answer = run.answer
+        let cancellation = RequestCancellation(loop: context.loop)
+        let sink = SharedSink(self, run, cancellation)
+        let graceNanoseconds = UInt64(settings.patienceSeconds) * 1_000_000_000
+        let ticker = Ticker(loop: context.loop, every: Self.pollNanoseconds) {
+            guard answer.isLeft(for: graceNanoseconds, now: context.loop.now) else { return true }
+            cancellation.receiverLeft()
+            return false
+        }
+        if let text = text.take(), let client = try? RequestBytes(text) {
+            await respond(client, sink, cancellation, context)
+        }
+        ticker.stop()
+        if !sink.isWhole || !answer.settle(where: Self.isCacheable) {
+            forget(run.name, answer)
+        } else if keep(run.name, answer, now: context.loop.now) {
+            workers[context.index].spawn { await self.sweepUntilEmpty($0) }
+        }
+        answer.end(isWhole: sink.isWhole)
+    }
+
+    private func sweepUntilEmpty(_ context: WorkerContext) async {
+        let alarm = Alarm(loop: context.loop)
+        repeat { await alarm.sleep(nanoseconds: Self.sweepNanoseconds) } while sweep(now: context.loop.now)
+    }
+
+    func begin(_ head: SharedResponse.Head, _ run: Run) {
+        makeRoom(run.name, run.answer.wanted(for: head.size))
+        run.answer.begin(head)
+    }
+
+    /// - Returns: as `SharedResponse.offer`.
+    func offer(_ piece: UnsafeRawBufferPointer, _ run: Run) -> Bool {
+        makeRoom(run.name, run.answer.wanted(for: piece.count))
+        let hasRoom = run.answer.offer(piece)
+        if run.answer.isTooLong { forget(run.name, run.answer) }
+        return hasRoom
+    }
+
+    /// Whether to replay the response to a retry. Errors are not cached: they are cheap to repeat and may have cleared.
+    static func isCacheable(_ head: SharedResponse.Head, _ body: [UInt8]) -> Bool {
+        guard (200..<300).contains(head.status) else { return false }
+        return !(head.isEventStream && containsErrorEvent(body))
+    }
+
+    /// Whether the stream contains an error event. Text inside an event's JSON cannot match, because its quotes are escaped.
+    static func containsErrorEvent(_ events: [UInt8]) -> Bool {
+        let marks: [StaticString] = ["data: {\"error\":", "event: error\n", "event: response.failed\n"]
+        return events.withUnsafeBytes { events in
+            marks.contains { memmem(events.baseAddress, events.count, $0.utf8Start, $0.utf8CodeUnitCount) != nil }
+        }
+    }
+}
+
+/// Limits on the responses cached for retries. The cache is in memory only.
+package struct IdempotencySettings: Sendable, Equatable {
+    /// How long a response is cached after it completes; 0 ignores `Idempotency-Key`.
+    package var keptSeconds = 600
+    /// How long a request keeps running with no client waiting. Disconnected clients usually return within seconds.
+    package var patienceSeconds = 30
+    /// Maximum total size of cached responses.
+    package var keptBytes = 134_217_728
+    /// Maximum size of one user's responses; the oldest are evicted. A larger response is not cached.
+    package var bytesPerUser = 8_388_608
+    /// Maximum number of responses per user, including those in flight.
+    package var countPerUser = 100
+
+    package init() {}
 }

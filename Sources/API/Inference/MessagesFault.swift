@@ -1,25 +1,26 @@
 import Base
+import Routing
 import Transport
 
-/// Something that a request of Anthropic's Messages API must have and has not.
+/// A missing or malformed required field in a request to Anthropic's Messages API.
 ///
-/// It is told here, as llama.cpp answers 500 to a request without messages, which would count against its site. All else is for the
-/// servers to judge.
-struct MessagesFault: Error {
-    /// As Anthropic names it: `messages.0.content`.
-    var place: String
-    var reason: String
+/// The node checks these itself because llama.cpp returns 500 for a request without messages, which would count against its site. All other
+/// validation is left to the servers.
+package struct MessagesFault: Error {
+    /// The field's path in Anthropic's notation: `messages.0.content`.
+    package var place: String
+    package var reason: String
 
     /// - Parameters:
-    ///   - body: one that is not JSON has no fault here: the scan tells where it breaks off.
-    ///   - wantsLimit: `max_tokens` must be there.
-    static func check(_ body: UnsafeRawBufferPointer, wantsLimit: Bool) throws(MessagesFault) {
+    ///   - body: invalid JSON passes here; the body scan reports it with its offset.
+    ///   - requiresMaxTokens: whether `max_tokens` is required.
+    package static func check(_ body: UnsafeRawBufferPointer, requiresMaxTokens: Bool) throws(MessagesFault) {
         guard let members = Members(body, 0..<body.count) else { return }
         let messages = try members.required(.messages, "")
         guard messages.kind == .array else { throw MessagesFault(place: "messages", reason: "it must be a list") }
         let list = elements(body, messages.value)
         guard !list.isEmpty else { throw MessagesFault(place: "messages", reason: "at least one message is required") }
-        if wantsLimit { _ = try members.required(.maxTokens, "") }
+        if requiresMaxTokens { _ = try members.required(.maxTokens, "") }
         for (index, message) in list.enumerated() {
             let members = try object(body, message, "messages.\(index)")
             guard try members.required(.role, "messages.\(index).").kind == .string else {
@@ -29,7 +30,7 @@ struct MessagesFault: Error {
         }
     }
 
-    /// - Parameter isResult: it is a tool's, in which there are no others.
+    /// - Parameter isResult: whether this is the content of a tool result, which cannot contain further results.
     private static func check(
         _ body: UnsafeRawBufferPointer, _ content: Member, _ place: String, isResult: Bool = false
     ) throws(MessagesFault) {
@@ -61,7 +62,7 @@ struct MessagesFault: Error {
 
     private static func elements(_ body: UnsafeRawBufferPointer, _ array: Range<Int>) -> [Member] {
         var found: [Member] = []
-        // It was found valid with all around it.
+        // Cannot fail: the enclosing JSON has been validated.
         try? JSONScanner.array(body, in: array) { (value, kind) throws(JSONSyntaxError) in found.append((kind, value)) }
         return found
     }
@@ -69,7 +70,7 @@ struct MessagesFault: Error {
 
 private typealias Member = (kind: JSONKind, value: Range<Int>)
 
-/// The members of an object that are looked at here; null counts as absent.
+/// The object members that are checked here; null counts as absent.
 private struct Members: JSONFieldVisitor {
     enum Name: String {
         case messages, role, content, type, text
@@ -79,7 +80,7 @@ private struct Members: JSONFieldVisitor {
     private let bytes: UnsafeRawBufferPointer
     private var found: [Name: Member] = [:]
 
-    /// nil where it is no JSON.
+    /// Returns nil for invalid JSON.
     init?(_ bytes: UnsafeRawBufferPointer, _ range: Range<Int>) {
         self.bytes = bytes
         guard (try? JSONScanner.object(bytes, in: range, visitor: &self)) != nil else { return nil }
@@ -87,7 +88,7 @@ private struct Members: JSONFieldVisitor {
 
     subscript(_ name: Name) -> Member? { found[name] }
 
-    /// - Parameter place: of the object, with a dot behind it.
+    /// - Parameter place: the object's path, with a trailing dot.
     func required(_ name: Name, _ place: String) throws(MessagesFault) -> Member {
         guard let member = found[name] else { throw MessagesFault(place: place + name.rawValue, reason: "Field required") }
         return member
@@ -96,5 +97,14 @@ private struct Members: JSONFieldVisitor {
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard kind != .null, key.count <= 10, let name = Name(rawValue: JSONScanner.text(bytes, in: key)) else { return }
         found[name] = (kind, value)
+    }
+}
+
+extension NodeAPI {
+    /// Rejects a body that is not a valid Anthropic Messages request.
+    package func check(messages body: UnsafeRawBufferPointer, _ route: InferenceRoute) throws(APIError) {
+        do throws(MessagesFault) { try MessagesFault.check(body, requiresMaxTokens: route == .messages) } catch {
+            throw APIError(400, code: "invalid_request", parameter: error.place, "\(error.place): \(error.reason)")
+        }
     }
 }

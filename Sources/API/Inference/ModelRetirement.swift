@@ -3,14 +3,14 @@ import Gossip
 import Routing
 import Transport
 
-/// Models with an end date: what callers see before it, and who answers afterwards.
+/// Model retirement: what callers see before the date, and which model serves them afterwards.
 extension NodeAPI {
-    /// Successors that are followed. Sites may name each other's models in a circle.
+    /// Maximum length of a successor chain. Sites may name each other's models in a cycle.
     private static let successorsLimit = 8
 
-    /// Finds the model that answers for a retired one.
+    /// Finds the model that replaces a retired one.
     ///
-    /// - Parameter site: the site that the name was pinned to; its own date and successor count then.
+    /// - Parameter site: the site that the name was pinned to, if any; its own date and successor then apply.
     /// - Returns: nil if no such model was retired.
     func successor(of name: String, at site: String?) throws(APIError) -> (routes: ModelRoutes, of: Retirement)? {
         let view = router.view
@@ -19,7 +19,7 @@ extension NodeAPI {
         }
         guard let first = retirement(of: name) else { return nil }
         var last = first
-        var story = "the model \(name) was retired\(site.map { " at \($0)" } ?? "") on \(first.day)"
+        var explanation = "the model \(name) was retired\(site.map { " at \($0)" } ?? "") on \(first.day)"
         var seen = [name]
         while let next = last.successor, !seen.contains(next), seen.count <= Self.successorsLimit {
             if let routes = view.routes[next],
@@ -28,24 +28,24 @@ extension NodeAPI {
                 return (routes, first)
             }
             guard let ended = retirement(of: next) else {
-                story += "; its successor \(next) is not offered\(site == nil ? "" : " there")"
+                explanation += "; its successor \(next) is not offered\(site == nil ? "" : " there")"
                 break
             }
-            story += "; its successor \(next) was retired on \(ended.day)"
+            explanation += "; its successor \(next) was retired on \(ended.day)"
             seen.append(next)
             last = ended
         }
-        guard !control.awaitsOthers, !control.awaitsFirstView else { return nil }
-        throw APIError(404, code: "model_retired", parameter: "model", "\(story). GET /v1/models lists all")
+        guard !readiness.awaitsOthers, !readiness.awaitsFirstView else { return nil }
+        throw APIError(404, code: "model_retired", parameter: "model", "\(explanation). GET /v1/models lists all")
     }
 
-    /// The model that answers to a name today.
-    func currentRoutes(of name: String) -> ModelRoutes? {
+    /// The model that a name currently resolves to.
+    package func currentRoutes(of name: String) -> ModelRoutes? {
         routes(of: name) ?? (try? successor(of: router.policies.aliases[name] ?? name, at: nil))?.routes
     }
 
-    /// The end of a model for this caller: nil while one of the sites that the caller may use has set none.
-    func retirement(of routes: ModelRoutes, for needs: RequestNeeds) -> Retirement? {
+    /// The model's retirement for this caller; nil if any site that the caller may use has not set one.
+    package func retirement(of routes: ModelRoutes, for needs: RequestNeeds) -> Retirement? {
         usableOffers(routes.candidates, for: needs).retirement
     }
 
@@ -67,8 +67,8 @@ extension NodeAPI {
 }
 
 extension [Candidate] {
-    /// The last date, with the successor that was named last; nil unless each has a date.
-    var retirement: Retirement? {
+    /// The latest date, with the last named successor; nil unless every candidate has a date.
+    package var retirement: Retirement? {
         let dates = compactMap(\.variant.retirement).sorted { ($0.at, $0.successor ?? "") < ($1.at, $1.successor ?? "") }
         guard dates.count == count, let last = dates.last else { return nil }
         return Retirement(at: last.at, successor: dates.compactMap(\.successor).last)
@@ -80,7 +80,7 @@ extension Retirement {
     var day: String { String(Timestamp.text(seconds: at).prefix(10)) }
 
     /// RFC 9745, RFC 8594 and RFC 5829.
-    func write(to sink: any ResponseSink) {
+    package func write(to sink: any ResponseSink) {
         sink.field("Deprecation", "@\(at)")
         sink.field("Sunset", Timestamp.httpDate(seconds: at))
         guard let successor else { return }
@@ -94,7 +94,7 @@ extension Retirement {
 }
 
 extension JSONWriter {
-    mutating func fields(of retirement: Retirement?) {
+    package mutating func fields(of retirement: Retirement?) {
         field("retires", retirement?.day)
         field("successor", retirement?.successor)
     }

@@ -3,7 +3,7 @@ import Routing
 import Transport
 
 extension NodeAPI {
-    /// Runs a request whose path names the model, as Azure's do: the path counts, whatever the body says.
+    /// Runs a request whose path names the model, as Azure's do. The path overrides the body.
     @inline(never)
     func infer(_ call: Call, _ route: InferenceRoute, by model: String) async throws(APIError) {
         try await infer(call, route) { (draft, body) throws(APIError) in
@@ -20,7 +20,7 @@ extension NodeAPI {
 
 /// Puts the name of a model into the body of a request.
 enum NamedModel {
-    /// - Throws: it is no JSON object.
+    /// - Throws: if the body is not a JSON object.
     static func inObject(_ body: UnsafeRawBufferPointer, _ model: String) throws(JSONSyntaxError) -> [UInt8] {
         var found = Member(bytes: body)
         try JSONScanner.object(body, visitor: &found)
@@ -37,12 +37,12 @@ enum NamedModel {
 
         mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
             isAlone = false
-            // Should it stand twice, the body is refused for that later.
+            // A duplicate key is rejected later.
             if bytes[key].elementsEqual("model".utf8) { self.value = value }
         }
     }
 
-    /// - Throws: it is no form.
+    /// - Throws: if the body is not a multipart form.
     static func inForm(
         _ body: UnsafeRawBufferPointer, _ model: String, contentTypes: [String]
     ) throws(JSONSyntaxError) -> [UInt8] {
@@ -50,7 +50,7 @@ enum NamedModel {
         if let value = scan.model { return body[..<value.lowerBound] + Array(model.utf8) + body[value.upperBound...] }
         let boundary = Array("--\(InferenceBody.boundary(of: contentTypes[0]) ?? "")".utf8)
         let part = Array("\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\n\(model)\r\n".utf8)
-        // Before the first part, behind text that means nothing.
+        // Insert before the first part, after any preamble.
         let start = body.firstRange(of: boundary)?.lowerBound ?? 0
         return body[..<start] + boundary + part + body[start...]
     }

@@ -1,4 +1,4 @@
-/// Writes JSON (RFC 8259) piece by piece; commas set themselves.
+/// Writes JSON (RFC 8259) incrementally and inserts commas automatically.
 public struct JSONWriter {
     public private(set) var text = ""
     private var needsComma = false
@@ -43,7 +43,7 @@ public struct JSONWriter {
         text += number.map { String($0) } ?? "null"
     }
 
-    /// Rounded to microunits: no more digits than anyone reads. What is not finite is unknown.
+    /// Writes a number rounded to six decimals. Non-finite values become `null`.
     public mutating func value(_ number: Double?) {
         next()
         text += number.map(Self.number) ?? "null"
@@ -60,7 +60,7 @@ public struct JSONWriter {
         text += truth.map { $0 ? "true" : "false" } ?? "null"
     }
 
-    /// - Parameter json: a value as it is to stand there.
+    /// - Parameter json: an encoded value, written verbatim.
     public mutating func value(json: String) {
         next()
         text += json

@@ -1,20 +1,20 @@
-/// Why text from a site's agent or from the Compute service cannot be read, or text for it cannot be written. Holds no
-/// payload: at most the name of an opcode, of a field or of a class.
+/// An error in decoding text from a site's agent or the Compute service, or in encoding text for them. It contains no payload: at most the name
+/// of an opcode, a field or a class.
 public struct WireError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// What happened, for code to decide on.
+    /// The machine-readable kind of error.
     public enum Code: Sendable, Equatable {
-        /// Not the encoding that it should be.
+        /// The input is not in the expected encoding.
         case malformed
-        /// A well-formed thing of a kind that is not read here, such as a pickled object.
+        /// The input is well-formed but not supported, such as a pickled object.
         case unsupported
-        /// A limit of `ParseLimits` was passed.
+        /// A limit of `ParseLimits` was exceeded.
         case limitExceeded
         /// A field that only the gateway may set was set by the client.
         case reservedField
     }
 
     public var code: Code
-    /// One line for people.
+    /// One human-readable line.
     public var message: String
 
     public init(_ code: Code, _ message: String) {

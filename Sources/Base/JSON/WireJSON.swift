@@ -8,9 +8,9 @@ public enum WireJSON {
         case python
     }
 
-    /// Reads one JSON value (RFC 8259), and what Python writes beyond the standard: `NaN`, `Infinity` and `-Infinity` as null,
-    /// lone surrogates as U+FFFD, integers of any size. Of members with the same name the last counts.
-    /// - Throws: `.malformed` with the place where it was noticed; `.limitExceeded`.
+    /// Parses one JSON value (RFC 8259) plus Python's extensions: `NaN`, `Infinity` and `-Infinity` become null, lone surrogates become U+FFFD,
+    /// and integers may have any size. For duplicate members the last one wins.
+    /// - Throws: `.malformed` with the byte offset; `.limitExceeded`.
     public static func parse(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> WireValue {
         guard bytes.count <= limits.bytes else {
             throw .limit("JSON of \(bytes.count) bytes; at most \(limits.bytes) are read")
@@ -19,7 +19,7 @@ public enum WireJSON {
         return try reader.whole()
     }
 
-    /// `parse` of a text.
+    /// Parses a string.
     public static func parse(_ text: String, limits: ParseLimits = .default) throws(WireError) -> WireValue {
         try parse(Array(text.utf8), limits: limits)
     }
@@ -34,16 +34,16 @@ public enum WireJSON {
         do { return try reader.whole() } catch { throw JSONError(line: reader.line, reason: error.message) }
     }
 
-    /// Writes JSON that every reader accepts: a float that is not finite is null, tuples are arrays, bytes are base64 text,
-    /// keys are text (of a number or a truth value as Python writes them).
-    /// - Parameter ascii: everything else as `\u` escapes, so that bytes, scalars and characters count the same.
+    /// Writes strict JSON: non-finite floats become null, tuples become arrays, bytes become base64 strings, and keys become strings (numbers and
+    /// Booleans as Python writes them).
+    /// - Parameter ascii: Whether non-ASCII is written as `\u` escapes, so that byte, scalar and character counts are equal.
     public static func write(_ value: WireValue, style: Style, ascii: Bool = true) -> String {
         var writer = WireJSONWriter(style: style, ascii: ascii)
         writer.value(value)
         return String(decoding: writer.bytes, as: UTF8.self)
     }
 
-    /// Where the JSON value ends that begins at `start`; nil if none is there.
+    /// The end offset of the JSON value that begins at `start`; nil if there is none.
     public static func end(of bytes: [UInt8], from start: Int, limits: ParseLimits) -> Int? {
         var reader = WireJSONReader(bytes, limits: limits)
         reader.at = start
@@ -54,14 +54,148 @@ public enum WireJSON {
     public static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 }
 }
 
-/// Why a text is no JSON, or not the JSON that was expected.
+/// A JSON syntax error, or JSON that does not have the expected structure.
 public struct JSONError: Error, Sendable, Equatable {
-    /// From 1.
+    /// The line number, starting at 1.
     public var line: Int
     public var reason: String
 
     public init(line: Int, reason: String) {
         self.line = line
         self.reason = reason
+    }
+}
+
+/// Writes JSON (RFC 8259) as Python's `json.dumps` does.
+struct WireJSONWriter {
+    let style: WireJSON.Style
+    let ascii: Bool
+    private(set) var bytes: [UInt8] = []
+
+    init(style: WireJSON.Style, ascii: Bool) {
+        self.style = style
+        self.ascii = ascii
+    }
+
+    private mutating func raw(_ text: String) { bytes.append(contentsOf: text.utf8) }
+
+    mutating func value(_ value: WireValue) {
+        switch value {
+        case .null: raw("null")
+        case .bool(let value): raw(value ? "true" : "false")
+        case .integer(let value): raw(String(value))
+        case .largeInteger(let text), .literal(let text): raw(text)
+        case .double(let value): raw(value.isFinite ? PythonFloat.text(value) : "null")
+        case .string(let text): string(text)
+        case .bytes(let bytes): string(base64Encoded(bytes))
+        case .list(let items), .tuple(let items): array(items)
+        case .dictionary(let pairs): object(pairs)
+        }
+    }
+
+    private mutating func array(_ items: [WireValue]) {
+        raw("[")
+        for (index, item) in items.enumerated() {
+            if index > 0 { raw(style == .python ? ", " : ",") }
+            value(item)
+        }
+        raw("]")
+    }
+
+    private mutating func object(_ pairs: [WirePair]) {
+        raw("{")
+        for (index, pair) in pairs.enumerated() {
+            if index > 0 { raw(style == .python ? ", " : ",") }
+            string(keyText(pair.key))
+            raw(style == .python ? ": " : ":")
+            value(pair.value)
+        }
+        raw("}")
+    }
+
+    /// Python's `json.dumps` refuses tuples and bytes as keys; here they are written as the text they would be as values.
+    private func keyText(_ key: WireValue) -> String {
+        switch key {
+        case .string(let text): text
+        case .bytes(let bytes): base64Encoded(bytes)
+        default: WireJSON.write(key, style: style, ascii: ascii)
+        }
+    }
+
+    private mutating func string(_ text: String) {
+        bytes.append(UInt8(ascii: "\""))
+        if ascii {
+            for scalar in text.unicodeScalars { self.scalar(scalar) }
+        } else {
+            for byte in text.utf8 {
+                if byte < 0x80, byte != 0x7F { scalar(Unicode.Scalar(byte)) } else { bytes.append(byte) }
+            }
+        }
+        bytes.append(UInt8(ascii: "\""))
+    }
+
+    private mutating func scalar(_ scalar: Unicode.Scalar) {
+        switch scalar {
+        case "\"": raw("\\\"")
+        case "\\": raw("\\\\")
+        case "\n": raw("\\n")
+        case "\r": raw("\\r")
+        case "\t": raw("\\t")
+        case "\u{8}": raw("\\b")
+        case "\u{C}": raw("\\f")
+        case " "..."~": bytes.append(UInt8(truncatingIfNeeded: scalar.value))
+        default: for unit in UTF16.encode(scalar) ?? .init() { escape(unit) }
+        }
+    }
+
+    private mutating func escape(_ unit: UInt16) {
+        raw("\\u")
+        for shift in [12, 8, 4, 0] {
+            let digit = UInt8(truncatingIfNeeded: unit >> UInt16(shift) & 0xF)
+            bytes.append(digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10)
+        }
+    }
+}
+
+/// Formats floats as Python's `repr` does: the shortest digits that round-trip, with an exponent below 1e-4 and from 1e16.
+enum PythonFloat {
+    /// - Parameter value: Must be finite.
+    static func text(_ value: Double) -> String {
+        guard value != 0 else { return value.sign == .minus ? "-0.0" : "0.0" }
+        // Swift also prints the shortest digits; only its thresholds for using an exponent differ.
+        var digits: [UInt8] = []
+        var pointAt: Int?
+        var exponent = 0
+        let written = Array(value.magnitude.description.utf8)
+        for (index, byte) in written.enumerated() {
+            if byte == UInt8(ascii: ".") {
+                pointAt = digits.count
+            } else if byte == UInt8(ascii: "e") {
+                exponent = Int(String(decoding: written[(index + 1)...], as: UTF8.self)) ?? 0
+                break
+            } else {
+                digits.append(byte)
+            }
+        }
+        // The value is 0.DIGITS × 10^point.
+        var point = (pointAt ?? digits.count) + exponent
+        let zeros = digits.prefix { $0 == UInt8(ascii: "0") }.count
+        digits.removeFirst(zeros)
+        point -= zeros
+        while digits.count > 1, digits.last == UInt8(ascii: "0") { digits.removeLast() }
+        return (value < 0 ? "-" : "") + layOut(String(decoding: digits, as: UTF8.self), point)
+    }
+
+    private static func layOut(_ digits: String, _ point: Int) -> String {
+        let count = digits.utf8.count
+        if point > 16 || point < -3 {
+            let exponent = point - 1
+            let magnitude = String(exponent.magnitude)
+            return String(digits.prefix(1)) + (count > 1 ? "." + digits.dropFirst() : "") + "e" + (exponent < 0 ? "-" : "+")
+                + (magnitude.utf8.count < 2 ? "0" : "") + magnitude
+        }
+        if point <= 0 { return "0." + String(repeating: "0", count: -point) + digits }
+        if point >= count { return digits + String(repeating: "0", count: point - count) + ".0" }
+        return digits.prefix(point) + "." + digits.dropFirst(point)
     }
 }

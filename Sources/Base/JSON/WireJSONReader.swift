@@ -1,12 +1,12 @@
-/// Reads one JSON value. Goes down one call a level, so the depth limit bounds its stack.
+/// Parses one JSON value. It recurses once per level, so the depth limit bounds its stack.
 struct WireJSONReader {
     let bytes: [UInt8]
     let limits: ParseLimits
     var at = 0
     private var items = 0
-    /// Refuses what Python accepts beyond RFC 8259: `NaN`, the infinities, and a name that an object has twice.
+    /// Whether to reject what Python accepts beyond RFC 8259: `NaN`, the infinities, and duplicate names in an object.
     var isStrict = false
-    /// Counted from 1. A line feed can only occur between values.
+    /// The current line number, starting at 1. A line feed can only occur between values.
     private(set) var line = 1
 
     init(_ bytes: [UInt8], limits: ParseLimits) {
@@ -18,7 +18,7 @@ struct WireJSONReader {
         skipSpace()
         let value = try value(depth: 1)
         skipSpace()
-        guard at == bytes.count else { throw malformed("something after the value") }
+        guard at == bytes.count else { throw malformed("unexpected data after the value") }
         return value
     }
 
@@ -50,14 +50,14 @@ struct WireJSONReader {
         case .some(let byte) where byte == UInt8(ascii: "-") || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte):
             return try number()
         case nil: throw malformed("it ends where a value should be")
-        default: throw malformed("no value begins like this")
+        default: throw malformed("expected a value")
         }
     }
 
     private mutating func word(_ word: StaticString, _ value: WireValue) throws(WireError) -> WireValue {
         let count = word.utf8CodeUnitCount
         guard at + count <= bytes.count, word.withUTF8Buffer({ bytes[at..<at + count].elementsEqual($0) }) else {
-            throw malformed("no value begins like this")
+            throw malformed("expected a value")
         }
         at += count
         return value
@@ -69,13 +69,13 @@ struct WireJSONReader {
         skipSpace()
     }
 
-    /// After an element: whether another follows.
-    private mutating func goesOn(closing: UInt8) throws(WireError) -> Bool {
+    /// Consumes the separator after an element and returns whether another element follows.
+    private mutating func hasNextElement(closing: UInt8) throws(WireError) -> Bool {
         skipSpace()
         guard let byte = next else { throw malformed("it ends inside an array or an object") }
         at += 1
         if byte == closing { return false }
-        guard byte == UInt8(ascii: ",") else { throw malformed("a comma should be there") }
+        guard byte == UInt8(ascii: ",") else { throw malformed("expected a comma") }
         skipSpace()
         return true
     }
@@ -87,7 +87,7 @@ struct WireJSONReader {
             at += 1
             return .list([])
         }
-        repeat { elements.append(try value(depth: depth + 1)) } while try goesOn(closing: UInt8(ascii: "]"))
+        repeat { elements.append(try value(depth: depth + 1)) } while try hasNextElement(closing: UInt8(ascii: "]"))
         return .list(elements)
     }
 
@@ -99,10 +99,10 @@ struct WireJSONReader {
             return .dictionary([])
         }
         repeat {
-            guard next == UInt8(ascii: "\"") else { throw malformed("a member's name should be there") }
+            guard next == UInt8(ascii: "\"") else { throw malformed("expected a member name") }
             let (name, nameLine, count) = (try string(), line, members.pairs.count)
             skipSpace()
-            guard next == UInt8(ascii: ":") else { throw malformed("a colon should be there") }
+            guard next == UInt8(ascii: ":") else { throw malformed("expected a colon") }
             at += 1
             skipSpace()
             try members.set(.string(name), try value(depth: depth + 1), line: nameLine)
@@ -110,7 +110,148 @@ struct WireJSONReader {
                 line = nameLine
                 throw .malformed("\"\(name)\" stands twice in one object")
             }
-        } while try goesOn(closing: UInt8(ascii: "}"))
+        } while try hasNextElement(closing: UInt8(ascii: "}"))
         return .dictionary(members.pairs)
+    }
+}
+
+extension WireJSONReader {
+    /// Parses a number in the standard grammar. Integers beyond 64 bits stay exact; floats out of range become null, like NaN.
+    mutating func number() throws(WireError) -> WireValue {
+        let start = at
+        if next == UInt8(ascii: "-") { at += 1 }
+        let first = next
+        let whole = digits()
+        guard whole > 0 else { throw malformed("expected a digit") }
+        guard whole == 1 || first != UInt8(ascii: "0") else { throw malformed("a number with a leading zero") }
+        var isFloat = false
+        if next == UInt8(ascii: ".") {
+            isFloat = true
+            at += 1
+            guard digits() > 0 else { throw malformed("expected a digit") }
+        }
+        if next == UInt8(ascii: "e") || next == UInt8(ascii: "E") {
+            isFloat = true
+            at += 1
+            if next == UInt8(ascii: "+") || next == UInt8(ascii: "-") { at += 1 }
+            guard digits() > 0 else { throw malformed("expected a digit") }
+        }
+        guard at - start <= limits.digits else { throw .limit("a number of more than \(limits.digits) digits") }
+        let text = String(decoding: bytes[start..<at], as: UTF8.self)
+        if isFloat {
+            guard let value = Double(text), value.isFinite else { return .null }
+            return .double(value)
+        }
+        return Int64(text).map { .integer($0) } ?? .largeInteger(text)
+    }
+
+    private mutating func digits() -> Int {
+        let start = at
+        while at < bytes.count, (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(bytes[at]) { at += 1 }
+        return at - start
+    }
+
+    /// Parses a string, from the opening quote through the closing one.
+    mutating func string() throws(WireError) -> String {
+        at += 1
+        let start = at
+        guard
+            let end = bytes[start...].firstIndex(where: { $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") || $0 < 0x20 }
+            )
+        else { throw malformed("it ends inside a string") }
+        at = end
+        if bytes[end] == UInt8(ascii: "\"") {
+            at += 1
+            return try text(bytes[start..<end])
+        }
+        var decoded = Array(bytes[start..<end])
+        while let byte = next {
+            switch byte {
+            case UInt8(ascii: "\""):
+                at += 1
+                return try text(decoded[...])
+            case UInt8(ascii: "\\"):
+                at += 1
+                decoded.append(contentsOf: try escape())
+            case 0..<0x20: throw malformed("a control character inside a string")
+            default:
+                decoded.append(byte)
+                at += 1
+            }
+        }
+        throw malformed("it ends inside a string")
+    }
+
+    private func text(_ bytes: ArraySlice<UInt8>) throws(WireError) -> String {
+        guard let text = WireText.decode(bytes) else { throw malformed("the preceding string is not UTF-8") }
+        return text
+    }
+
+    private mutating func escape() throws(WireError) -> String.UTF8View {
+        guard let byte = next else { throw malformed("it ends inside an escape") }
+        at += 1
+        switch byte {
+        case UInt8(ascii: "\""): return "\"".utf8
+        case UInt8(ascii: "\\"): return "\\".utf8
+        case UInt8(ascii: "/"): return "/".utf8
+        case UInt8(ascii: "b"): return "\u{8}".utf8
+        case UInt8(ascii: "f"): return "\u{C}".utf8
+        case UInt8(ascii: "n"): return "\n".utf8
+        case UInt8(ascii: "r"): return "\r".utf8
+        case UInt8(ascii: "t"): return "\t".utf8
+        case UInt8(ascii: "u"): return String(try scalar()).utf8
+        default: throw malformed("invalid escape sequence")
+        }
+    }
+
+    /// Parses the digits after `\u`. A surrogate pair makes one scalar; a lone surrogate is U+FFFD, and what follows it is parsed separately.
+    private mutating func scalar() throws(WireError) -> Unicode.Scalar {
+        let unit = try hexadecimal()
+        if unit & 0xFC00 == 0xD800, at + 1 < bytes.count, bytes[at] == UInt8(ascii: "\\"), bytes[at + 1] == UInt8(ascii: "u")
+        {
+            let mark = at
+            at += 2
+            let low = try hexadecimal()
+            if low & 0xFC00 == 0xDC00 {
+                return Unicode.Scalar(0x10000 + ((unit & 0x3FF) << 10 | low & 0x3FF)) ?? "\u{FFFD}"
+            }
+            at = mark
+        }
+        return Unicode.Scalar(unit) ?? "\u{FFFD}"
+    }
+
+    private mutating func hexadecimal() throws(WireError) -> UInt32 {
+        var unit: UInt32 = 0
+        for _ in 0..<4 {
+            switch next {
+            case .some(let byte) where (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte):
+                unit = unit << 4 | UInt32(byte & 0xF)
+            case .some(let byte) where (UInt8(ascii: "a")...UInt8(ascii: "f")).contains(byte | 0x20):
+                unit = unit << 4 | UInt32(byte & 0xF + 9)
+            default: throw malformed("expected four hexadecimal digits")
+            }
+            at += 1
+        }
+        return unit
+    }
+}
+
+/// Text as Python writes it in UTF-8, lone surrogates included.
+public enum WireText {
+    /// Decodes UTF-8. A surrogate (three bytes, `ED A0…BF xx`, as Python's `surrogatepass` writes it) becomes U+FFFD.
+    /// - Returns: nil for any other invalid UTF-8.
+    public static func decode(_ bytes: ArraySlice<UInt8>) -> String? {
+        if let text = String(validating: bytes, as: UTF8.self) { return text }
+        var repaired = Array(bytes)
+        var at = 0
+        while at + 2 < repaired.count {
+            if repaired[at] == 0xED, repaired[at + 1] & 0xE0 == 0xA0, repaired[at + 2] & 0xC0 == 0x80 {
+                (repaired[at], repaired[at + 1], repaired[at + 2]) = (0xEF, 0xBF, 0xBD)
+                at += 3
+            } else {
+                at += 1
+            }
+        }
+        return String(validating: repaired, as: UTF8.self)
     }
 }

@@ -1,19 +1,19 @@
-/// A value of Python as it travels: what JSON can say, and tuples, bytes and keys of any kind, which pickles can say too.
+/// A serialized Python value: the JSON types, plus the tuples, bytes and non-string keys that pickles support.
 public enum WireValue: Sendable {
     case null
     case bool(Bool)
     case integer(Int64)
     /// An integer beyond 64 bits in decimal, without leading zeros.
     case largeInteger(String)
-    /// Always finite when read: Python's NaN and infinities are read as `null`, which is all that JSON can pass on.
+    /// Always finite when decoded: Python's NaN and infinities become `null`, because JSON cannot represent them.
     case double(Double)
     case string(String)
     case bytes([UInt8])
     case list([WireValue])
     case tuple([WireValue])
-    /// In the order written; of equal keys the last one's value, at the place of the first.
+    /// Entries in written order. For duplicate keys, the last value at the position of the first.
     case dictionary([WirePair])
-    /// JSON text that is written as it is. No reader returns it.
+    /// JSON text that is written verbatim. No reader returns it.
     case literal(String)
 }
 
@@ -38,8 +38,8 @@ public struct WirePair: Sendable, Equatable {
     public static func == (left: WirePair, right: WirePair) -> Bool { left.key == right.key && left.value == right.value }
 }
 
-/// As Python compares them, but kinds are kept apart (1, 1.0 and True differ) and so is the order of a dictionary. Strings
-/// are compared by scalars: Swift's own `==` would call different spellings of one letter equal.
+/// Compares as Python does, except that types (1, 1.0 and True) and dictionary order matter. Strings are compared by scalars, because Swift's
+/// `==` treats canonically equivalent strings as equal.
 extension WireValue: Equatable {
     public static func == (left: WireValue, right: WireValue) -> Bool {
         switch (left, right) {
@@ -55,6 +55,152 @@ extension WireValue: Equatable {
         case (.dictionary(let left), .dictionary(let right)): left == right
         case (.literal(let left), .literal(let right)): left == right
         default: false
+        }
+    }
+}
+
+/// Lenient accessors, which return nil if the value is absent or has another type.
+extension WireValue {
+    /// The value at a string key of a dictionary.
+    public subscript(_ key: String) -> WireValue? {
+        guard case .dictionary(let pairs) = self else { return nil }
+        let found = pairs.first { pair in
+            guard case .string(let name) = pair.key else { return false }
+            return name.utf8.elementsEqual(key.utf8)
+        }
+        return found?.value
+    }
+
+    public var text: String? {
+        guard case .string(let text) = self else { return nil }
+        return text
+    }
+
+    /// An integer, also one written as a whole float or, as agents sometimes do, as decimal text.
+    public var integer: Int? {
+        switch self {
+        case .integer(let value): Int(exactly: value)
+        case .double(let value): Int(exactly: value)
+        case .string(let text): text.utf8.count <= 20 ? Int(text) : nil
+        default: nil
+        }
+    }
+
+    /// A finite number, also one written as an integer.
+    public var number: Double? {
+        switch self {
+        case .integer(let value): Double(value)
+        case .double(let value): value.isFinite ? value : nil
+        case .largeInteger(let digits): Double(digits).flatMap { $0.isFinite ? $0 : nil }
+        default: nil
+        }
+    }
+
+    public var truth: Bool? {
+        guard case .bool(let value) = self else { return nil }
+        return value
+    }
+
+    /// The elements of a list or a tuple.
+    public var items: [WireValue]? {
+        switch self {
+        case .list(let items), .tuple(let items): items
+        default: nil
+        }
+    }
+
+    public var pairs: [WirePair]? {
+        guard case .dictionary(let pairs) = self else { return nil }
+        return pairs
+    }
+
+    public var isNull: Bool {
+        if case .null = self { true } else { false }
+    }
+
+    /// Parses a string that contains a JSON object or array, as FIRST's functions return it. Any other value, including text that
+    /// is not JSON, is returned unchanged. Nested strings are not unwrapped.
+    public func unwrapped(limits: ParseLimits = .default) -> WireValue {
+        guard case .string(let text) = self,
+            let first = text.utf8.first(where: { !WireJSON.isSpace($0) }),
+            first == UInt8(ascii: "{") || first == UInt8(ascii: "[")
+        else { return self }
+        return (try? WireJSON.parse(Array(text.utf8), limits: limits)) ?? self
+    }
+
+    /// `unwrapped` with the default limits.
+    public var unwrapped: WireValue { unwrapped() }
+
+    /// An object with these members, in this order.
+    public static func members(_ members: KeyValuePairs<String, WireValue>) -> WireValue {
+        .dictionary(members.map { WirePair($0.key, $0.value) })
+    }
+
+    /// A copy of the object with a member replaced in place, or else appended. Other values are returned unchanged.
+    public func with(_ name: String, _ value: WireValue) -> WireValue {
+        guard case .dictionary(var pairs) = self else { return self }
+        if let index = pairs.firstIndex(where: { $0.key == .string(name) }) {
+            pairs[index].value = value
+        } else {
+            pairs.append(WirePair(name, value))
+        }
+        return .dictionary(pairs)
+    }
+
+    /// An object without some of its members.
+    public func without(_ names: Set<String>) -> WireValue {
+        guard case .dictionary(let pairs) = self else { return self }
+        return .dictionary(pairs.filter { !names.contains($0.key.text ?? "") })
+    }
+
+    /// The value as compact JSON, with non-ASCII as UTF-8.
+    public var json: [UInt8] { Array(WireJSON.write(self, style: .compact, ascii: false).utf8) }
+}
+
+/// Collects dictionary entries as Python does: for duplicate keys the last value wins, at the position of the first.
+public struct WireDictionary {
+    /// Keys as Python hashes them: 1, 1.0 and True are one key, and strings differ by their scalars. An integer beyond 64 bits
+    /// and a float that happens to equal it count as two.
+    enum Key: Hashable {
+        case null
+        case integer(Int64)
+        case largeInteger(String)
+        case double(Double)
+        case string([UInt8])
+        case bytes([UInt8])
+        case tuple([Key])
+
+        init(_ value: WireValue) throws(WireError) {
+            switch value {
+            case .null: self = .null
+            case .bool(let value): self = .integer(value ? 1 : 0)
+            case .integer(let value): self = .integer(value)
+            case .largeInteger(let digits): self = .largeInteger(digits)
+            case .double(let value): self = Int64(exactly: value).map { .integer($0) } ?? .double(value)
+            case .string(let text), .literal(let text): self = .string(Array(text.utf8))
+            case .bytes(let bytes): self = .bytes(bytes)
+            case .tuple(let items):
+                var keys: [Key] = []
+                keys.reserveCapacity(items.count)
+                for item in items { keys.append(try Key(item)) }
+                self = .tuple(keys)
+            case .list, .dictionary: throw .malformed("a list or a dictionary is used as a dictionary key")
+            }
+        }
+    }
+
+    public private(set) var pairs: [WirePair] = []
+    private var indexByKey: [Key: Int] = [:]
+
+    public init() {}
+
+    public mutating func set(_ key: WireValue, _ value: WireValue, line: Int = 0) throws(WireError) {
+        let hashed = try Key(key)
+        if let place = indexByKey[hashed] {
+            pairs[place].value = value
+        } else {
+            indexByKey[hashed] = pairs.count
+            pairs.append(WirePair(key: key, value: value, line: line))
         }
     }
 }

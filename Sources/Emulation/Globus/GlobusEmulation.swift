@@ -1,15 +1,15 @@
 import CLinux
 import Glibc
-public import Transport
+import Transport
 
-/// A stand-in for Globus Auth, Globus Groups and Globus Compute on one address: real HTTP, real processes of Python, made-up people.
+/// Emulates Globus Auth, Globus Groups and Globus Compute on one address, with real HTTP, real Python processes and fictitious users.
 ///
-/// It says so: every answer's `Server` field is "meshnode-globus-emulation". Shapes follow the services' SDKs; what only the hosted
-/// services know is not told.
+/// The `Server` header of every response is "meshnode-globus-emulation". Formats follow the services' SDKs; data that only the hosted services
+/// have is omitted.
 public enum GlobusEmulation {
-    /// Starts it on a thread of its own.
+    /// Starts the emulation on its own thread.
     ///
-    /// - Throws: `.system` for an address that cannot be listened on or a file that cannot be written.
+    /// - Throws: `.system` if the address cannot be bound or the output file cannot be written.
     public static func start(_ settings: GlobusEmulationSettings) throws(TransportError) -> GlobusEmulationHandle {
         guard let address = SocketAddress(literal: settings.address, port: settings.port) else {
             throw TransportError(.system, "address: found \"\(settings.address)\"; allowed: an IPv4 or IPv6 address")
@@ -23,7 +23,7 @@ public enum GlobusEmulation {
         }
         let worker = try Worker(index: 0)
         let socket = try ListeningSocket.bind(address, count: 1)
-        let start = GlobusStart(settings: settings, worker: worker, startedAt: mesh_monotonic_ns(), output: output)
+        let start = GlobusContext(settings: settings, worker: worker, startedAt: mesh_monotonic_ns(), output: output)
         let service = HTTPService(handler: GlobusHandler(start))
         worker.start()
         Task(executorPreference: worker.loop) { await worker.serve(socket, service) }
@@ -33,21 +33,21 @@ public enum GlobusEmulation {
 
 /// An emulation started by `GlobusEmulation.start`. It runs until `stop`.
 public struct GlobusEmulationHandle: Sendable {
-    private let start: GlobusStart
+    private let start: GlobusContext
     public let address: SocketAddress
 
-    init(start: GlobusStart, address: SocketAddress) {
+    init(start: GlobusContext, address: SocketAddress) {
         self.start = start
         self.address = address
     }
 
-    /// Ends it: connections are cut, and all processes of Python, with what they started, are gone when this returns.
+    /// Stops the emulation. On return, connections are closed and all Python processes and their children have exited.
     public func stop() async {
         let start = start
         await start.worker.drain()
         await start.worker.run { context in
             GlobusServer.of(context, start).compute.end()
-            context.attachment(StreamsUnderWay.self) { StreamsUnderWay() }.closeAll()
+            context.attachment(InFlightStreams.self) { InFlightStreams() }.closeAll()
         }
         while await start.worker.run({ GlobusServer.of($0, start).compute.endpoints.values.contains { $0.running > 0 } }) {
             await Task.yield()
@@ -56,19 +56,19 @@ public struct GlobusEmulationHandle: Sendable {
         if start.output > 2 { close(start.output) }
     }
 
-    /// As `stop`, for a thread that has no task.
+    /// A blocking `stop`, for callers outside a task.
     public func stopAndWait() {
-        let ended = DispatchedEnd()
+        let ended = CompletionLatch()
         Task {
             await stop()
-            ended.tell()
+            ended.signal()
         }
         ended.wait()
     }
 }
 
 /// Lets a thread wait for a task.
-private final class DispatchedEnd: Sendable {
+private final class CompletionLatch: Sendable {
     private let pipe: (reading: Int32, writing: Int32)
 
     init() {
@@ -77,7 +77,7 @@ private final class DispatchedEnd: Sendable {
         pipe = (ends[0], ends[1])
     }
 
-    func tell() { close(pipe.writing) }
+    func signal() { close(pipe.writing) }
 
     func wait() {
         var byte: UInt8 = 0

@@ -1,33 +1,34 @@
+import Base
 import CLinux
 import Glibc
 import Transport
 
-/// Where the emulation runs and what it was given; the same for all its requests.
-struct GlobusStart: Sendable {
+/// The worker and settings of a running emulation, shared by all requests.
+struct GlobusContext: Sendable {
     var settings: GlobusEmulationSettings
     var worker: Worker
     /// Monotonic nanoseconds.
     var startedAt: UInt64
-    /// Descriptor that takes what functions print.
+    /// The file descriptor that receives the functions' output.
     var output: Int32
 }
 
-/// Reads requests, applies the faults that were asked for, answers, and notes what it did.
+/// Reads requests, injects faults, responds, and logs each request.
 final class GlobusHandler: HTTPHandler {
-    /// What every answer's `Server` field says.
+    /// The value of the `Server` header in every response.
     static let name = "meshnode-globus-emulation"
-    /// Bytes of bodies that are read, so that a large one can be answered in Compute's words.
+    /// Maximum body size in bytes. It is generous so that an oversized submission gets Compute's own error.
     private static let bodyBytesAllowed = 96 << 20
 
-    private let start: GlobusStart
+    private let start: GlobusContext
 
-    init(_ start: GlobusStart) { self.start = start }
+    init(_ start: GlobusContext) { self.start = start }
 
     func refused(_ error: TransportError, from address: SocketAddress?) {}
 
     func handle(_ exchange: HTTPExchange) async {
         let server = GlobusServer.of(exchange.worker, start)
-        let streams = exchange.worker.attachment(StreamsUnderWay.self) { StreamsUnderWay() }
+        let streams = exchange.worker.attachment(InFlightStreams.self) { InFlightStreams() }
         let stream = exchange.stream
         streams.add(stream)
         defer { streams.remove(stream) }
@@ -69,10 +70,10 @@ final class GlobusHandler: HTTPHandler {
             server.log.add(entry)
             return exchange.stream.close()
         }
-        var answer: GlobusAnswer
+        var answer: GlobusResponse
         if let fault, let status = fault.status {
-            answer = .compute(status, "EMULATED_FAULT", "a fault that was asked for")
-            if let body = fault.body { answer = GlobusAnswer(status, body) }
+            answer = .compute(status, "EMULATED_FAULT", "injected fault")
+            if let body = fault.body { answer = GlobusResponse(status, body) }
             answer.retryAfter = fault.retryAfterSeconds
         } else {
             answer = server.answer(route, request, count: &entry.tasks)
@@ -86,7 +87,7 @@ final class GlobusHandler: HTTPHandler {
         await send(answer, exchange)
     }
 
-    private func send(_ answer: GlobusAnswer, _ exchange: HTTPExchange) async {
+    private func send(_ answer: GlobusResponse, _ exchange: HTTPExchange) async {
         await exchange.respond(status: answer.status, contentType: answer.contentType, body: answer.body) {
             $0.field("Server", Self.name)
             if let seconds = answer.retryAfter { $0.field("Retry-After", seconds) }
@@ -95,7 +96,7 @@ final class GlobusHandler: HTTPHandler {
         }
     }
 
-    /// The whole request; nil when its body is too large or does not come.
+    /// Reads the whole request; nil if its body is too large or does not arrive.
     private func read(_ exchange: HTTPExchange) async -> GlobusRequest? {
         var body: [UInt8] = []
         do throws(HTTPSyntaxError) {
@@ -113,5 +114,152 @@ final class GlobusHandler: HTTPHandler {
             segments: path.split(separator: "/", omittingEmptySubsequences: false).dropFirst().map(String.init),
             query: query, authorization: exchange.text(.authorization), accept: exchange.text(.accept), body: body,
             now: Double(mesh_realtime_ns()) / 1e9, time: Double(mesh_monotonic_ns() &- start.startedAt) / 1e9)
+    }
+}
+
+/// A route of the emulated services; the raw value is its name in faults and in the log.
+enum GlobusRoute: String, CaseIterable {
+    case introspect, token, revoke, authorize, userinfo
+    case scopes
+    case createScope = "create_scope"
+    case updateScope = "update_scope"
+    case createClient = "create_client"
+    case groups
+    case version, endpoint, status
+    case allowedFunctions = "allowed_functions"
+    case register, function
+    case deleteFunction = "delete_function"
+    case submit
+    case batchStatus = "batch_status"
+    case task, taskgroup
+
+    /// `auth`, `groups` or `compute`.
+    var service: String {
+        switch self {
+        case .introspect, .token, .revoke, .authorize, .userinfo, .scopes, .createScope, .updateScope, .createClient: "auth"
+        case .groups: "groups"
+        default: "compute"
+        }
+    }
+
+    /// Returns the route for a method and path, and whether the path exists for any method.
+    static func find(_ method: String, _ segments: [String]) -> (route: GlobusRoute?, isKnownPath: Bool) {
+        var isKnown = false
+        for (candidate, pattern, route) in table where matches(segments, pattern) {
+            isKnown = true
+            if candidate == method { return (route, true) }
+        }
+        return (nil, isKnown)
+    }
+
+    private static func matches(_ segments: [String], _ pattern: [String]) -> Bool {
+        segments.count == pattern.count && zip(segments, pattern).allSatisfy { $0 == $1 || ($1 == "*" && !$0.isEmpty) }
+    }
+
+    private static let table: [(String, [String], GlobusRoute)] = [
+        ("POST", ["v2", "oauth2", "token", "introspect"], .introspect),
+        ("POST", ["v2", "oauth2", "token"], .token),
+        ("POST", ["v2", "oauth2", "token", "revoke"], .revoke),
+        ("GET", ["v2", "oauth2", "authorize"], .authorize),
+        ("GET", ["v2", "oauth2", "userinfo"], .userinfo),
+        ("POST", ["v2", "oauth2", "userinfo"], .userinfo),
+        ("GET", ["v2", "api", "scopes"], .scopes),
+        ("POST", ["v2", "api", "clients", "*", "scopes"], .createScope),
+        ("PUT", ["v2", "api", "scopes", "*"], .updateScope),
+        ("POST", ["v2", "api", "clients"], .createClient),
+        ("GET", ["v2", "groups", "my_groups"], .groups),
+        ("GET", ["v2", "version"], .version),
+        ("GET", ["v2", "endpoints", "*"], .endpoint),
+        ("GET", ["v2", "endpoints", "*", "status"], .status),
+        ("GET", ["v3", "endpoints", "*", "allowed_functions"], .allowedFunctions),
+        ("POST", ["v3", "functions"], .register),
+        ("GET", ["v2", "functions", "*"], .function),
+        ("DELETE", ["v2", "functions", "*"], .deleteFunction),
+        ("POST", ["v3", "endpoints", "*", "submit"], .submit),
+        ("POST", ["v2", "batch_status"], .batchStatus),
+        ("GET", ["v2", "tasks", "*"], .task),
+        ("GET", ["v2", "taskgroup", "*"], .taskgroup),
+    ]
+}
+
+/// A complete response from the emulation.
+struct GlobusResponse: Sendable {
+    var status: Int
+    var body: [UInt8]
+    var contentType: StaticString = "application/json; charset=utf-8"
+    var location: String?
+    var retryAfter: Int?
+
+    init(_ status: Int, _ value: WireValue) {
+        self.status = status
+        body = Array(value.pythonJSON.utf8)
+    }
+
+    init(_ status: Int, text: String, contentType: StaticString) {
+        self.status = status
+        body = Array(text.utf8)
+        self.contentType = contentType
+    }
+
+    static func ok(_ value: WireValue) -> GlobusResponse { GlobusResponse(200, value) }
+
+    /// An error in OAuth format (RFC 6749 §5.2).
+    static func oauth(_ status: Int, _ error: String, _ description: String? = nil) -> GlobusResponse {
+        guard let description else { return GlobusResponse(status, ["error": .string(error)]) }
+        return GlobusResponse(status, ["error": .string(error), "error_description": .string(description)])
+    }
+
+    /// An error in Globus Compute format, with both the old and the new field names.
+    static func compute(_ status: Int, _ code: String, _ message: String) -> GlobusResponse {
+        GlobusResponse(
+            status,
+            [
+                "status": "Failed", "code": .string(code), "message": .string(message), "reason": .string(message),
+                "error_args": [], "http_status_code": WireValue(status),
+            ])
+    }
+
+    static func redirect(to location: String) -> GlobusResponse {
+        var answer = GlobusResponse(302, text: "", contentType: "text/plain; charset=utf-8")
+        answer.location = location
+        return answer
+    }
+}
+
+/// A fully read request.
+struct GlobusRequest {
+    var method: String
+    /// The path without the query.
+    var path: String
+    var segments: [String]
+    var query: [(String, String)]
+    var authorization: String?
+    var accept: String?
+    var body: [UInt8]
+    /// Seconds since 1970.
+    var now: Double
+    /// Seconds since the emulation's start.
+    var time: Double
+
+    func parameter(_ name: String) -> String? { query.first { $0.0 == name }?.1 }
+
+    var bearer: String? {
+        guard let authorization, authorization.lowercased().hasPrefix("bearer ") else { return nil }
+        return String(authorization.dropFirst(7))
+    }
+}
+
+/// `application/x-www-form-urlencoded`, in bodies and queries.
+enum Form {
+    static let fieldsAllowed = 64
+
+    static func read(_ bytes: some Collection<UInt8>) -> [(String, String)] {
+        var fields: [(String, String)] = []
+        for pair in bytes.split(separator: UInt8(ascii: "&")).prefix(fieldsAllowed) {
+            let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
+            guard let name = decodePercent(parts[0], plusIsSpace: true) else { continue }
+            fields.append((name, parts.count == 2 ? decodePercent(parts[1], plusIsSpace: true) ?? "" : ""))
+        }
+        return fields
     }
 }

@@ -1,4 +1,4 @@
-public import Base
+import Base
 
 /// Lets the emulation write its responses as Swift literals.
 extension WireValue: ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, ExpressibleByBooleanLiteral,
@@ -18,13 +18,13 @@ extension WireValue: ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, Ex
 }
 
 extension WireValue {
-    /// As Python's `json.dumps` writes it: ASCII alone, a space after each comma and colon.
+    /// The value formatted like Python's `json.dumps`: ASCII only, with a space after each comma and colon.
     var pythonJSON: String { WireJSON.write(self, style: .python) }
 
     /// An integer that was written as one. `integer` also accepts `4.0` and `"4"`.
     var exactInteger: Int? { if case .integer(let value) = self { Int(value) } else { nil } }
 
-    /// What kind of value it is, in words.
+    /// The value's type, for error messages.
     var kind: String {
         switch self {
         case .null: "null"

@@ -1,19 +1,19 @@
 import Transport
 
-/// A chat whose last message is an assistant's text that is to be gone on with, as vLLM takes it: `continue_final_message` true and
-/// `add_generation_prompt` false.
+/// A chat request that continues the final assistant message, in vLLM's form: `continue_final_message` is true and `add_generation_prompt` is
+/// false.
 struct ContinuedChat {
-    /// The body as if the message had not been there.
+    /// The request body without the final message.
     let body: [UInt8]
-    /// What the assistant has written.
+    /// The assistant's text so far.
     let prefix: String
 
-    /// nil where the request is none.
+    /// Returns nil if the request is not a continuation.
     ///
-    /// - Throws: 400 in the server's words.
+    /// - Throws: 400 in vLLM's format.
     init?(_ bytes: UnsafeRawBufferPointer) throws(Refusal) {
         var fields = Fields(body: bytes)
-        // What is no JSON is refused by whoever reads all of it.
+        // Invalid JSON is rejected later, by the full parser.
         guard (try? JSONScanner.object(bytes, visitor: &fields)) != nil, fields.continues else { return nil }
         guard !fields.addsGenerationPrompt else {
             throw .badRequest("Cannot set both `continue_final_message` and `add_generation_prompt` to True.")
@@ -27,7 +27,7 @@ struct ContinuedChat {
             let text = message.content
         else { return nil }
         prefix = text
-        // From the comma before it: what is left is the list that it was put behind.
+        // Cut from the preceding comma, which restores the list as it was before the message was appended.
         let comma = list[elements[elements.count - 2].upperBound..<last.lowerBound].firstIndex(of: UInt8(ascii: ","))
         guard let comma else { return nil }
         body =
@@ -73,9 +73,9 @@ private struct Message: JSONFieldVisitor {
 }
 
 extension InferenceRequest {
-    /// Reads a request, also one that goes on with an answer: its text follows exactly what was written.
+    /// Parses a request. For a continuation, generation resumes exactly where the given text ends.
     ///
-    /// - Throws: 400 and 404 in the server's words.
+    /// - Throws: 400 or 404 in vLLM's format.
     static func read(
         _ kind: Kind, _ body: UnsafeRawBufferPointer, settings: SimulatedServerSettings
     ) throws(Refusal) -> InferenceRequest {
@@ -88,10 +88,10 @@ extension InferenceRequest {
             } catch { return .failure(error) }
         }
         var request = try result.get()
-        guard let written = MadeUpText(promptHash: request.promptHash).written(continued.prefix) else {
-            // Somebody else's text: a prompt like any other, with a space before the next word.
+        guard let written = SyntheticText(promptHash: request.promptHash).written(continued.prefix) else {
+            // Not text that this server generates: treat it as an ordinary prompt, with a space before the next word.
             request = try InferenceRequest(kind, body, settings: settings)
-            request.written = MadeUpText.Written(tokens: 1)
+            request.written = SyntheticText.Written(tokens: 1)
             return request
         }
         request.written = written

@@ -1,22 +1,22 @@
 import Base
 import Transport
 
-/// One answer in the making: which token is due when, and how it is written.
+/// Generates one response: paces its tokens and formats them.
 ///
-/// Timers fire every 16 ms at most: at more than about 60 tokens a second several are sent at once, each in its own event.
+/// Timers fire at most every 16 ms, so above about 60 tokens per second several tokens are sent together, each in its own event.
 final class Generation {
-    /// Sent in one go at most, of each choice, so that memory is bounded however fast the tokens come.
-    static let tokensAtOnce = 64
-    /// What is due within a millisecond is due: far less than timers resolve. Nanoseconds.
+    /// Maximum tokens per choice in one write. Bounds memory at any token rate.
+    static let maximumTokensPerWrite = 64
+    /// A token due within this many nanoseconds counts as due now. It is far below the timer resolution.
     private static let tolerance: UInt64 = 1_000_000
     static let fingerprint = "simulated by meshnode"
 
     let request: InferenceRequest
     let exchange: HTTPExchange
     let server: InferenceServer
-    let text: MadeUpText
+    let text: SyntheticText
     private let alarm: Alarm
-    /// When the slot was had; monotonic nanoseconds.
+    /// When the slot was acquired, in monotonic nanoseconds.
     private let beganAt: UInt64
     private let timeToFirstToken: UInt64
 
@@ -24,15 +24,15 @@ final class Generation {
         self.request = request
         self.exchange = exchange
         self.server = server
-        text = MadeUpText(promptHash: request.promptHash)
+        text = SyntheticText(promptHash: request.promptHash)
         alarm = Alarm(loop: exchange.worker.loop)
         beganAt = exchange.stream.now
         timeToFirstToken = UInt64(server.settings.timeToFirstTokenSeconds * 1e9)
     }
 
-    /// Waits until token number `index`, from 0, is due.
+    /// Waits until the token at the zero-based `index` is due.
     ///
-    /// - Throws: when the client goes, at once.
+    /// - Throws: as soon as the client disconnects.
     func waitForToken(_ index: Int) async throws(TransportError) {
         let due = beganAt &+ timeToFirstToken &+ UInt64(Double(index) / server.settings.tokensPerSecond * 1e9)
         try checkClient()
@@ -55,7 +55,7 @@ final class Generation {
             Double(exchange.stream.now &+ Self.tolerance &- beganAt &- timeToFirstToken) / 1e9
             * server.settings.tokensPerSecond
         let due = Int(min(since, Double(count))) + 1
-        return min(max(due, sent + 1), count, sent + Self.tokensAtOnce)
+        return min(max(due, sent + 1), count, sent + Self.maximumTokensPerWrite)
     }
 
     func noteFirstToken() { server.metrics.timeToFirstToken.add(nanoseconds: exchange.stream.now &- exchange.startedAt) }
@@ -73,9 +73,105 @@ final class Generation {
             + "\"completion_tokens\":\(completion)}"
     }
 
-    /// What every answer, and every event of one, begins with.
+    /// The common JSON prefix of every response and stream event.
     func opening(id: String, object: String) -> String {
         "{\"id\":\"\(id)\",\"object\":\"\(object)\",\"created\":\(server.created),\"model\":\(jsonQuoted(request.model)),"
             + "\"system_fingerprint\":\"\(Self.fingerprint)\","
+    }
+}
+
+extension Generation {
+    /// Streams the response as OpenAI-style server-sent events, one token per event.
+    ///
+    /// Nothing is sent before the first token, so the time to first byte equals the time to first token.
+    ///
+    /// - Parameter abortsMidStream: close the connection mid-stream, like a server that crashes.
+    func stream(abortsMidStream: Bool) async throws(TransportError) {
+        let isChat = request.kind == .chat
+        let id = server.nextIdentifier(isChat ? "chatcmpl" : "cmpl")
+        let opening =
+            "data: " + opening(id: id, object: isChat ? "chat.completion.chunk" : "text_completion") + "\"choices\":["
+        let closing = request.includesUsage ? "],\"usage\":null}\n\n" : "]}\n\n"
+        let breakAt = abortsMidStream ? request.tokens / 2 : Int.max
+
+        func event(_ choice: Int, _ content: String, _ finish: String = "null") -> String {
+            opening + "{\"index\":\(choice),\(content),\"logprobs\":null,\"finish_reason\":\(finish)}" + closing
+        }
+
+        try await waitForToken(0)
+        noteFirstToken()
+        exchange.startResponse(200)
+        exchange.field("Content-Type", "text/event-stream; charset=utf-8")
+        exchange.field("Cache-Control", "no-cache")
+        exchange.endFields(.streamed)
+        var piece = ""
+        if isChat {
+            for choice in 0..<request.choices {
+                piece += event(choice, "\"delta\":{\"role\":\"assistant\",\"content\":\"\"}")
+            }
+        }
+        var sent = 0
+        while sent < request.tokens {
+            try await waitForToken(sent)
+            let due = tokensDue(sent: sent, of: request.tokens)
+            for index in sent..<due where index < breakAt {
+                for choice in 0..<request.choices {
+                    let word = text.token(index, choice: choice, after: request.written)
+                    piece += event(choice, isChat ? "\"delta\":{\"content\":\"\(word)\"}" : "\"text\":\"\(word)\"")
+                }
+            }
+            server.metrics.generationTokens += (min(due, breakAt) - sent) * request.choices
+            sent = due
+            try await exchange.write(piece)
+            piece = ""
+            if sent >= breakAt {
+                server.metrics.end("error")
+                return exchange.stream.close()
+            }
+        }
+        for choice in 0..<request.choices {
+            piece += event(choice, isChat ? "\"delta\":{}" : "\"text\":\"\"", "\"\(finishReason)\"")
+        }
+        if request.includesUsage { piece += opening + "],\"usage\":\(usage)}\n\n" }
+        try await exchange.write(piece + "data: [DONE]\n\n")
+        try await exchange.finishResponse()
+        noteEnd(finishReason)
+    }
+
+    /// Sends a non-streamed response, after the time it takes to generate all tokens.
+    func whole() async throws(TransportError) {
+        try await waitForToken(0)
+        noteFirstToken()
+        try await waitForToken(max(request.tokens - 1, 0))
+        server.metrics.generationTokens += request.tokens * request.choices
+        let isChat = request.kind == .chat
+        var answer = opening(
+            id: server.nextIdentifier(isChat ? "chatcmpl" : "cmpl"), object: isChat ? "chat.completion" : "text_completion")
+        answer += "\"choices\":["
+        for choice in 0..<request.choices {
+            if choice > 0 { answer += "," }
+            let words = "\"\(text.text(tokens: request.tokens, choice: choice, after: request.written))\""
+            let content = isChat ? "\"message\":{\"role\":\"assistant\",\"content\":\(words)}" : "\"text\":\(words)"
+            answer += "{\"index\":\(choice),\(content),\"logprobs\":null,\"finish_reason\":\"\(finishReason)\"}"
+        }
+        answer += "],\"usage\":\(usage)}"
+        await exchange.respond(status: 200, contentType: "application/json", body: answer)
+        noteEnd(finishReason)
+    }
+
+    /// Sends the embedding vectors, after the time to first token.
+    func embed() async throws(TransportError) {
+        try await waitForToken(0)
+        noteFirstToken()
+        var answer = opening(id: server.nextIdentifier("embd"), object: "list") + "\"data\":["
+        for (index, hash) in request.inputHashes.enumerated() {
+            if index > 0 { answer += "," }
+            let vector = Embedding.vector(inputHash: hash, dimensions: request.dimensions)
+            let numbers = request.wantsBase64 ? Embedding.base64(vector) : Embedding.array(vector)
+            answer += "{\"object\":\"embedding\",\"index\":\(index),\"embedding\":\(numbers)}"
+        }
+        answer += "],\"usage\":\(usage)}"
+        await exchange.respond(status: 200, contentType: "application/json", body: answer)
+        noteEnd("stop")
     }
 }

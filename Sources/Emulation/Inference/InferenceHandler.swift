@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// The routes of a simulated server.
@@ -19,7 +20,7 @@ final class InferenceHandler: HTTPHandler {
         let server = exchange.worker.attachment(InferenceServer.self) {
             InferenceServer(settings: settings, startedAt: startedAt)
         }
-        let streams = exchange.worker.attachment(StreamsUnderWay.self) { StreamsUnderWay() }
+        let streams = exchange.worker.attachment(InFlightStreams.self) { InFlightStreams() }
         let stream = exchange.stream
         streams.add(stream)
         defer { streams.remove(stream) }
@@ -50,9 +51,157 @@ final class InferenceHandler: HTTPHandler {
             let text = server.metrics.text(
                 model: settings.model, running: server.slots.running, waiting: server.slots.waiting)
             await exchange.respond(status: 200, contentType: "text/plain; version=0.0.4; charset=utf-8", body: text)
-        // llama.cpp's way to tell how many requests run at once.
+        // llama.cpp reports its number of concurrent requests here.
         case "/props": await json(exchange, 200, "{\"total_slots\":\(settings.slots)}")
         default: await json(exchange, 200, "{\"version\":\"\(Self.version)\"}")
+        }
+    }
+}
+
+extension InferenceHandler {
+    func json(_ exchange: HTTPExchange, _ status: Int, _ text: String) async {
+        await exchange.respond(status: status, contentType: "application/json", body: text)
+    }
+
+    func refuse(_ exchange: HTTPExchange, _ refusal: Refusal) async {
+        await json(exchange, refusal.status, refusal.json)
+    }
+
+    /// Sends a routing error in the format of vLLM's web framework, which differs from its API errors.
+    func detail(_ exchange: HTTPExchange, _ status: Int, _ text: String, allow: StaticString? = nil) async {
+        await exchange.respond(status: status, contentType: "application/json", body: "{\"detail\":\"\(text)\"}") {
+            if let allow { $0.field("Allow", allow) }
+        }
+    }
+
+    /// Responds with 503 while the model starts. Unlike vLLM's empty body, this one reports the state.
+    func health(_ exchange: HTTPExchange, _ state: SimulatedServerSettings.FirstState) async {
+        let isStarting = state == .starting || state == .queued
+        await json(exchange, isStarting ? 503 : 200, "{\"status\":\"\(state.rawValue)\",\"simulated\":true}")
+    }
+
+    func models(_ exchange: HTTPExchange, _ server: InferenceServer, _ state: SimulatedServerSettings.FirstState) async {
+        if state == .starting || state == .queued {
+            return await refuse(exchange, .unavailable("model is \(state.rawValue)"))
+        }
+        let model = jsonQuoted(server.settings.model)
+        let card =
+            "{\"id\":\(model),\"object\":\"model\",\"created\":\(server.created),\"owned_by\":\"meshnode-simulation\","
+            + "\"root\":\(model),\"parent\":null,\"max_model_len\":\(server.settings.contextTokens),\"permission\":[]}"
+        await json(exchange, 200, "{\"object\":\"list\",\"data\":[\(state == .running ? card : "")]}")
+    }
+
+    /// Handles one completion or embedding request.
+    func infer(
+        _ kind: InferenceRequest.Kind, _ exchange: HTTPExchange, _ server: InferenceServer,
+        _ state: SimulatedServerSettings.FirstState
+    ) async {
+        guard state == .running else {
+            let isStarting = state == .starting || state == .queued
+            return await refuse(exchange, .unavailable(isStarting ? "model is \(state.rawValue)" : "model not running"))
+        }
+        let request: InferenceRequest
+        do throws(HTTPSyntaxError) {
+            let body = try await exchange.readBody(limit: Self.bodyBytesAllowed)
+            let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[body])
+            do throws(Refusal) {
+                request = try InferenceRequest.read(kind, bytes, settings: server.settings)
+            } catch {
+                return await refuse(exchange, error)
+            }
+        } catch {
+            exchange.closesAfter = true
+            let type = error.status < 500 ? "BadRequestError" : "ServiceUnavailableError"
+            return await refuse(exchange, Refusal(error.status, type, error.reason))
+        }
+        guard await server.slots.take(for: exchange.cancellation) else {
+            server.metrics.end("abort")
+            return exchange.stream.close()
+        }
+        defer { server.slots.give() }
+        let failure = server.drawFailure(streams: request.streams)
+        guard failure != .atOnce else {
+            server.metrics.end("error")
+            return await refuse(exchange, Refusal(500, "InternalServerError", "simulated failure"))
+        }
+        server.metrics.promptTokens += request.promptTokens
+        let generation = Generation(request, exchange, server)
+        do throws(TransportError) {
+            switch (kind, request.streams) {
+            case (.embedding, _): try await generation.embed()
+            case (_, true): try await generation.stream(abortsMidStream: failure == .midStream)
+            case (_, false): try await generation.whole()
+            }
+        } catch {
+            server.metrics.end("abort")
+            // The client has disconnected, so no error can be sent. Closing marks a partial response as truncated.
+            exchange.stream.close()
+        }
+    }
+}
+
+/// An error response with vLLM's wording and format.
+struct Refusal: Error, Equatable {
+    var status: Int
+    var type: String
+    var message: String
+    var parameter: String?
+
+    init(_ status: Int, _ type: String, _ message: String, parameter: String? = nil) {
+        self.status = status
+        self.type = type
+        self.message = message
+        self.parameter = parameter
+    }
+
+    static func badRequest(_ message: String, parameter: String? = nil) -> Refusal {
+        Refusal(400, "BadRequestError", message, parameter: parameter)
+    }
+
+    static func unavailable(_ message: String) -> Refusal { Refusal(503, "ServiceUnavailableError", message) }
+
+    static func wrongModel(_ name: String) -> Refusal {
+        Refusal(404, "NotFoundError", "The model `\(name)` does not exist.", parameter: "model")
+    }
+
+    /// - Parameters:
+    ///   - field: the field that holds the prompt, `messages` or `prompt`.
+    ///   - completion: the requested completion tokens; nil if the client set no limit.
+    static func tooLong(context: Int, prompt: Int, completion: Int?, field: String) -> Refusal {
+        let limit = "This model's maximum context length is \(context) tokens. However, "
+        guard let completion else {
+            return badRequest(
+                limit + "you requested \(prompt) tokens in the \(field). Please reduce the length of the \(field).",
+                parameter: field)
+        }
+        let total = prompt.addingReportingOverflow(completion)
+        return badRequest(
+            limit
+                + "you requested \(total.overflow ? .max : total.partialValue) tokens (\(prompt) in the \(field), \(completion) "
+                + "in the completion). Please reduce the length of the \(field) or completion.",
+            parameter: field)
+    }
+
+    var json: String {
+        let parameter = jsonQuoted(parameter)
+        return "{\"error\":{\"message\":\(jsonQuoted(message)),\"type\":\(jsonQuoted(type)),"
+            + "\"param\":\(parameter),\"code\":\(status)}}"
+    }
+}
+
+/// The connections with an in-flight request, tracked so that a server can stop immediately.
+final class InFlightStreams {
+    private var streams: [ObjectIdentifier: Stream] = [:]
+
+    func add(_ stream: Stream) { streams[ObjectIdentifier(stream)] = stream }
+    func remove(_ stream: Stream) { streams[ObjectIdentifier(stream)] = nil }
+
+    /// Closes all connections and wakes the tasks that sleep on them.
+    func closeAll() {
+        for stream in streams.values {
+            let wake = stream.hangUpAction
+            stream.close()
+            wake?()
         }
     }
 }

@@ -1,10 +1,10 @@
 import Transport
 
-/// What the server needs to know of a request; nothing in it points into the body.
+/// A parsed request. It holds no references into the body.
 struct InferenceRequest {
     enum Kind { case chat, completion, embedding }
 
-    /// Choices times tokens that one answer may have.
+    /// Maximum tokens in one response, summed over all choices.
     static let tokensAllowed = 1_000_000
     static let choicesAllowed = 128
     static let inputsAllowed = 2048
@@ -14,21 +14,21 @@ struct InferenceRequest {
     var model = ""
     var streams = false
     var includesUsage = false
-    /// Of the prompt, or of all inputs together: about a quarter of its bytes.
+    /// Tokens in the prompt, or in all inputs together, estimated at about four bytes each.
     var promptTokens = 0
     var promptHash: UInt64 = 0
-    /// Of each choice.
+    /// Tokens to generate for each choice.
     var tokens = 0
     var choices = 1
-    /// The text ends by itself rather than at the client's limit.
+    /// Whether the text ends naturally rather than at the client's token limit.
     var stops = false
-    /// Of the answer, what was written before.
-    var written = MadeUpText.Written()
+    /// The part of the response that was already generated, for a continuation.
+    var written = SyntheticText.Written()
     var inputHashes: [UInt64] = []
     var dimensions = Embedding.defaultDimensions
     var wantsBase64 = false
 
-    /// - Throws: 400 and 404 in the server's words.
+    /// - Throws: 400 or 404 in vLLM's format.
     init(_ kind: Kind, _ body: UnsafeRawBufferPointer, settings: SimulatedServerSettings) throws(Refusal) {
         self.kind = kind
         let scan: InferenceBody
@@ -97,7 +97,7 @@ struct InferenceRequest {
         }
         let elements = isArray ? JSONText.elements(bytes, limit: Self.inputsAllowed + 1) : [0..<bytes.count]
         guard !elements.isEmpty else { throw .badRequest("input must not be empty", parameter: "input") }
-        // A list of numbers is one input that was made into tokens already.
+        // A list of numbers is a single, already tokenized input.
         let isTokens =
             isArray && bytes[elements[0].lowerBound] != UInt8(ascii: "\"")
             && bytes[elements[0].lowerBound] != UInt8(ascii: "[")
@@ -129,7 +129,7 @@ extension InferenceRequest.Kind {
     }
 }
 
-/// Finds the fields that the general scan does not tell of.
+/// Extracts the fields that the general body scan does not report.
 private struct PromptFields: JSONFieldVisitor {
     let body: UnsafeRawBufferPointer
     let prompt: StaticString

@@ -1,14 +1,14 @@
 /// The little JSON (RFC 8259) that is taken apart here. What is read was validated before.
 enum JSONText {
-    /// What stands between a string's quotes; of other values, all.
+    /// Strips the quotes from a string. Other values are returned unchanged.
     static func withoutQuotes(_ bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
         guard bytes.count >= 2, bytes.first == UInt8(ascii: "\"") else { return bytes }
         return UnsafeRawBufferPointer(rebasing: bytes[1..<bytes.count - 1])
     }
 
-    /// Where the elements of an array stand, without the space around them.
+    /// The byte ranges of an array's elements, without surrounding whitespace.
     ///
-    /// - Parameter limit: elements told at most, one more than is allowed.
+    /// - Parameter limit: the maximum number of ranges to return. Pass one more than is allowed to detect an excess.
     static func elements(_ array: UnsafeRawBufferPointer, limit: Int) -> [Range<Int>] {
         var found: [Range<Int>] = []
         var depth = 0

@@ -1,45 +1,44 @@
 /// How tasks are sent to Globus Compute and how their results are fetched, for one client id.
 public struct ComputeSettings: Sendable, Equatable {
-    /// Requests of every kind in `windowSeconds`. The service allows 20 in 10 s a client (GLOBUS.md §2.6).
+    /// Maximum requests of all kinds per `windowSeconds`. The service allows each client 20 in 10 s.
     public var requestsPerWindow = 20
     public var windowSeconds = 10.0
-    /// Added to the window, since what leaves here evenly may arrive bunched.
+    /// Added to the window, because evenly spaced requests may arrive in bursts.
     public var windowMarginSeconds = 0.2
-    /// Requests of a window that submits leave to polls.
+    /// Requests per window that are reserved for polls.
     public var pollReserve = 5
-    /// Requests of a window that polls leave to submits, however quiet it is.
+    /// Requests per window that are reserved for submits, even when idle.
     public var submitReserve = 6
 
     /// How long the first task of a submit waits for others.
     public var coalesceSeconds = 0.03
-    /// Tasks in one submit; the SDK's own figure.
+    /// Maximum tasks per submit; the same value as in the SDK.
     public var tasksPerSubmit = 128
-    /// Bytes of one submit's body; the service takes 10 MB.
+    /// Maximum size of a submit's body, in bytes; the service accepts 10 MB.
     public var submitBytes = 10_000_000
-    /// Submits under way at once for one queue.
+    /// Maximum in-flight submits per queue.
     public var submitsInFlight = 3
     public var submitTimeoutSeconds = 60.0
-    /// Attempts to submit a task, counting only those that the service or the network has failed.
+    /// Maximum attempts to submit a task, counting only service and network failures.
     public var submitAttempts = 5
-    /// How long an endpoint that refuses to start because an old process of it seems alive (`(SystemExit) 73`) is tried again:
-    /// three heartbeats.
+    /// How long to retry an endpoint that refuses to start because its previous process seems alive (`(SystemExit) 73`): three heartbeats.
     public var startRetrySeconds = 90.0
 
-    /// Tasks waiting to be submitted; one more is refused.
+    /// Maximum tasks waiting to be submitted; further tasks are rejected.
     public var queuedTasks = 2000
-    /// Tasks known at all, waiting or submitted; one more is refused.
+    /// Maximum tasks tracked, queued or submitted; further tasks are rejected.
     public var heldTasks = 20_000
-    /// Bytes of arguments kept for tasks that may still have to be submitted, or submitted again.
+    /// Maximum bytes of arguments retained for tasks that may still have to be submitted or resubmitted.
     public var heldBytes = 256 << 20
-    /// The longest time a task may be given.
+    /// Upper limit on a task's deadline.
     public var longestDeadlineSeconds = 86_400.0
 
-    /// Task ids in one poll.
+    /// Maximum task ids per poll.
     public var tasksPerPoll = 1000
     public var pollTimeoutSeconds = 30.0
-    /// The longest answer to a poll that is read.
+    /// Maximum size of a poll response, in bytes.
     public var pollAnswerBytes = 64 << 20
-    /// The longest result: what an agent may send, in characters (GLOBUS.md §2.6).
+    /// Maximum size of a result that an agent may send, in characters.
     public var resultCharacters = 10_485_760
     /// Time between polls for a task by its age: `youngPollSeconds` in its first ten seconds, `pollSeconds` in its first minute,
     /// then slower up to `oldPollSeconds`.
@@ -48,11 +47,11 @@ public struct ComputeSettings: Sendable, Equatable {
     public var oldPollSeconds = 5.0
     /// Time between polls for a batch that is older than a minute.
     public var batchPollSeconds = 30.0
-    /// Time between polls made only for tasks that nobody waits for.
+    /// Poll interval when only tasks without a waiting caller remain.
     public var lazyPollSeconds = 15.0
-    /// How long a result that nobody waits for is looked for.
+    /// How long a task without a waiting caller is still polled.
     public var settledKeepSeconds = 120.0
-    /// A task is lost when the service has not known it in so many polls and for so long.
+    /// A task is lost once it has been unknown to the service for both this many polls and this many seconds.
     public var lostAfterPolls = 10
     public var lostAfterSeconds = 60.0
 
@@ -62,15 +61,15 @@ public struct ComputeSettings: Sendable, Equatable {
     /// The longest `Retry-After` that is obeyed.
     public var longestRetryAfterSeconds = 120.0
 
-    /// Questions other than submits and polls (status, registration) that may wait at once.
-    public var questionsAllowed = 256
-    /// How long an endpoint's status is good for, and how long a failure to get it.
+    /// Maximum queued queries other than submits and polls (status, registration).
+    public var maxPendingQueries = 256
+    /// How long an endpoint's status is cached, and how long a failure to fetch it is cached.
     public var statusSeconds = 60.0
     public var statusFailureSeconds = 10.0
 
     public init() {}
 
-    /// These, but that each kind of request can be made at all: what would stop everything is brought to its least.
+    /// These settings with values clamped so that every kind of request can still be made.
     var sound: ComputeSettings {
         var sound = self
         sound.requestsPerWindow = max(requestsPerWindow, 2)
@@ -92,7 +91,7 @@ public struct ComputeSettings: Sendable, Equatable {
 }
 
 extension Double {
-    /// Nanoseconds, clamped to what can be said.
+    /// These seconds as nanoseconds, clamped to the representable range.
     var nanoseconds: UInt64 {
         let scaled = (self * 1e9).rounded()
         return scaled > 0 ? (scaled < 9e18 ? UInt64(scaled) : .max / 2) : 0

@@ -1,35 +1,35 @@
 import Base
 import Trust
 
-/// Which tokens of an OpenID provider are meant for this node, and how their claims become a user.
+/// Which tokens of an OpenID provider this node accepts, and how their claims map to a user.
 ///
-/// Subjects and groups begin with the issuer's URL and `#`. No issuer's URL holds a `#`, so no issuer can name a user or group of another
-/// one, of Globus (UUIDs), or a static token (`static:`).
+/// Subjects and groups are prefixed with the issuer's URL and `#`. No issuer URL contains a `#`, so an issuer cannot name a user or group of
+/// another issuer, of Globus (UUIDs), or a static token (`static:`).
 public struct ClaimRules: Sendable, Equatable {
     public var issuer: String
-    /// The domains that its user names may have; `*` stands for all but `reservedDomains`.
+    /// The domains allowed in this issuer's user names; `*` means all except `reservedDomains`.
     public var domains: [String] = []
     /// The domains of the other issuers.
     public var reservedDomains: [String] = []
-    /// The value that `aud` must hold; nil: the token must have been issued to or for one of `clients`.
+    /// The value that `aud` must contain. If nil, the token must have been issued to or for one of `clients`.
     public var audience: String?
     public var clients: [String] = []
-    /// nil: the eduPerson principal name, or else a verified e-mail address.
+    /// The claim with the user name. If nil: the eduPerson principal name, or else a verified e-mail address.
     public var usernameClaim: String?
     public var groupClaims = ["eduperson_entitlement", "entitlements", "groups", "isMemberOf"]
-    /// For providers that join the values of a claim into one text.
+    /// Separator for providers that join the values of a claim into one string.
     public var separator: String?
 
     public init(issuer: String) { self.issuer = issuer }
 
-    /// How far the provider's clock may differ from ours.
+    /// Allowed clock skew between the provider and this node, in seconds.
     static let skewSeconds: UInt64 = 60
-    /// Limits of an identity between nodes.
+    /// Size limits of an identity that is sent between nodes.
     static let textBytes = 256
     static let groupsLimit = 5000
     static let assuranceLimit = 32
 
-    /// Globus names its own users and service accounts with these.
+    /// Whether Globus uses this domain for its own users and service accounts.
     public static func isOfGlobus(domain: String) -> Bool {
         domain == "globusid.org" || domain == "globus.org" || domain.hasSuffix(".globus.org")
     }
@@ -37,7 +37,7 @@ public struct ClaimRules: Sendable, Equatable {
     /// Checks issuer, time and audience of a token's claims, or of an introspection response.
     func refusal(of claims: WireValue, nowSeconds: UInt64) -> GlobusRefusal? {
         guard claims["iss"]?.text ?? issuer == issuer else {
-            return GlobusRefusal(.audience, "the token comes from another issuer than \(issuer)")
+            return GlobusRefusal(.audience, "the token was not issued by \(issuer)")
         }
         if let end = claims["exp"], (end.count ?? 0) + Self.skewSeconds <= nowSeconds {
             return GlobusRefusal(.expired, "the token of \(issuer) has expired: get a new one with meshnode token")
@@ -79,7 +79,7 @@ public struct ClaimRules: Sendable, Equatable {
         }
     }
 
-    /// A subject that is too long or not printable is replaced by its digest, behind a second `#`.
+    /// Prefixes a subject with the issuer. One that is too long or not printable is replaced by a second `#` and its digest.
     private func qualified(_ subject: String) -> String {
         let plain = "\(issuer)#\(subject)"
         if isVisibleASCII(plain, atMost: Self.textBytes), !subject.hasPrefix("#") { return plain }
@@ -100,14 +100,14 @@ public struct ClaimRules: Sendable, Equatable {
         if usernameClaim != nil, !name.contains("@"), domains.count == 1, domains != ["*"] { name += "@\(domains[0])" }
         let parts = name.split(separator: "@", omittingEmptySubsequences: false)
         let domain = parts.last?.lowercased() ?? ""
-        // Rules and blocks take subjects and names alike, and site batches make paths of names: hence no `:` and no `/`.
+        // Rules and blocks match both subjects and names, and site batches build paths from names, so `:` and `/` are not allowed.
         let isPlain = name.unicodeScalars.allSatisfy {
             $0.isASCII ? (33...126).contains($0.value) && !":/\\".unicodeScalars.contains($0) : $0.properties.isAlphabetic
         }
         guard parts.count == 2, isPlain, name.utf8.count <= Self.textBytes, parts[0].contains(where: { $0 != "." }),
             isVisibleASCII(domain, atMost: 253)
         else { return .failure(GlobusRefusal(.identity, "\(issuer) sent a user name that is not of the form NAME@DOMAIN")) }
-        // Without a dot it could be a site, as in the name of that site's static token.
+        // A domain without a dot could be confused with a site, as in the name of that site's static token.
         let isFree = domain.contains(".") && !reservedDomains.contains(domain) && !Self.isOfGlobus(domain: domain)
         guard domains.contains("*") && isFree || domain != "*" && domains.contains(domain) else {
             return .failure(GlobusRefusal(.identity, "\(issuer) may not speak for users of \(domain) at this node"))

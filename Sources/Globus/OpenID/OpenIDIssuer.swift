@@ -1,15 +1,16 @@
 import Base
-public import Transport
+import Transport
+import Trust
 
-/// Tells whose access token of one OpenID provider it is: a JWT by its signature, an opaque one by introspection (RFC 7662).
+/// Resolves one OpenID provider's access tokens to identities: a JWT by its signature, an opaque token by introspection (RFC 7662).
 public struct OpenIDIssuer: Sendable {
     public struct Settings: Sendable {
         public var rules: ClaimRules
         /// The node's confidential client; without it there is no introspection.
         public var client: GlobusClient?
-        /// Whether the userinfo endpoint is asked about JWTs too.
+        /// Whether the userinfo endpoint is also queried for JWTs.
         public var asksUserinfo = false
-        /// How long keys and answers are used; and how long at most during an outage.
+        /// How long keys and results are cached, normally and at most during an outage, in seconds.
         public var cacheSeconds: UInt64 = 300
         public var staleSeconds: UInt64 = 3600
 
@@ -17,7 +18,7 @@ public struct OpenIDIssuer: Sendable {
     }
 
     private let check: TokenCheck
-    // Apart, because JWTs can be checked while the provider is down.
+    // Separate caches, because JWTs can be checked while the provider is down.
     private let signed: TokenIntrospector
     private let opaque: TokenIntrospector
 
@@ -44,7 +45,7 @@ public struct OpenIDIssuer: Sendable {
     /// Whether this JWT was accepted before, which saves parsing it.
     public func knows(signed token: [UInt8]) -> Bool { signed.knows(token) }
 
-    /// - Parameter client: the caller's network address, by which new tokens are limited.
+    /// - Parameter client: The caller's network address, used to limit new tokens per client.
     public func identify(_ token: [UInt8], isSigned: Bool, from client: String?) async -> Introspection {
         await (isSigned ? signed : opaque).identify(token, from: client)
     }
@@ -56,7 +57,7 @@ public struct OpenIDIssuer: Sendable {
     }
 }
 
-/// Checks one token, without remembering it.
+/// Checks one token, without caching the result.
 private struct TokenCheck: Sendable {
     typealias Outcome = Result<GlobusIdentity, GlobusRefusal>
 
@@ -86,7 +87,9 @@ private struct TokenCheck: Sendable {
         guard let token = WebToken(Array(text.utf8)), token.algorithm != nil else {
             return .failure(GlobusRefusal(.malformed, "the token is not signed with RS256, PS256 or ES256"))
         }
-        guard token.isAccessToken, token.issuer != nil, token.claims["exp"] != nil else { return .failure(Self.otherKind) }
+        guard token.isAccessToken, token.issuer != nil, token.claims["exp"] != nil else {
+            return .failure(Self.notAnAccessToken)
+        }
         if let refusal = settings.rules.refusal(of: token.claims, nowSeconds: clock.wallSeconds()) {
             return .failure(refusal)
         }
@@ -109,7 +112,7 @@ private struct TokenCheck: Sendable {
         guard isActive else { return .failure(inactive) }
         let accessTypes = ["bearer", "access_token", "urn:ietf:params:oauth:token-type:access_token"]
         guard accessTypes.contains(reply["token_type"]?.text?.lowercased() ?? "bearer") else {
-            return .failure(Self.otherKind)
+            return .failure(Self.notAnAccessToken)
         }
         if let refusal = settings.rules.refusal(of: reply, nowSeconds: clock.wallSeconds()) { return .failure(refusal) }
         guard metadata.has(.userinfo) else { return settings.rules.identity(reply, userinfo: nil) }
@@ -133,6 +136,86 @@ private struct TokenCheck: Sendable {
         GlobusRefusal(.inactive, "the token has expired, was revoked, or is unknown to \(service.issuer)")
     }
 
-    private static let otherKind = GlobusRefusal(
+    private static let notAnAccessToken = GlobusRefusal(
         .malformed, "this is not an access token with an expiry; ID tokens and refresh tokens are not accepted")
+}
+
+/// A JSON Web Token (RFC 7519) whose signature has not been checked.
+public struct WebToken: Sendable {
+    let header: WireValue
+    let claims: WireValue
+    private let signed: [UInt8]
+    private let signature: [UInt8]
+
+    /// nil for an opaque token.
+    public init?(_ token: [UInt8]) {
+        guard token.count <= OpenIDService.tokenBytes else { return nil }
+        let parts = token.split(separator: UInt8(ascii: "."), maxSplits: 3, omittingEmptySubsequences: false)
+        func decoded(_ index: Int) -> [UInt8]? { try? Base64.decodeURL(String(decoding: parts[index], as: UTF8.self)) }
+        guard parts.count == 3, let header = decoded(0).flatMap(WireValue.parseClaims), header.pairs != nil,
+            let claims = decoded(1).flatMap(WireValue.parseClaims)
+        else { return nil }
+        self.header = header
+        self.claims = claims
+        signed = Array(token[..<parts[1].endIndex])
+        signature = decoded(2) ?? []
+    }
+
+    /// The issuer that the token claims; nil unless it is safe to quote in messages.
+    public var issuer: String? { claims["iss"]?.text.flatMap { isVisibleASCII($0, atMost: 256) ? $0 : nil } }
+
+    /// The signature algorithm; nil for `none`, HMAC, or any critical extension, since none is supported (RFC 7515 §4.1.11).
+    var algorithm: WebSignatureAlgorithm? {
+        header["crit"] == nil ? header["alg"]?.text.flatMap { WebSignatureAlgorithm(rawValue: $0) } : nil
+    }
+
+    /// Whether this is an access token. Providers sign ID, refresh and logout tokens with the same keys.
+    var isAccessToken: Bool {
+        switch header["typ"]?.text?.lowercased() ?? "jwt" {
+        case "at+jwt", "application/at+jwt": true
+        case "jwt":
+            ["at_hash", "c_hash", "events"].allSatisfy { claims[$0] == nil }
+                && claims["typ"]?.text?.lowercased() ?? "bearer" == "bearer"
+                && (claims["nonce"] == nil || claims["scope"] != nil || claims["scp"] != nil)
+        default: false
+        }
+    }
+
+    /// Keys that the token itself carries or points to are ignored.
+    func isSigned(byAnyOf keys: [SigningKey]) -> Bool {
+        guard let algorithm else { return false }
+        let id = header["kid"]?.text
+        return keys.contains {
+            (id == nil || $0.id == nil || $0.id == id) && $0.algorithms.contains(algorithm.rawValue)
+                && $0.key.verifies(signature, over: signed, by: algorithm)
+        }
+    }
+}
+
+/// One key of a provider's key set (RFC 7517).
+struct SigningKey: Sendable {
+    let id: String?
+    /// The key's own `alg`, or else those of the discovery document.
+    let algorithms: [String]
+    let key: PublicKey
+
+    static let limit = 64
+
+    /// Parses a key set, skipping encryption keys, weak keys and unsupported key types.
+    static func all(in set: [WireValue], announced: [String]) -> [SigningKey] {
+        set.prefix(limit).compactMap { entry in
+            func number(_ name: String) -> [UInt8] {
+                entry[name]?.text.flatMap { try? Base64.decodeURL(String($0.prefix { $0 != "=" })) } ?? []
+            }
+            let key: PublicKey? =
+                switch (entry["kty"]?.text, entry["crv"]?.text) {
+                case ("RSA", _): .rsa(modulus: number("n"), exponent: number("e"))
+                case ("EC", "P-256"): .p256(x: number("x"), y: number("y"))
+                default: nil
+                }
+            guard let key, entry["use"]?.text ?? "sig" == "sig" else { return nil }
+            let fallback = announced.isEmpty ? [WebSignatureAlgorithm.rs256.rawValue] : announced
+            return SigningKey(id: entry["kid"]?.text, algorithms: entry["alg"]?.texts ?? fallback, key: key)
+        }
+    }
 }

@@ -45,12 +45,12 @@ func isVisibleASCII(_ text: String, atMost bytes: Int) -> Bool {
     (1...bytes).contains(text.utf8.count) && text.utf8.allSatisfy { (33...126).contains($0) }
 }
 
-/// Calls to one OpenID provider, each made once.
+/// Calls one OpenID provider, without retries.
 struct OpenIDService: Sendable {
     let issuer: String
     let web: WebClient
 
-    /// Bytes of the longest token. Entra's hold up to 200 groups.
+    /// Maximum size of a token, in bytes. Entra's tokens contain up to 200 groups.
     static let tokenBytes = 16_384
 
     func discover() async throws(GlobusError) -> OpenIDMetadata {
@@ -95,14 +95,15 @@ struct OpenIDService: Sendable {
             method: body == nil ? "GET" : "POST", url: url,
             fields: (fields + [("Accept", "application/json")]).map { (name: $0.0, value: $0.1) }, body: body,
             timeoutSeconds: AuthService.timeoutSeconds, answerBytes: AuthService.answerBytes)
-        let answer: WebAnswer
+        let answer: WebResponse
         do throws(WebError) { answer = try await web.send(request) } catch { throw GlobusError(error, issuer) }
         guard (200..<300).contains(answer.status) else { throw GlobusError(answer, issuer) }
         return answer.body
     }
 }
 
-/// A document that a provider publishes. It is fetched once for all who wait, at most once a second, and kept through an outage.
+/// Caches a document that a provider publishes. Concurrent callers share one fetch, at most one per second, and the stale copy is used during an
+/// outage.
 final class PublishedDocument<Value: Sendable>: Sendable {
     private typealias Fetch = Task<Result<Value, GlobusError>, Never>
 
@@ -160,5 +161,109 @@ final class PublishedDocument<Value: Sendable>: Sendable {
         let (value, now) = (try? result.get(), clock.monotonic())
         state.withLock { $0 = State(known: value.map { ($0, now) } ?? $0.known, endedAt: now, hasFailed: value == nil) }
         return result
+    }
+}
+
+/// Logs a user in at an OpenID provider: by authorization code with PKCE (RFC 7636), or by device code (RFC 8628).
+public struct OpenIDLogin: Sendable {
+    /// A login that the user confirms on another device.
+    public struct DeviceGrant: Sendable {
+        public let userCode: String
+        public let page: String
+        fileprivate let deviceCode: String
+        fileprivate let intervalSeconds: UInt64
+        fileprivate let expiresInSeconds: UInt64
+    }
+
+    private let service: OpenIDService
+    private let metadata: OpenIDMetadata
+    private let clientID: String
+    /// nil for a public client.
+    private let client: GlobusClient?
+
+    init(_ service: OpenIDService, _ metadata: OpenIDMetadata, clientID: String, _ client: GlobusClient?) {
+        (self.service, self.metadata, self.clientID, self.client) = (service, metadata, clientID, client)
+    }
+
+    /// A login through a public client.
+    public static func discover(issuer: String, clientID: String, web: WebClient) async throws(GlobusError) -> OpenIDLogin {
+        let service = OpenIDService(issuer: issuer, web: web)
+        return OpenIDLogin(service, try await service.discover(), clientID: clientID, nil)
+    }
+
+    public var offersDeviceCode: Bool { metadata.has(.device) }
+
+    public func authorizationURL(
+        scopes: [String], redirect: String, state: String, challenge: String, signInAnew: Bool = false
+    ) throws(GlobusError) -> String {
+        // The ID token is not used, but some providers demand a nonce.
+        var query = [
+            ("response_type", "code"), ("client_id", clientID), ("redirect_uri", redirect),
+            ("scope", scopes.joined(separator: " ")), ("state", state), ("nonce", Random.token()),
+            ("code_challenge", challenge), ("code_challenge_method", "S256"),
+        ]
+        if signInAnew { query.append(("prompt", "login")) }
+        let url = try metadata.url(.authorization)
+        return url + (url.contains("?") ? "&" : "?") + FormBody.encode(query)
+    }
+
+    public func exchange(code: String, redirect: String, verifier: String) async throws(GlobusError) -> GlobusToken {
+        try await token("authorization_code", [("code", code), ("redirect_uri", redirect), ("code_verifier", verifier)])
+    }
+
+    public func refresh(_ refreshToken: String) async throws(GlobusError) -> GlobusToken {
+        try await token("refresh_token", [("refresh_token", refreshToken)])
+    }
+
+    public func revoke(_ token: String) async throws(GlobusError) { _ = try await post(.revocation, [("token", token)]) }
+
+    public func requestDeviceGrant(scopes: [String], challenge: String) async throws(GlobusError) -> DeviceGrant {
+        // Keycloak demands PKCE here too if the client has it; others ignore it.
+        let form = [
+            ("scope", scopes.joined(separator: " ")), ("code_challenge", challenge), ("code_challenge_method", "S256"),
+        ]
+        let reply = try service.json(await post(.device, form))
+        guard let deviceCode = reply["device_code"]?.text, let userCode = reply["user_code"]?.text,
+            isVisibleASCII(userCode.filter { $0 != " " }, atMost: 64),
+            let page = (reply["verification_uri_complete"] ?? reply["verification_uri"])?.text, metadata.isSafe(page)
+        else { throw GlobusError(.protocolViolation, "\(service.issuer) returned an invalid response: no device code") }
+        return DeviceGrant(
+            userCode: userCode, page: page, deviceCode: deviceCode,
+            intervalSeconds: min(max(reply["interval"]?.count ?? 5, 1), 60),
+            expiresInSeconds: min(reply["expires_in"]?.count ?? 600, 1800))
+    }
+
+    /// Polls until the user has answered, or the code has expired.
+    public func token(for grant: DeviceGrant, verifier: String, clock: GlobusClock = .system) async throws(GlobusError)
+        -> GlobusToken
+    {
+        let end = clock.monotonic() + grant.expiresInSeconds * 1_000_000_000
+        var interval = grant.intervalSeconds
+        while clock.monotonic() < end {
+            await clock.sleep(Double(interval))
+            do throws(GlobusError) {
+                return try await token(
+                    "urn:ietf:params:oauth:grant-type:device_code",
+                    [("device_code", grant.deviceCode), ("code_verifier", verifier)])
+            } catch {
+                if error.name == "authorization_pending" { continue }
+                guard error.name == "slow_down" || error.isTransient else { throw error }
+                interval += 5
+            }
+        }
+        throw GlobusError(.badRequest, "the code \(grant.userCode) expired before it was confirmed")
+    }
+
+    private func token(_ grant: String, _ form: [(String, String)]) async throws(GlobusError) -> GlobusToken {
+        let reply = try service.json(await post(.token, [("grant_type", grant)] + form))
+        guard let token = GlobusToken(reply, atMost: OpenIDService.tokenBytes) else {
+            throw GlobusError(.protocolViolation, "\(service.issuer) returned an invalid response: no access token")
+        }
+        return token
+    }
+
+    private func post(_ endpoint: OpenIDMetadata.Endpoint, _ form: [(String, String)]) async throws(GlobusError) -> [UInt8] {
+        try await service.post(
+            try metadata.url(endpoint), client == nil ? [("client_id", clientID)] + form : form, as: client)
     }
 }

@@ -1,7 +1,6 @@
-public import Base
+import Base
 
-/// Texts laid one behind the other, each behind its length: `<decimal>\n<text>`. Lengths count Unicode scalars
-/// (GLOBUS.md §3.1).
+/// A sequence of length-prefixed strings: `<decimal>`, a newline, then `<text>`. Lengths count Unicode scalars.
 public enum PackedBuffers {
     public static func pack(_ buffers: [String]) -> String {
         buffers.map { "\($0.unicodeScalars.count)\n\($0)" }.joined()
@@ -13,7 +12,7 @@ public enum PackedBuffers {
         try unpack(Array(text.utf8), limits: limits)
     }
 
-    /// `unpack` of text in UTF-8.
+    /// Unpacks UTF-8 bytes.
     public static func unpack(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> [String] {
         guard bytes.count <= limits.bytes else {
             throw .limit("packed buffers of \(bytes.count) bytes; at most \(limits.bytes) are read")
@@ -27,7 +26,7 @@ public enum PackedBuffers {
             while scalars > 0 {
                 guard at < bytes.count else { throw .malformed("a packed buffer is shorter than its length says") }
                 at += 1
-                // The bytes of a scalar behind its first.
+                // Skip continuation bytes.
                 while at < bytes.count, bytes[at] & 0xC0 == 0x80 { at += 1 }
                 scalars -= 1
             }

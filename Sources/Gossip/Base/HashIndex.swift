@@ -1,36 +1,36 @@
-/// Small numbers by 64-bit hashes, which are spread evenly as they are and need no hashing of their own (linear probing, with
-/// deletion by moving back: Knuth, TAOCP 6.4, algorithm R).
+/// Maps 64-bit hashes to small integers. The keys are already uniform, so they are not hashed again. Uses linear probing with backward-shift
+/// deletion (Knuth, TAOCP 6.4, algorithm R).
 struct HashIndex: Sendable {
-    private struct Place {
+    private struct Bucket {
         var key: UInt64 = 0
-        /// -1: nothing here.
+        /// -1 marks an empty bucket.
         var value = -1
     }
 
-    private var places: [Place]
+    private var buckets: [Bucket]
     private(set) var count = 0
 
-    /// - Parameter capacity: entries for which there is to be room.
+    /// - Parameter capacity: the number of entries to reserve room for.
     init(capacity: Int = 0) {
         var size = 8
         while size < capacity * 2 { size *= 2 }
-        places = Array(repeating: Place(), count: size)
+        buckets = Array(repeating: Bucket(), count: size)
     }
 
-    private var mask: Int { places.count - 1 }
+    private var mask: Int { buckets.count - 1 }
 
     private func home(of key: UInt64) -> Int { Int(truncatingIfNeeded: key) & mask }
 
-    /// Where a key is, or would be.
-    private func place(of key: UInt64) -> Int {
-        var place = home(of: key)
-        while places[place].value >= 0, places[place].key != key { place = (place + 1) & mask }
-        return place
+    /// The bucket that holds a key, or where it would be inserted.
+    private func position(of key: UInt64) -> Int {
+        var position = home(of: key)
+        while buckets[position].value >= 0, buckets[position].key != key { position = (position + 1) & mask }
+        return position
     }
 
     subscript(key: UInt64) -> Int? {
         get {
-            let value = places[place(of: key)].value
+            let value = buckets[position(of: key)].value
             return value >= 0 ? value : nil
         }
         set {
@@ -39,29 +39,29 @@ struct HashIndex: Sendable {
     }
 
     private mutating func set(_ value: Int, for key: UInt64) {
-        precondition(value >= 0, "numbers of an index are not negative")
-        var place = place(of: key)
-        if places[place].value < 0 {
-            if (count + 1) * 2 > places.count {
+        precondition(value >= 0, "index values must not be negative")
+        var position = position(of: key)
+        if buckets[position].value < 0 {
+            if (count + 1) * 2 > buckets.count {
                 grow()
-                place = self.place(of: key)
+                position = self.position(of: key)
             }
             count += 1
         }
-        places[place] = Place(key: key, value: value)
+        buckets[position] = Bucket(key: key, value: value)
     }
 
     private mutating func remove(_ key: UInt64) {
-        var hole = place(of: key)
-        guard places[hole].value >= 0 else { return }
+        var hole = position(of: key)
+        guard buckets[hole].value >= 0 else { return }
         count -= 1
-        places[hole].value = -1
+        buckets[hole].value = -1
         var next = (hole + 1) & mask
-        while places[next].value >= 0 {
-            // Whoever has its home outside of what lies between the hole and here was pushed past the hole, and moves back to it.
-            if (next - home(of: places[next].key)) & mask >= (next - hole) & mask {
-                places[hole] = places[next]
-                places[next].value = -1
+        while buckets[next].value >= 0 {
+            // An entry whose home bucket is not between the hole and here was displaced past the hole, so move it back.
+            if (next - home(of: buckets[next].key)) & mask >= (next - hole) & mask {
+                buckets[hole] = buckets[next]
+                buckets[next].value = -1
                 hole = next
             }
             next = (next + 1) & mask
@@ -69,8 +69,8 @@ struct HashIndex: Sendable {
     }
 
     private mutating func grow() {
-        var larger = HashIndex(capacity: places.count)
-        for place in places where place.value >= 0 { larger.set(place.value, for: place.key) }
+        var larger = HashIndex(capacity: buckets.count)
+        for position in buckets where position.value >= 0 { larger.set(position.value, for: position.key) }
         self = larger
     }
 }

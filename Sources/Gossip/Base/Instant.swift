@@ -1,13 +1,13 @@
-/// A moment on the caller's monotonic clock. The machine never reads a clock: it is told.
+/// A point on the caller's monotonic clock. The state machine never reads a clock; the time is passed in.
 public struct Instant: Hashable, Comparable, Sendable {
-    /// Nanoseconds since any fixed origin; never goes back.
+    /// Nanoseconds since an arbitrary fixed origin. Never decreases.
     public var nanoseconds: UInt64
 
     public init(nanoseconds: UInt64) {
         self.nanoseconds = nanoseconds
     }
 
-    /// The moment `seconds` later (earlier if negative), clamped to what can be said.
+    /// The instant `seconds` later (earlier if negative), clamped to the representable range.
     public func adding(seconds: Double) -> Instant {
         let step = (seconds.magnitude * 1e9).rounded()
         guard step < 9e18 else { return Instant(nanoseconds: seconds < 0 ? 0 : .max) }

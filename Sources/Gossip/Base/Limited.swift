@@ -1,5 +1,5 @@
-/// A setting that cannot leave its range: what is set beyond it becomes the nearest allowed value (not a number: the lowest).
-/// `$setting` is the range, for a configuration reader to check and to name.
+/// A setting clamped to a range. NaN becomes the lower bound. `$setting` is the range, which a configuration reader uses for validation and error
+/// messages.
 @propertyWrapper
 public struct Limited<Value: Comparable & Sendable>: Equatable, Sendable {
     private var value: Value

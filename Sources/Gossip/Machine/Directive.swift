@@ -1,6 +1,6 @@
-/// Whom to exchange with.
+/// The peer of an exchange.
 public struct Contact: Hashable, Sendable {
-    /// nil for a seed not yet known: whoever answers proves by TLS who it is.
+    /// The expected node; nil for an unknown seed, which TLS will identify.
     public var node: NodeID?
     /// `host:port` of the mesh port.
     public var address: String
@@ -11,81 +11,81 @@ public struct Contact: Hashable, Sendable {
     }
 }
 
-/// Names one exchange from its directive to its reply or failure. Never used twice by one machine.
+/// Identifies one exchange from its directive to its reply or failure. A machine never reuses an id.
 public struct ExchangeID: Hashable, Comparable, Sendable {
     public let value: UInt64
     public init(value: UInt64) { self.value = value }
     public static func < (a: ExchangeID, b: ExchangeID) -> Bool { a.value < b.value }
 }
 
-/// What the shell has to do, in this order.
+/// An action for the I/O shell. Directives must be performed in order.
 public enum Directive: Sendable, Equatable {
-    /// Send `message` and hand the answer to `onReply`, or call `onExchangeFailed` after the timeout or any error.
+    /// Send `message` and pass the reply to `onReply`, or call `onExchangeFailed` on a timeout or any error.
     case exchange(id: ExchangeID, with: Contact, message: Message, timeoutSeconds: Double)
-    /// The view differs from before.
+    /// The view has changed.
     case changed(Change)
-    /// Store before anything after it is sent: the next start must begin above it.
+    /// Persist the generation before sending anything further. The next start must use a higher one.
     case persistGeneration(UInt64)
     case log(Notice)
 }
 
-/// What is new in the view.
+/// A change in the view.
 public enum Change: Sendable, Equatable {
-    /// `from` is nil for a node first heard of.
+    /// `from` is nil for a newly discovered node.
     case nodeState(NodeID, from: NodeState?, to: NodeState)
     case record(NodeID, RecordKind)
-    /// Dead or gone for long, and no longer in the view.
+    /// The node was removed from the view, usually long after it died or left.
     case forgotten(NodeID)
 }
 
 /// Something an operator may want to know.
 public enum Notice: Sendable, Equatable {
-    /// `origin` is nil where the record could not be read so far.
+    /// A record was rejected. `origin` is nil if it could not be determined.
     case refused(RecordRefusal, from: NodeID, origin: NodeID?)
-    /// This seed is ourselves; it is not tried again.
+    /// The seed address is this node's own, and is not tried again.
     case seedIsSelf(address: String)
-    /// Another node answered at the address than the one meant.
+    /// A different node than expected responded at the address.
     case wrongNode(expected: NodeID, found: NodeID)
-    /// Someone held a newer generation of ours (a state restored, a clock set back, or a second node with our name).
+    /// A peer held a newer generation of this node (restored state, a clock set back, or a second node with the same name).
     case generationRaised(from: UInt64, to: UInt64)
     /// Our own record could not be published.
     case notPublished(RecordKind, reason: String)
-    /// More than half looks dead: no verdicts until that passes or the time for doubt is over.
+    /// More than half of the peers look dead. Verdicts are suspended until that ends or `doubtSeconds` pass.
     case doubting(Bool)
-    /// Nothing of what this peer says counts for a while: it handed over what no honest node does.
+    /// The peer sent data that no honest node sends, and is ignored for a while.
     case greylisted(NodeID, score: Int)
-    /// A node signed two different records of one version; the first that came is kept.
+    /// A node signed two different records with the same version. The first one is kept.
     case equivocated(NodeID, RecordKind)
-    /// This process stood still, so what timed out meanwhile proves nothing.
+    /// This process was paused, so timeouts during the pause are not evidence of failure.
     case paused(seconds: Double)
 }
 
-/// Sums since the machine was made.
+/// Totals since the machine was created.
 public struct Counters: Sendable, Equatable {
     public var ticks: UInt64 = 0
     public var exchangesBegun: UInt64 = 0
     public var exchangesFailed: UInt64 = 0
     public var exchangesAnswered: UInt64 = 0
     public var recordsAccepted: UInt64 = 0
-    /// Tokens held already, byte for byte: not opened again.
+    /// Tokens identical to one already held, which are not verified again.
     public var recordsKnown: UInt64 = 0
-    /// Tokens handed to the authority.
+    /// Tokens passed to the authority for verification.
     public var recordsOpened: UInt64 = 0
     public var recordsSent: UInt64 = 0
-    /// Bytes of all messages, requests and replies, with the heads that carry them.
+    /// Bytes of all requests and replies, including their HTTP headers.
     public var bytesSent: UInt64 = 0
     public var bytesReceived: UInt64 = 0
-    /// Conversations that were not begun for want of budget or of room in the tick.
-    public var exchangesPutOff: UInt64 = 0
-    /// Replies that were cut to an acknowledgement, or left out, for want of budget.
+    /// Exchanges not started because the budget or the per-tick limit was exhausted.
+    public var exchangesDeferred: UInt64 = 0
+    /// Replies reduced to an acknowledgement, or dropped, because the budget was exhausted.
     public var repliesCut: UInt64 = 0
-    /// Deltas that did not hold all that was asked for.
+    /// Deltas truncated before all requested records were included.
     public var deltasCut: UInt64 = 0
-    /// Requests of peers that ask too often.
+    /// Requests rejected because the peer exceeded its rate limit or sent an invalid message.
     public var requestsRefused: UInt64 = 0
     public var peersGreylisted: UInt64 = 0
-    /// Deltas of which not all was opened, since their bringer had us open too much.
-    public var openingsPutOff: UInt64 = 0
+    /// Deltas verified only in part because the sender exceeded its verification rate limit.
+    public var verificationsDeferred: UInt64 = 0
     public var refusals: [RecordRefusal: UInt64] = [:]
 
     public init() {}

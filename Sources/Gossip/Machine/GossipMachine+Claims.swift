@@ -1,20 +1,20 @@
-// What nodes say of others: reason to look, never a verdict.
+// Claims: what nodes report about other nodes. A claim triggers a probe and is never a verdict by itself.
 
 extension GossipMachine {
-    /// What is wrong with a node, for itself to hear.
+    /// Our claims against a node, to be sent to that node itself.
     func claims(about id: NodeID) -> [Claim] {
         if id != me, let slot = nodes.slot(of: id.digestHash) {
-            // A node that said itself that it left knows; one that writes to us after that has to return properly.
+            // Also claim `left`: a node that contacts us after leaving must rejoin with a new generation.
             guard nodes.entries[slot].state != .alive else { return [] }
             let entry = nodes.entries[slot]
             return [Claim(node: id, version: wireVersion(entry.identityVersion), state: entry.state)]
         }
-        guard !tombstones.isEmpty, let grave = tombstones[id.digestHash] else { return [] }
-        return [Claim(node: id, version: Version(generation: grave.generation, sequence: 0), state: grave.state)]
+        guard !tombstones.isEmpty, let tombstone = tombstones[id.digestHash] else { return [] }
+        return [Claim(node: id, version: Version(generation: tombstone.generation, sequence: 0), state: tombstone.state)]
     }
 
-    /// What the receiver of a message, or of the reply to it, should know besides: that some of the nodes that it is about do
-    /// not answer. A round is about all of them, so that whoever missed an announcement hears of fresh trouble there.
+    /// The claims to attach to a message or its reply: which of the nodes that it covers are not responding. A summary covers all nodes, so a
+    /// peer that missed an announcement learns of recent failures from it.
     func claims(with body: Message.Body) -> [Claim] {
         switch body {
         case .summary:
@@ -24,60 +24,62 @@ extension GossipMachine {
                     ?? false
             }
             let latest = max(settings.troubleClaims / 2, settings.troubleClaims - nodes.down.count)
-            let claims = Array(fresh.prefix(latest)).compactMap { trouble(with: $0) }
-            // And as many of all verdicts: whoever missed what was said of them hears of them in time.
+            let claims = Array(fresh.prefix(latest)).compactMap { failureClaim(with: $0) }
+            // Fill the rest with older verdicts, so that a peer that missed them eventually learns of them.
             let room = min(settings.troubleClaims - claims.count, nodes.down.count)
             guard room > 0 else { return claims }
-            // From another one on each time and at each node: what all say at one time is heard by few.
+            // Vary the starting point by exchange and by node. If all nodes sent the same verdicts, few would spread.
             let start = Int(mix64(counters.exchangesBegun ^ myHash) % UInt64(nodes.down.count))
             let older = (0..<room).compactMap { step in
-                trouble(with: nodes.entries[nodes.down[(start + step) % nodes.down.count]].hash)
+                failureClaim(with: nodes.entries[nodes.down[(start + step) % nodes.down.count]].hash)
             }
             return claims + older.filter { !claims.contains($0) }
         case .delta(let delta):
             guard !troubles.isEmpty || !nodes.down.isEmpty else { return [] }
-            return delta.items.compactMap { $0.kind == .identity ? trouble(with: $0.origin) : nil }
-        case .probe(let target): return trouble(with: target.digestHash).map { [$0] } ?? []
+            return delta.items.compactMap { $0.kind == .identity ? failureClaim(with: $0.origin) : nil }
+        case .probe(let target): return failureClaim(with: target.digestHash).map { [$0] } ?? []
         default: return []
         }
     }
 
-    private func trouble(with hash: UInt64) -> Claim? {
+    private func failureClaim(with hash: UInt64) -> Claim? {
         guard let entry = nodes[hash], entry.state == .suspect || entry.state == .unreachable else { return nil }
-        // What others told us first they tell others too.
+        // Do not repeat a suspicion that came from others; they spread it themselves.
         if let suspicion = entry.suspicion, !suspicion.isOwn { return nil }
         return Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: entry.state)
     }
 
     mutating func apply(_ claims: [Claim], from peer: NodeID, _ authority: some RecordAuthority) {
-        guard !claims.isEmpty, !criesWolf(peer) else { return }
-        let isHeeded = !isQuarantined(peer)
+        guard !claims.isEmpty, !isUnreliableAccuser(peer) else { return }
+        let isTrusted = !isQuarantined(peer)
         for claim in claims.prefix(WireLimits.claims) {
             if claim.node == me {
-                // Also from one that we have buried, as it may have us.
+                // Refute even a sender that we consider dead, since it may think the same of us.
                 refute(claim, authority)
-            } else if isHeeded, claim.state == .suspect || claim.state == .unreachable, claim.node != peer {
+            } else if isTrusted, claim.state == .suspect || claim.state == .unreachable, claim.node != peer {
                 consider(claim, by: peer)
             }
         }
     }
 
-    private func criesWolf(_ peer: NodeID) -> Bool { standings[peer.digestHash]?.criesWolf(settings) ?? false }
+    private func isUnreliableAccuser(_ peer: NodeID) -> Bool {
+        reputations[peer.digestHash]?.isUnreliableAccuser(settings) ?? false
+    }
 
-    /// Another's word against a node is no verdict: it makes us look for ourselves.
+    /// Handles a peer's claim against a node. It is not a verdict: it makes us probe the node ourselves.
     private mutating func consider(_ claim: Claim, by peer: NodeID) {
         guard !hasLeft, let entry = nodes[claim.node], isNoOlder(claim.version, than: wireVersion(entry.identityVersion))
         else {
             return
         }
-        // Who says so first hand may have heard of an identity that is still on its way to us.
+        // A first-hand accuser may already know an identity that has not reached us yet.
         if !claim.isHearsay { nodes.touch(entry.hash) { $0.accused = max($0.accused, claim.version) } }
         switch entry.state {
         case .alive:
             if entry.answered(within: settings.periodSeconds * 3, of: now) {
                 warn(claim)
-            } else if broughtIn.contains(entry.hash), claim.state == .unreachable, !claim.isHearsay {
-                // Both the node and its trouble came with this very message: take the word until we have tried.
+            } else if newlyAdmitted.contains(entry.hash), claim.state == .unreachable, !claim.isHearsay {
+                // This message brought both the node and its verdict: accept the verdict until we have probed it.
                 setState(entry.hash, .unreachable)
             } else {
                 doubt(claim, entry.hash, by: peer)
@@ -93,24 +95,25 @@ extension GossipMachine {
         }
     }
 
-    /// Whether a claim is about an identity that we hold, or about one that may be on its way to us.
+    /// Whether a claim refers to the identity that we hold, or to one that may still be in flight to us.
     private func isNoOlder(_ version: Version, than held: Version) -> Bool {
         version.generation == held.generation
-            && (held.sequence...held.sequence + GossipMachine.identitiesOnTheirWay).contains(version.sequence)
+            && (held.sequence...held.sequence + GossipMachine.maximumIdentitiesInFlight).contains(version.sequence)
     }
 
-    static let identitiesOnTheirWay: UInt64 = 4
+    static let maximumIdentitiesInFlight: UInt64 = 4
 
-    /// Remembers who says so and has the node tried: soon by those whom the accuser told, in their turn by all once there is a verdict.
+    /// Records the accuser and schedules a probe: immediately for a suspicion, which few nodes receive, and staggered for a verdict, which all
+    /// do.
     private mutating func doubt(_ claim: Claim, _ hash: UInt64, by peer: NodeID) {
         let isDecided = claim.state != .suspect
         var doubt = doubts[hash].flatMap { $0.until > now ? $0 : nil }
         let isNews = isDecided && !(doubt?.isDecided ?? false)
         if doubt == nil {
-            guard doubts.count < GossipMachine.doubtsAllowed else { return }
+            guard doubts.count < GossipMachine.maximumDoubts else { return }
             let delay = isDecided ? random.unit() * Double(nodes.count) / settings.triesPerSecond : 0
             doubt = Doubt(
-                accusers: [], bringer: peer, since: now, until: now.adding(seconds: settings.troubleSeconds),
+                accusers: [], firstReporter: peer, since: now, until: now.adding(seconds: settings.troubleSeconds),
                 tryAt: now.adding(seconds: delay),
                 isDecided: isDecided)
             urgentProbes.append(hash)
@@ -124,29 +127,29 @@ extension GossipMachine {
         if isNews { passOn(claim) }
     }
 
-    /// A verdict goes on at once, unchecked and marked so, for all to look for themselves.
+    /// Forwards a verdict immediately, marked as unverified, so that every node probes for itself.
     private mutating func passOn(_ claim: Claim) {
-        guard hearsayInRound < GossipMachine.hearsayAllowed else { return }
+        guard hearsayInRound < GossipMachine.maximumHearsayPerRound else { return }
         hearsayInRound += 1
         var hearsay = claim
         hearsay.isHearsay = true
-        tell(hearsay)
+        enqueueAnnouncement(hearsay)
     }
 
-    /// Verdicts of others that are passed on in one round.
-    private static let hearsayAllowed = 64
+    /// Maximum number of other nodes' verdicts forwarded per round.
+    private static let maximumHearsayPerRound = 64
 
-    /// A doubted node was heard: those who accused it of their own finding were wrong, and a little so is whoever brought hearsay.
-    mutating func acquit(_ hash: UInt64) {
+    /// Clears the doubt about a node that responded. Penalises its first-hand accusers or, less, the peer that relayed the claim.
+    mutating func clearDoubt(_ hash: UInt64) {
         guard let doubt = doubts.removeValue(forKey: hash) else { return }
-        for accuser in doubt.accusers { standings[accuser.digestHash]?.wasWrong(1, settings, now: now) }
-        if doubt.accusers.isEmpty { standings[doubt.bringer.digestHash]?.wasWrong(0.25, settings, now: now) }
+        for accuser in doubt.accusers { reputations[accuser.digestHash]?.recordFalseClaim(1, settings, now: now) }
+        if doubt.accusers.isEmpty { reputations[doubt.firstReporter.digestHash]?.recordFalseClaim(0.25, settings, now: now) }
     }
 
-    /// Nodes doubted at once for what others say.
-    static let doubtsAllowed = 1024
+    /// Maximum number of nodes in doubt because of other nodes' claims.
+    static let maximumDoubts = 1024
 
-    /// The accused is told first: it answers us, and a newer identity of it refutes the claim everywhere.
+    /// Notifies the accused node first. Its reply convinces us, and its newer identity refutes the claim everywhere.
     private mutating func warn(_ claim: Claim) {
         let hash = claim.node.digestHash
         if let last = nodes[hash]?.warnedAt, now.seconds(since: last) < settings.refutationSeconds { return }
@@ -154,7 +157,7 @@ extension GossipMachine {
         exchange(with: hash, .ping, .warn, claims: [claim])
     }
 
-    /// A version as a claim can say it.
+    /// Clamps a version to the range that a claim can encode.
     func wireVersion(_ version: Version) -> Version {
         Version(
             generation: min(version.generation, DigestEntry.maximumGeneration),

@@ -1,15 +1,15 @@
 // Push-pull: a summary first, the digest only of what differs, then the records that either side lacks.
 
 extension GossipMachine {
-    /// A request by another node, proven by its certificate. Returns the reply and what else is to be done; without a reply it is to
-    /// be refused in the fewest bytes, and the connection to be ended: the peer asks too often, or we have sent too much.
+    /// Handles a request from a peer authenticated by its certificate. Returns the reply and further directives. A nil reply means that the peer
+    /// exceeded its rate limit or our budget is exhausted: reject the request with as few bytes as possible and close the connection.
     public mutating func onExchange(
         _ message: Message, from peer: NodeID, now: Instant, wallSeconds: UInt64, authority: some RecordAuthority
     ) -> (reply: Message?, directives: [Directive]) {
         begin(now, wallSeconds)
         guard peer != me else { return (reply(to: message, from: peer, .ack), finish()) }
-        // 1. May it ask?
-        guard mayAsk(peer) else {
+        // 1. Apply the rate limit.
+        guard admitRequest(peer) else {
             counters.requestsRefused += 1
             return (nil, finish())
         }
@@ -19,29 +19,29 @@ extension GossipMachine {
             heard(from: peer)
             return (reply(to: message, from: peer, .ack), finish())
         }
-        // 2. What we thought of it until now it must be told, since others may have it from us.
+        // 2. Collect our claims against the peer before they are cleared. It must refute them, since we may have spread them.
         let warnings = claims(about: peer)
         let body = answer(message, from: peer, authority)
         heard(from: peer)
         apply(message.claims, from: peer, authority)
-        // 3. A node that this very message brought in may have a grave here.
+        // 3. A peer that only this message introduced may have a tombstone here.
         let told = (warnings.isEmpty ? claims(about: peer) : warnings) + claims(with: message.body) + claims(with: body)
         return (reply(to: message, from: peer, body, claims: Array(told.prefix(WireLimits.claims))), finish())
     }
 
-    /// The reply to one of our requests, from the node that the connection proves.
+    /// Handles the reply to one of our requests. `peer` is the node authenticated by the connection.
     public mutating func onReply(
         exchange id: ExchangeID, _ message: Message, from peer: NodeID, now: Instant, wallSeconds: UInt64,
         authority: some RecordAuthority
     ) -> [Directive] {
         begin(now, wallSeconds)
         guard let exchange = pending.removeValue(forKey: id) else {
-            // Given up, but it is an answer.
+            // The exchange already timed out, but the reply still shows that the peer is alive.
             heard(from: peer)
             return finish()
         }
         counters.bytesReceived += UInt64(settings.answerBytes(message))
-        // 1. Who is it?
+        // 1. Check the peer's identity.
         noteSeed(exchange.contact.address, is: peer)
         guard peer != me else { return finish() }
         if let expected = exchange.contact.node, expected != peer {
@@ -49,11 +49,11 @@ extension GossipMachine {
             failed(exchange)
             return finish()
         }
-        // 2. It lives.
+        // 2. Record that it is alive.
         heard(from: peer)
         measure(exchange, with: peer)
         if case .relay(let target, let asker) = exchange.purpose { report(target, reachable: true, to: asker) }
-        // 3. What it says.
+        // 3. Process the message.
         guard !isGreylisted(peer) else { return finish() }
         proceed(message.body, after: exchange, with: peer, authority)
         apply(message.claims, from: peer, authority)
@@ -67,7 +67,7 @@ extension GossipMachine {
         return finish()
     }
 
-    // MARK: - Answering
+    // MARK: - Handling requests
 
     private mutating func answer(
         _ message: Message, from peer: NodeID, _ authority: some RecordAuthority
@@ -77,8 +77,8 @@ extension GossipMachine {
             let mine = nodes.hashes.summary
             if mine == theirs { return .ack }
             // In a small mesh a newcomer gets all at once.
-            if keepsActiveView, isQuarantined(peer), !hasLeft { return .delta(introduction(of: peer)) }
-            // Most of the time it is only a change that is still on its way. Version 1 knows no announcement as an answer.
+            if usesActiveView, isQuarantined(peer), !hasLeft { return .delta(introduction(of: peer)) }
+            // Usually the difference is just a change that is still propagating. Version 1 cannot reply with an announcement.
             if message.version > 1, let behind = nodes.changes(since: theirs.hash) {
                 return .announce(behind.compactMap { nodes.digest(of: $0) })
             }
@@ -93,10 +93,10 @@ extension GossipMachine {
             accept(delta, from: peer, authority)
             return delta.wants.isEmpty ? .ack : .delta(wanted(delta.wants, by: peer, isNews: false))
         case .announce(let theirs):
-            let wants = hasLeft || isQuarantined(peer) ? [] : wantsOfNews(theirs, from: peer)
+            let wants = hasLeft || isQuarantined(peer) ? [] : wantsForAnnouncement(theirs, from: peer)
             return wants.isEmpty ? .ack : .delta(Delta(wants: wants))
         case .probe(let target):
-            return tryFor(peer, target)
+            return probeOnBehalf(peer, target)
         case .probeResult(let target, let reachable):
             onProbeResult(target, reachable: reachable, from: peer)
             return .ack
@@ -105,12 +105,12 @@ extension GossipMachine {
         }
     }
 
-    /// A peer of which no identity was proven yet takes part in nothing but bringing it.
+    /// Whether the peer has no verified identity yet. Such a peer may do nothing but send its identity.
     func isQuarantined(_ peer: NodeID) -> Bool {
         nodes.slot(of: peer.digestHash).map { nodes.entries[$0].identityRecord == nil } ?? true
     }
 
-    // MARK: - Going on after a reply
+    // MARK: - Handling replies
 
     private mutating func proceed(
         _ body: Message.Body, after exchange: PendingExchange, with peer: NodeID, _ authority: some RecordAuthority
@@ -134,21 +134,21 @@ extension GossipMachine {
         case .probeResult(let target, let reachable):
             if exchange.purpose == .ask(target: target) { onProbeResult(target, reachable: reachable, from: peer) }
         case .announce(let theirs):
-            let wants = wantsOfNews(theirs, from: peer)
+            let wants = wantsForAnnouncement(theirs, from: peer)
             if !wants.isEmpty { follow(peer, exchange.contact, .delta(Delta(wants: wants)), depth) }
         case .summary, .probe, .ping, .ack:
             break
         }
     }
 
-    /// The next message of a conversation; four are the longest that an honest peer needs.
+    /// Sends the next message of a conversation. An honest peer needs at most four.
     private mutating func follow(_ peer: NodeID, _ contact: Contact, _ body: Message.Body, _ depth: Int) {
         guard depth < 4, !hasLeft else { return }
         exchange(with: Contact(node: peer, address: contact.address), body, .transfer, depth: depth)
     }
 
-    /// The limits cut a delta short: another round at once, a bounded number of times. With anyone rather than with the same peer, which
-    /// may be a seed that a thousand others have come to.
+    /// Starts another round immediately after a truncated delta, a bounded number of times. Prefers a random peer, because the current one may be
+    /// a seed that a thousand other nodes are joining through.
     private mutating func catchUp(with peer: NodeID, _ contact: Contact) {
         guard catchUpsLeft > 0, !hasLeft else { return }
         catchUpsLeft -= 1
@@ -163,7 +163,7 @@ extension GossipMachine {
 
     // MARK: - Failure
 
-    /// The shell owes an answer to each exchange; where it gave none in twice the time, it is taken as failed.
+    /// Fails the exchanges for which the shell has reported no outcome within twice their timeout.
     mutating func expireExchanges() {
         guard pending.contains(where: { $0.value.lostAt <= now }) else { return }
         let lost = pending.filter { $0.value.lostAt <= now }.keys.sorted()
@@ -181,5 +181,194 @@ extension GossipMachine {
             losses.note(peer.digestHash, failed: false)
         default: break
         }
+    }
+}
+
+// Computes which records each side lacks and the order in which to send them.
+
+extension GossipMachine {
+    /// The buckets in which these hashes differ from ours.
+    func differing(_ theirs: [UInt64]) -> UInt64 {
+        let mine = nodes.hashes.buckets
+        guard theirs.count == mine.count else { return 0 }
+        return mine.indices.reduce(UInt64(0)) { mine[$1] == theirs[$1] ? $0 : $0 | 1 << UInt64($1) }
+    }
+
+    /// Our digest of these buckets. Dead nodes are listed so that peers do not send them to us, but their records are never sent.
+    func digest(mask: UInt64) -> [DigestEntry] {
+        var entries: [DigestEntry] = []
+        for digest in nodes.digests where mask & (1 << digest.origin.bucket) != 0 {
+            if digest.generation > 0 { entries.append(digest) }
+            if entries.count == WireLimits.entries { break }
+        }
+        return entries
+    }
+
+    /// The records that the sender of a digest lacks, and requests for those that we lack.
+    mutating func difference(mask: UInt64, _ theirs: [DigestEntry], with peer: NodeID) -> Delta {
+        var listed = HashIndex(capacity: theirs.count)
+        var wants: [DigestEntry] = []
+        for (index, entry) in theirs.enumerated() {
+            let isFirst = listed[entry.origin] == nil
+            listed[entry.origin] = index
+            guard isFirst else { continue }
+            let mine = held(of: entry.origin)
+            if mine.isBehind(entry), !isTerminated(entry), !isBeingFetched(entry) { wants.append(mine) }
+        }
+        let hash = peer.digestHash
+        var candidates: [Candidate] = []
+        for (slot, mine) in nodes.digests.enumerated() where mask & (1 << mine.origin.bucket) != 0 {
+            let origin = mine.origin
+            guard nodes.isShared(slot) || origin == hash else { continue }
+            let theirs = listed[origin].map { theirs[$0] } ?? DigestEntry(origin: origin)
+            if theirs.isBehind(mine) { candidates.append(Candidate(hash: origin, theirs: theirs)) }
+        }
+        rotateRandomly(&candidates)
+        var delta = items(of: candidates, for: peer)
+        // Requests found by comparison have the lowest budget priority.
+        let most = min(WireLimits.entries, budget.allowance(.comparison, settings) / DigestEntry.byteCount)
+        delta.wants = Array(wants.prefix(most))
+        return delta
+    }
+
+    /// The records asked for.
+    mutating func wanted(_ wants: [DigestEntry], by peer: NodeID, isNews: Bool) -> Delta {
+        let hash = peer.digestHash
+        var seen: Set<UInt64> = []
+        var candidates: [Candidate] = []
+        for want in wants.prefix(WireLimits.entries) where seen.insert(want.origin).inserted {
+            guard let slot = nodes.slot(of: want.origin), nodes.isShared(slot) || want.origin == hash,
+                want.isBehind(nodes.digests[slot])
+            else { continue }
+            candidates.append(Candidate(hash: want.origin, theirs: want))
+        }
+        rotateRandomly(&candidates)
+        var delta = items(of: candidates, for: peer)
+        delta.isNews = isNews
+        return delta
+    }
+
+    /// The announced versions that we lack and are not already fetching.
+    mutating func wantsForAnnouncement(_ theirs: [DigestEntry], from peer: NodeID) -> [DigestEntry] {
+        let hash = peer.digestHash
+        var promised = fetches.values.reduce(0) { $1.from == hash ? $0 + 1 : $0 }
+        var wants: [DigestEntry] = []
+        let most = min(WireLimits.entries, budget.allowance(.state, settings) / DigestEntry.byteCount)
+        for entry in theirs {
+            guard wants.count < most else { break }
+            let mine = held(of: entry.origin)
+            guard mine.isBehind(entry), !isTerminated(entry) else { continue }
+            guard !isBeingFetched(entry) else {
+                recordFallback(hash, for: entry.origin)
+                continue
+            }
+            // Track only a few fetches per peer, so that a peer that never delivers does little harm.
+            if promised < GossipMachine.maximumFetchesPerPeer, fetches.count < WireLimits.entries {
+                promised += 1
+                fetches[entry.origin] = Fetch(
+                    expected: entry, from: hash, until: now.adding(seconds: settings.fetchPatienceSeconds))
+            }
+            wants.append(mine)
+        }
+        return wants
+    }
+
+    /// Records a fallback peer for a fetch in flight.
+    private mutating func recordFallback(_ peer: UInt64, for origin: UInt64) {
+        guard let fetch = fetches[origin], fetch.other == nil, fetch.from != peer else { return }
+        fetches[origin]?.other = peer
+        fetchDueAt = min(fetchDueAt ?? fetch.until, fetch.until)
+    }
+
+    /// Maximum number of tracked fetches from one peer.
+    private static let maximumFetchesPerPeer = 64
+
+    /// Whether a version at least this new is already being fetched.
+    private func isBeingFetched(_ entry: DigestEntry) -> Bool {
+        guard let fetch = fetches[entry.origin] else { return false }
+        return fetch.until > now && !fetch.expected.isBehind(entry)
+    }
+
+    /// The reply to an unknown peer: our identity, those of a few other nodes to continue with, and a request for its own. It is small enough for
+    /// a seed to serve a thousand joins at once. The other nodes learn of the peer from us and contact it.
+    mutating func introduction(of peer: NodeID) -> Delta {
+        let strangers = random.pick(GossipMachine.introductionSize, of: nodes.live).map { nodes.entries[$0].hash }
+        var delta = items(of: ([myHash] + strangers).map { Candidate(hash: $0, theirs: DigestEntry(origin: $0)) }, for: peer)
+        {
+            $0 == .identity
+        }
+        // Makes the peer continue immediately, with us or one of those nodes.
+        delta.hasMore = !delta.items.isEmpty
+        delta.wants = [DigestEntry(origin: peer.digestHash)]
+        return delta
+    }
+
+    /// Number of other nodes included in an introduction.
+    private static let introductionSize = 4
+
+    /// The records of one node that match the predicate.
+    func items(of hash: UInt64, where isWanted: (RecordKind, Version) -> Bool) -> [DeltaItem] {
+        guard let entry = nodes[hash] else { return [] }
+        return RecordKind.allCases.compactMap { kind in
+            guard let signed = entry[kind], isWanted(kind, signed.record.version) else { return nil }
+            return DeltaItem(origin: entry.hash, kind: kind, version: signed.record.version, token: signed.token)
+        }
+    }
+
+    func held(of origin: UInt64) -> DigestEntry { nodes.digest(of: origin) ?? DigestEntry(origin: origin) }
+
+    /// Whether the entry belongs to a generation that we consider dead or left.
+    private func isTerminated(_ digest: DigestEntry) -> Bool {
+        if let tombstone = tombstones[digest.origin] { return digest.generation <= tombstone.generation }
+        guard let slot = nodes.slot(of: digest.origin), digest.origin != myHash else { return false }
+        let state = nodes.entries[slot].state
+        return (state == .dead || state == .left) && digest.generation <= nodes.entries[slot].generation
+    }
+
+    /// A node for which the peer lacks a record.
+    private struct Candidate {
+        let hash: UInt64
+        let theirs: DigestEntry
+    }
+
+    /// Rotates the candidates by a random offset and puts this node first, so that partial deltas from several peers differ.
+    private mutating func rotateRandomly(_ candidates: inout [Candidate]) {
+        guard candidates.count > 1 else { return }
+        let start = Int.random(in: 0..<candidates.count, using: &random)
+        candidates = Array(candidates[start...] + candidates[..<start])
+        if let own = candidates.firstIndex(where: { $0.hash == myHash }) { candidates.swapAt(0, own) }
+    }
+
+    /// Selects the candidates' records that are newer than the peer's: identities, then catalogs, then loads, within the byte and record limits
+    /// and each kind's budget. The first record is exempt from the byte limit. A dead node's records go only to that node.
+    private mutating func items(
+        of candidates: [Candidate], for peer: NodeID, where isWanted: (RecordKind) -> Bool = { _ in true }
+    ) -> Delta {
+        var delta = Delta()
+        var bytes = settings.requestOverheadBytes + Delta.headBytes
+        let reputation = reputations[peer.digestHash]
+        for kind in RecordKind.allCases where isWanted(kind) {
+            let part = reputation?.replyAllowance(kind.urgency, settings, now: now) ?? .max
+            let most = min(budget.allowance(kind.urgency, settings), part)
+            let allowance = min(settings.deltaBytes, most)
+            for candidate in candidates {
+                guard let slot = nodes.slot(of: candidate.hash), let signed = nodes.entries[slot][kind],
+                    candidate.theirs.lacks(kind, signed.record.version)
+                else { continue }
+                bytes += signed.token.count + DeltaItem.headBytes
+                let isFirst = delta.items.isEmpty && bytes <= most
+                guard isFirst || (bytes <= allowance && delta.items.count < settings.deltaRecords) else {
+                    // If nothing fits, an immediate retry is pointless.
+                    delta.hasMore = !delta.items.isEmpty
+                    counters.deltasCut += 1
+                    return delta
+                }
+                delta.items.append(
+                    DeltaItem(
+                        origin: candidate.hash, kind: kind, version: signed.record.version, token: signed.token))
+                counters.recordsSent += 1
+            }
+        }
+        return delta
     }
 }

@@ -1,8 +1,8 @@
-// alive → suspect → unreachable → dead → forgotten, and back: by an exchange or a newer identity, and from `dead` and
-// `left` only by a higher generation that the node itself signed.
+// alive → suspect → unreachable → dead → forgotten. An exchange or a newer identity makes a node alive again, except from `dead` and `left`,
+// which require a higher generation signed by the node itself.
 
 extension GossipMachine {
-    /// An exchange with it went through.
+    /// Records a successful exchange with a node.
     mutating func heard(from id: NodeID) {
         guard id != me else { return }
         heard(from: id.digestHash)
@@ -19,10 +19,10 @@ extension GossipMachine {
             unexplained = $0.unexplained
             $0.unexplained = 0
         }
-        // It lives: so these tries failed for nothing.
-        for _ in 0..<min(unexplained, GossipMachine.lossesAtOnce) { losses.learn(failed: true) }
+        // The node is alive, so the failed probes were network losses.
+        for _ in 0..<min(unexplained, GossipMachine.maximumLossesPerRecovery) { losses.learn(failed: true) }
         if !indirect.isEmpty { indirect[hash] = nil }
-        if !doubts.isEmpty { acquit(hash) }
+        if !doubts.isEmpty { clearDoubt(hash) }
         if state == .suspect || state == .unreachable { setState(hash, .alive) }
     }
 
@@ -35,14 +35,14 @@ extension GossipMachine {
         nodes.update(hash) {
             $0.state = state
             $0.stateSince = now
-            if state == .alive, wasOnlySlow { $0.wasWronged(settings, now: now) }
+            if state == .alive, wasOnlySlow { $0.recordFalseSuspicion(settings, now: now) }
             if state != .suspect { $0.suspicion = nil }
             if state == .suspect { $0.accused = max($0.accused, $0.identityVersion) }
             if state == .unreachable { $0.unexplained = 0 }
         }
         switch state {
         case .alive:
-            claimsToTell.removeAll { $0.node == entry.id }
+            pendingClaims.removeAll { $0.node == entry.id }
             troubles.removeAll { $0 == hash }
         case .suspect, .unreachable:
             troubles.removeAll { $0 == hash }
@@ -57,15 +57,15 @@ extension GossipMachine {
 
     // MARK: - Verdicts
 
-    /// Our own finding, by direct and indirect tries, that a node does not answer.
+    /// Marks a node as suspect after our direct and indirect probes failed.
     ///
-    /// - Parameter failures: own tries that failed so far.
+    /// - Parameter failures: the number of our own probes that have failed so far.
     mutating func suspect(_ hash: UInt64, failures: Int = 1) {
         guard let entry = nodes[hash], entry.state == .alive, hash != myHash else { return }
         let count = nodes.live.count + 1
         let decades = max(1, binaryLogarithm(Double(count)) / binaryLogarithm(10))
         let least = settings.suspicionMultiplier * decades * settings.periodSeconds
-        // With too few others to confirm anything, waiting for them is no use (memberlist's rule).
+        // With too few other nodes to confirm a suspicion, waiting for confirmations is pointless (memberlist's rule).
         let needed = count - 2 < settings.suspicionConfirmations ? 0 : settings.suspicionConfirmations
         let doubt = doubts.removeValue(forKey: hash)
         var suspicion = Suspicion(
@@ -79,18 +79,18 @@ extension GossipMachine {
         setState(hash, .suspect)
         nodes.touch(hash) { $0.suspicion = suspicion }
         let claim = Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .suspect)
-        guard let doubt else { return tell(claim) }
-        // Whoever told us is to know that we found the same: that is what makes its verdict.
+        guard let doubt else { return enqueueAnnouncement(claim) }
+        // Send our confirmation to the accusers, who need it to reach a verdict.
         if !doubt.isDecided {
             for accuser in doubt.accusers { exchange(with: accuser.digestHash, .ping, .report, claims: [claim]) }
         }
     }
 
-    /// A newer identity of a node that was accused: it has answered whatever was said of it.
+    /// Handles a newer identity of an accused node, which refutes the claims against it.
     ///
-    /// Where the network loses much, an identity may come by way of others long after it was signed, and its node may have died since: one
-    /// that does not answer us is tried again first.
-    mutating func exonerate(_ hash: UInt64, from peer: NodeID) {
+    /// On a lossy network, a relayed identity may arrive long after it was signed, and the node may have died since. A node that does not respond
+    /// to us is therefore probed again first.
+    mutating func acceptRefutation(_ hash: UInt64, from peer: NodeID) {
         doubts[hash] = nil
         guard isLossy, let entry = nodes[hash], entry.state == .unreachable, entry.id != peer,
             let failedAt = entry.failedAt, now.seconds(since: failedAt) < settings.troubleSeconds
@@ -102,8 +102,8 @@ extension GossipMachine {
         nodes.touch(hash) { $0.suspicion = suspicion }
     }
 
-    /// A verdict needs time for a refutation, and evidence of our own: on a network where half of all tries fail, one failure says
-    /// little.
+    /// Turns suspicions into verdicts. A verdict needs time for a refutation and our own evidence: on a network that loses half of all probes,
+    /// one failure means little.
     mutating func advanceSuspicions() {
         guard !nodes.suspected.isEmpty || doubtSince != nil else { return }
         let due = nodes.suspected.filter { hash in
@@ -112,44 +112,46 @@ extension GossipMachine {
             if suspicion.isDecided { return Double(suspicion.failures) * bits >= settings.ownEvidenceBits }
             guard suspicion.deadline <= now else { return false }
             if bits >= 2 {
-                // A first verdict makes every node probe the suspect, which would bury a slow one. One short look is too little for that.
+                // A first verdict makes every node probe the suspect, which would overwhelm a slow one. One short probe does not justify that.
                 return (suspicion.isOwn || suspicion.failures > 1)
                     && Double(suspicion.findings) * bits >= settings.evidenceBits
             }
             let evidence = isSilent(since: suspicion.startedAt) ? silence : Double(suspicion.failures) * bits
             return evidence >= settings.lossyEvidenceBits
         }
-        let clear = due.filter { hash in nodes[hash]?.suspicion.map { !maybeOurFault($0) } ?? false }
+        let clear = due.filter { hash in nodes[hash]?.suspicion.map { !mayBeIsolated($0) } ?? false }
         guard !isInDoubt(mostLookDead || (clear.isEmpty && !due.isEmpty)) else { return }
         for hash in clear {
             let isNews = nodes[hash]?.suspicion.map { !$0.isDecided } ?? false
             setState(hash, .unreachable)
             guard isNews, let entry = nodes[hash] else { continue }
-            tell(Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .unreachable))
+            enqueueAnnouncement(Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .unreachable))
         }
     }
 
-    /// Whether nobody at all was heard since.
+    /// Whether no peer has been heard from since `time`.
     private func isSilent(since time: Instant) -> Bool { anyoneHeardAt.map { $0 <= time } ?? true }
 
-    /// Evidence that we do not reach the others, whoever's fault it is, while nobody at all answers. All tries speak of that together.
+    /// The evidence, in bits, that we cannot reach the others while no peer responds, whichever side is at fault. All failed probes count
+    /// together.
     private var silence: Double {
         let failures = nodes.suspected.reduce(0) { $0 + (nodes[$1]?.suspicion?.failures ?? 0) }
         return Double(failures) * losses.bitsInSilence
     }
 
-    // MARK: - Doubt
+    // MARK: - Self-doubt
 
-    /// Whether nobody at all was heard since: then it may be us who are cut off. That thought has its time.
-    private func maybeOurFault(_ suspicion: Suspicion) -> Bool {
+    /// Whether no peer has been heard from since the suspicion began, so that this node may be the isolated one. Applies for at most
+    /// `doubtSeconds`.
+    private func mayBeIsolated(_ suspicion: Suspicion) -> Bool {
         guard suspicion.needed > 0, now.seconds(since: suspicion.startedAt) < settings.doubtSeconds else { return false }
         return isSilent(since: suspicion.startedAt)
     }
 
-    /// Until when doubt holds verdicts back; the past if there is none.
+    /// When self-doubt stops suspending verdicts; now if there is none.
     private var heldBackUntil: Instant { doubtSince?.adding(seconds: settings.doubtSeconds) ?? now }
 
-    /// When most others seem dead at once, the likelier fault is here. That thought has its time too: then verdicts go on.
+    /// Whether verdicts are suspended. When most peers seem dead at once, the fault is probably local. Verdicts resume after `doubtSeconds`.
     private mutating func isInDoubt(_ isLikelyOurs: Bool) -> Bool {
         guard isLikelyOurs else {
             endDoubt()
@@ -168,7 +170,7 @@ extension GossipMachine {
         directives.append(.log(.doubting(false)))
     }
 
-    /// Whether more than half of those lately alive are suspect or just became unreachable.
+    /// Whether more than half of the recently alive peers are suspect or just became unreachable.
     private var mostLookDead: Bool {
         let gone = troubles.reduce(0) { sum, hash in
             guard let entry = nodes[hash], entry.state == .unreachable, entry.provenAt != nil else { return sum }
@@ -178,9 +180,9 @@ extension GossipMachine {
         return lately >= settings.doubtPeers && (nodes.suspected.count + gone) * 2 > lately
     }
 
-    // MARK: - The end
+    // MARK: - Expiry
 
-    /// Slow changes: unreachable for long is dead, dead for long is forgotten. Looked at when the first is due.
+    /// Marks long-unreachable nodes as dead and forgets long-dead ones. Scans only when the earliest transition is due.
     mutating func retireOldStates() {
         let lately = max(settings.troubleSeconds, settings.doubtSeconds)
         while let oldest = troubles.first, let entry = nodes[oldest], entry.state != .suspect,
@@ -191,35 +193,35 @@ extension GossipMachine {
         guard now >= retireAt else { return }
         for slot in nodes.down.sorted() + nodes.left.sorted() {
             let entry = nodes.entries[slot]
-            guard now.seconds(since: entry.stateSince) >= patience(with: entry) else { continue }
+            guard now.seconds(since: entry.stateSince) >= stateLifetime(with: entry) else { continue }
             if entry.state == .unreachable { setState(entry.hash, .dead) }
         }
         let over = (nodes.down + nodes.left).map { nodes.entries[$0] }.filter {
-            $0.state != .unreachable && now.seconds(since: $0.stateSince) >= patience(with: $0)
+            $0.state != .unreachable && now.seconds(since: $0.stateSince) >= stateLifetime(with: $0)
         }
-        for entry in over { bury(entry.hash) }
+        for entry in over { replaceWithTombstone(entry.hash) }
         tombstones = tombstones.filter { !isPast($0.value.endsAt) }
         let next = (nodes.down + nodes.left).map { slot in
-            nodes.entries[slot].stateSince.adding(seconds: patience(with: nodes.entries[slot]))
+            nodes.entries[slot].stateSince.adding(seconds: stateLifetime(with: nodes.entries[slot]))
         }
-        retireAt = min(next.min() ?? .distantFuture, now.adding(seconds: GossipMachine.graveRounds))
+        retireAt = min(next.min() ?? .distantFuture, now.adding(seconds: GossipMachine.tombstoneSweepSeconds))
     }
 
-    /// Seconds between two looks at the graves.
-    private static let graveRounds = 60.0
+    /// Seconds between sweeps for expired tombstones.
+    private static let tombstoneSweepSeconds = 60.0
 
-    /// Seconds that a node keeps a state that ends by itself.
-    private func patience(with entry: NodeEntry) -> Double {
+    /// Seconds until a node's current state expires.
+    private func stateLifetime(with entry: NodeEntry) -> Double {
         switch entry.state {
         case .unreachable: settings.deadAfterSeconds
-        // A node whose last catalog lets others submit to its endpoints is kept for that.
+        // Keep a node longer if its last catalog lets others submit directly to its endpoints.
         case .dead: entry.offersEndpoints ? settings.offerKeptSeconds : settings.forgetAfterSeconds
         case .alive, .suspect, .left: settings.forgetAfterSeconds
         }
     }
 
-    /// Forgets a node but for its generation.
-    mutating func bury(_ hash: UInt64) {
+    /// Replaces a node's entry with a tombstone that keeps its generation.
+    mutating func replaceWithTombstone(_ hash: UInt64) {
         guard let entry = nodes[hash] else { return }
         if tombstones.count >= settings.maximumTombstones,
             let oldest = tombstones.min(by: { ($0.value.endsAt, $0.key) < ($1.value.endsAt, $1.key) })

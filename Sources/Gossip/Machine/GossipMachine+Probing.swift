@@ -1,38 +1,38 @@
 // Rounds and failure detection, after SWIM (Das, Gupta, Motivala 2002) and Lifeguard (arXiv 1707.00788).
 
 extension GossipMachine {
-    /// One live peer in shuffled turn, so that each is tried within as many rounds as there are peers; now and then a seed,
-    /// and one of those that are down, so that a healed partition joins again.
+    /// Probes one live peer in shuffled round-robin order, so that each is probed within as many rounds as there are peers. Occasionally also
+    /// probes a seed and a down node, so that a healed partition merges again.
     mutating func beginRound() {
         catchUpsLeft = settings.catchUpRounds
-        if keepsActiveView { active.refresh(nodes, me: myHash, settings: settings, now: now, random: &random) }
+        if usesActiveView { active.refresh(nodes, me: myHash, settings: settings, now: now, random: &random) }
         if let next = nextProbe() { probe(next) }
         watchNeighbour()
         let live = nodes.live.count
         if live == 0 {
-            trySeeds(settings.seedFanout)
+            probeSeeds(settings.seedFanout)
         } else if random.unit() < settings.seedProbability {
-            trySeeds(1)
+            probeSeeds(1)
         }
         guard !nodes.down.isEmpty else { return }
         let share = Double(nodes.down.count) / Double(live + 1)
         if random.unit() < max(settings.downProbability, share) {
             let hash = nodes.entries[nodes.down[Int.random(in: 0..<nodes.down.count, using: &random)]].hash
-            if !isBusy(hash) { probe(hash) }
+            if !hasProbeInFlight(hash) { probe(hash) }
         }
     }
 
     private mutating func probe(_ hash: UInt64) {
-        if standings[hash]?.isGreylisted ?? false {
+        if reputations[hash]?.isGreylisted ?? false {
             exchange(with: hash, .ping, .probe)
         } else {
             exchange(with: hash, .summary(nodes.hashes.summary), .probe)
         }
     }
 
-    /// In a large mesh chance alone would leave some node unprobed for many seconds: the next on the ring is looked at in every round.
+    /// Probes the ring successor every round. In a large mesh, random choice alone would leave some nodes unprobed for many seconds.
     private mutating func watchNeighbour() {
-        guard keepsActiveView, let next = active.neighbours.first, nodes.state(of: next) == .alive, !isBusy(next)
+        guard usesActiveView, let next = active.neighbours.first, nodes.state(of: next) == .alive, !hasProbeInFlight(next)
         else { return }
         exchange(with: next, .ping, .probe)
     }
@@ -40,53 +40,53 @@ extension GossipMachine {
     private mutating func nextProbe() -> UInt64? {
         for _ in 0..<2 {
             while let hash = probeOrder.popLast() {
-                // The mesh may have grown, and the view turned, since the order was drawn.
-                if keepsActiveView, !active.isEmpty, !active.holds(hash) { continue }
-                if nodes.isLive(hash), !isBusy(hash) { return hash }
+                // The mesh may have grown, and the active view rotated, since the order was shuffled.
+                if usesActiveView, !active.isEmpty, !active.holds(hash) { continue }
+                if nodes.isLive(hash), !hasProbeInFlight(hash) { return hash }
             }
             probeOrder = partners().shuffled(using: &random)
         }
         return nil
     }
 
-    /// Whether a probe of it is under way.
-    private func isBusy(_ hash: UInt64) -> Bool {
+    /// Whether a probe of the node is in flight.
+    private func hasProbeInFlight(_ hash: UInt64) -> Bool {
         guard !pending.isEmpty, let slot = nodes.slot(of: hash) else { return false }
         let id = nodes.entries[slot].id
         return pending.contains { $0.value.purpose == .probe && $0.value.contact.node == id }
     }
 
-    // MARK: - Looking at those in doubt
+    // MARK: - Probing suspected and doubted nodes
 
-    /// Tries suspected nodes, for evidence or for their relief, a few at a time.
-    mutating func trySuspects() {
+    /// Probes a few suspected nodes at a time, to confirm or clear the suspicion.
+    mutating func probeSuspects() {
         guard !nodes.suspected.isEmpty || !indirect.isEmpty else { return }
-        var underWay: [NodeID: Int] = [:]
+        var inFlight: [NodeID: Int] = [:]
         for exchange in pending.values where exchange.purpose == .verify {
-            if let id = exchange.contact.node { underWay[id, default: 0] += 1 }
+            if let id = exchange.contact.node { inFlight[id, default: 0] += 1 }
         }
-        // Those of whom others are just asked are tried by us too.
+        // Also probe the nodes that have an indirect probe in flight.
         let tried = nodes.suspected + (indirect.isEmpty ? [] : indirect.keys.sorted())
         for hash in random.pick(settings.suspectTries, of: tried) {
-            // Whoever is only slow must not drown in tries.
-            guard let entry = nodes[hash], underWay[entry.id] ?? 0 < triesUnderWay(of: entry) else { continue }
+            // Do not flood a node that is merely slow.
+            guard let entry = nodes[hash], inFlight[entry.id] ?? 0 < maximumConcurrentProbes(of: entry) else { continue }
             exchange(with: hash, .ping, .verify)
         }
     }
 
-    /// Tries of one suspected node at a time. One, because more would fill a slow node's queue until all time out. In a small mesh
-    /// own tries must replace others' confirmations, and on a network that loses much, many are needed in little time.
-    private func triesUnderWay(of entry: NodeEntry) -> Int {
+    /// Maximum concurrent probes of one suspect. Normally one, because more would fill a slow node's queue until all time out. A small mesh needs
+    /// more to replace confirmations from others, and a lossy network needs many in a short time.
+    private func maximumConcurrentProbes(of entry: NodeEntry) -> Int {
         guard !isLossy else { return 10 }
         let hasWitnesses = nodes.live.count > 2 * settings.suspicionConfirmations
         return !hasWitnesses && entry.suspicion?.isOwn ?? true ? 3 : 1
     }
 
-    /// Seconds between two tries of a suspect. Closer together where many are needed: whoever lives ends them with its second or third.
-    var suspectTrySpacing: Double { settings.periodSeconds * settings.suspectTryPeriods / (isLossy ? 2 : 1) }
+    /// Seconds between probes of a suspect. Shorter on a lossy network, where many are needed and a live node answers the second or third.
+    var suspectProbeIntervalSeconds: Double { settings.periodSeconds * settings.suspectTryPeriods / (isLossy ? 2 : 1) }
 
-    /// Tries those of whom others say something, each once and in its time.
-    mutating func tryDoubted() {
+    /// Probes each node accused by others once, at its scheduled time.
+    mutating func probeDoubtedNodes() {
         guard !urgentProbes.isEmpty else { return }
         if !doubts.isEmpty, doubts.contains(where: { $0.value.until <= now }) {
             doubts = doubts.filter { $0.value.until > now }
@@ -102,8 +102,8 @@ extension GossipMachine {
         }
     }
 
-    /// What a witness passes on to a suspect. The accuser may be unable to reach it, and a witness that does reports nothing: only the
-    /// suspect's refutation ends the suspicion before a second node that is cut off confirms it.
+    /// The claim that a witness forwards to a suspect. The accuser may be unable to reach it, and a witness that succeeds reports nothing, so
+    /// only the suspect's refutation can end the suspicion before a second isolated node confirms it.
     private func suspicion(of hash: UInt64) -> [Claim] {
         guard let entry = nodes[hash] else { return [] }
         return [Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .suspect)]
@@ -111,7 +111,7 @@ extension GossipMachine {
 
     // MARK: - Seeds
 
-    private mutating func trySeeds(_ count: Int) {
+    private mutating func probeSeeds(_ count: Int) {
         let isAlone = nodes.live.isEmpty
         let busy = pending.values.map(\.contact.address)
         let open = seeds.filter { seed in
@@ -122,7 +122,7 @@ extension GossipMachine {
         guard !open.isEmpty else { return }
         for offset in 0..<min(count, open.count) {
             let seed = open[(seedIndex + offset) % open.count]
-            // Someone else may answer there by now, so whoever it was is not insisted on.
+            // A different node may have the address by now, so do not expect a particular one.
             exchange(with: Contact(node: nil, address: seed.address), .summary(nodes.hashes.summary), .probe)
         }
         seedIndex = (seedIndex + count) % max(seeds.count, 1)
@@ -142,7 +142,7 @@ extension GossipMachine {
 
     mutating func failed(_ exchange: PendingExchange) {
         counters.exchangesFailed += 1
-        guard !exchange.isBlameless else { return }
+        guard !exchange.spansPause else { return }
         switch exchange.purpose {
         case .probe, .announce, .look, .verify:
             if let id = exchange.contact.node { failedDirectly(id.digestHash, exchange.purpose) }
@@ -156,13 +156,13 @@ extension GossipMachine {
         }
     }
 
-    /// Failures of one node that the mean takes at once, when it is heard again.
-    static let lossesAtOnce = 8
+    /// Maximum number of a node's failures added to the loss average when it responds again.
+    static let maximumLossesPerRecovery = 8
 
-    /// A small exchange with it failed: let others try before we suspect it.
+    /// Handles a failed direct probe: asks other peers to probe the node before suspecting it.
     private mutating func failedDirectly(_ hash: UInt64, _ purpose: PendingExchange.Purpose) {
         guard let entry = nodes[hash] else { return }
-        // What was sent to whoever was in turn says something of the network. What was sent because a node was in doubt does not.
+        // Routine probes are a fair sample of network loss. Probes of doubted nodes are not.
         let isSample = entry.isLive && (purpose == .probe || purpose == .announce)
         nodes.touch(hash) {
             $0.failedAt = now
@@ -180,7 +180,7 @@ extension GossipMachine {
             return
         }
         if doubts[hash] != nil {
-            // Others have found the same: that is the indirect try.
+            // Others already reported the failure, which replaces the indirect probe.
             suspect(hash)
             return
         }
@@ -190,17 +190,17 @@ extension GossipMachine {
             suspect(hash)
             return
         }
-        // The helper needs a first try's time for the target, and we some for the helper.
-        let patience = settings.probeTimeoutSeconds * timeoutStretch * 0.7
+        // Allow time for the helper's probe of the target plus our exchange with the helper.
+        let waitSeconds = settings.probeTimeoutSeconds * timeoutStretch * 0.7
         let asked = helpers.filter { exchange(with: $0.digestHash, .probe(entry.id), .ask(target: entry.id)) }
         indirect[hash] = IndirectProbe(
-            helpers: asked.sorted(), asked: asked.count, deadline: now.adding(seconds: patience))
+            helpers: asked.sorted(), asked: asked.count, deadline: now.adding(seconds: waitSeconds))
     }
 
-    /// Peers to try for us, of other sites than the target's where there are such: what cuts a site off cuts off all of it.
+    /// Picks peers for an indirect probe, preferring sites other than the target's, because an outage usually isolates a whole site.
     private mutating func helpers(for target: NodeEntry) -> [NodeID] {
         let able = partners().compactMap { hash -> NodeID? in
-            guard hash != target.hash, let entry = nodes[hash], entry.state == .alive, !entry.hasFailedLately else {
+            guard hash != target.hash, let entry = nodes[hash], entry.state == .alive, !entry.hasFailedRecently else {
                 return nil
             }
             return entry.id
@@ -209,7 +209,7 @@ extension GossipMachine {
         return random.pick(settings.indirectProbes, of: elsewhere.isEmpty ? able : elsewhere)
     }
 
-    /// A helper told us how its try went.
+    /// Handles a helper's report of an indirect probe.
     mutating func onProbeResult(_ target: NodeID, reachable: Bool, from helper: NodeID) {
         let hash = target.digestHash
         guard let index = indirect[hash]?.helpers.firstIndex(of: helper) else { return }
@@ -225,7 +225,7 @@ extension GossipMachine {
         }
     }
 
-    /// Helpers that say nothing at all hint that the fault is ours (Lifeguard's missed nacks).
+    /// Ends overdue indirect probes. Silent helpers suggest that the fault is local (Lifeguard's missed nacks).
     mutating func expireIndirectProbes() {
         guard !indirect.isEmpty else { return }
         for hash in indirect.filter({ $0.value.deadline <= now }).keys.sorted() {
@@ -237,23 +237,23 @@ extension GossipMachine {
         }
     }
 
-    /// Whether someone is to be tried before the next round.
-    var isInHaste: Bool { !nodes.suspected.isEmpty || !indirect.isEmpty }
+    /// Whether any node must be probed before the next round.
+    var needsEarlyProbe: Bool { !nodes.suspected.isEmpty || !indirect.isEmpty }
 
-    // MARK: - For others
+    // MARK: - Probing for other nodes
 
-    /// Tries a node for a peer, at the address that its own record says: a peer cannot make us dial anything else.
-    mutating func tryFor(_ asker: NodeID, _ target: NodeID) -> Message.Body {
+    /// Probes a node on a peer's behalf. Uses the address in the target's own record, so a peer cannot make us dial an arbitrary address.
+    mutating func probeOnBehalf(_ asker: NodeID, _ target: NodeID) -> Message.Body {
         guard target != me else { return .probeResult(target, reachable: !hasLeft) }
         let relays = pending.values.reduce(0) { if case .relay = $1.purpose { $0 + 1 } else { $0 } }
         guard !hasLeft, !isQuarantined(asker), nodes[target]?.identityRecord != nil,
             relays < settings.maximumPendingExchanges / 4
         else { return .ack }
-        // It has answered us since the asker's try began. One more ping would only lengthen its queue.
+        // The target has responded to us since the requester's probe began. Another ping would only lengthen its queue.
         if nodes[target]?.answered(within: settings.probeTimeoutSeconds * settings.hasteShare, of: now) == true {
             return .probeResult(target, reachable: true)
         }
-        // Where we have no room to try, the asker hears nothing more of it: that says nothing of the target.
+        // If we have no capacity to probe, the requester gets no result, which is not evidence against the target.
         exchange(with: target.digestHash, .ping, .relay(target: target, asker: asker))
         return .ack
     }
@@ -264,7 +264,7 @@ extension GossipMachine {
 }
 
 extension NodeEntry {
-    fileprivate var hasFailedLately: Bool {
+    fileprivate var hasFailedRecently: Bool {
         guard let failedAt else { return false }
         return provenAt.map { $0 < failedAt } ?? true
     }

@@ -1,7 +1,7 @@
-// Taking records from others. A record enters the view only here.
+// Accepting records from peers. This is the only way for such a record to enter the view.
 
 extension GossipMachine {
-    /// A record that came another way than by gossip, such as the load in an answer. The same checks hold.
+    /// Accepts a record received outside gossip, such as the load attached to a response. The same checks apply.
     public mutating func observe(
         token: [UInt8], from peer: NodeID, now: Instant, wallSeconds: UInt64, authority: some RecordAuthority
     ) -> [Directive] {
@@ -21,22 +21,21 @@ extension GossipMachine {
         return finish()
     }
 
-    /// Takes what it can of a delta.
+    /// Accepts the valid records of a delta.
     mutating func accept(_ delta: Delta, from peer: NodeID, _ authority: some RecordAuthority) {
-        // What was announced is news, also where it had to be asked of another than who announced it first: the next on the ring may
-        // depend on us for it.
+        // An announced record is announced again even if it came from the fallback peer: our ring successor may depend on us for it.
         var announced: Set<UInt64> = []
         for item in delta.items.prefix(settings.deltaRecords) {
             if fetches.removeValue(forKey: item.origin) != nil { announced.insert(item.origin) }
-            guard mayOpen(of: peer) else {
-                counters.openingsPutOff += 1
+            guard admitVerification(of: peer) else {
+                counters.verificationsDeferred += 1
                 return
             }
             do throws(RecordRefusal) {
                 try accept(item, from: peer, isNews: delta.isNews || announced.contains(item.origin), authority)
             } catch {
                 refuse(error, from: peer, origin: nodes[item.origin]?.id, isOwn: item.origin == peer.digestHash)
-                // What follows from a peer that was found out just now is not looked at.
+                // Skip the remaining records if the peer was just greylisted.
                 if isGreylisted(peer) { return }
             }
         }
@@ -45,7 +44,7 @@ extension GossipMachine {
     private mutating func accept(
         _ item: DeltaItem, from peer: NodeID, isNews: Bool, _ authority: some RecordAuthority
     ) throws(RecordRefusal) {
-        // 1. What is held already, or older than that, needs no opening.
+        // 1. Records that we already hold, or older ones, need no verification.
         let slot = nodes.slot(of: item.origin)
         let generation = slot.map { nodes.entries[$0].generation }
         if let slot, let generation {
@@ -58,18 +57,18 @@ extension GossipMachine {
             }
             let isOlderInside = item.version.generation == generation && item.version.sequence < sequence
             if item.origin != myHash, item.version.generation < generation || isOlderInside { throw .stale }
-        } else if let grave = tombstones[item.origin], item.version.generation <= grave.generation {
-            if item.kind == .identity, item.version.generation == grave.generation {
-                try tellOfGrave(item, from: peer, authority)
+        } else if let marker = tombstones[item.origin], item.version.generation <= marker.generation {
+            if item.kind == .identity, item.version.generation == marker.generation {
+                try notifyOfTombstone(item, from: peer, authority)
             }
             throw .buried
         }
         if item.kind != .identity, generation != item.version.generation, slot == nil || item.origin != myHash {
             throw .unknownOrigin
         }
-        // 2. Is it what it says, and signed by whom it is about?
+        // 2. Verify the origin's signature and that the record matches its header.
         if let cause = refused.cause(of: item.token, from: peer.digestHash) {
-            // Charged when it was opened.
+            // The peer was already penalised when the token was first rejected.
             counters.refusals[cause, default: 0] += 1
             return
         }
@@ -85,25 +84,27 @@ extension GossipMachine {
         try take(signed, from: peer, isNews: isNews, authority)
     }
 
-    /// A node that we have buried lives for others: it is told, so that it returns with a higher generation. In a large mesh it might
-    /// never meet us otherwise.
-    private mutating func tellOfGrave(
+    /// Notifies a node that we hold a tombstone for it while others consider it alive, so that it returns with a higher generation. In a large
+    /// mesh it might otherwise never contact us.
+    private mutating func notifyOfTombstone(
         _ item: DeltaItem, from peer: NodeID, _ authority: some RecordAuthority
     ) throws(RecordRefusal) {
-        if let told = tombstones[item.origin]?.toldAt, now.seconds(since: told) < GossipMachine.graveSpacing { return }
+        if let told = tombstones[item.origin]?.notifiedAt, now.seconds(since: told) < GossipMachine.tombstoneNoticeSeconds {
+            return
+        }
         guard refused.cause(of: item.token, from: peer.digestHash) == nil else { return }
         let record = try open(item.token, identity: nil, authority, from: peer).record
         guard record.origin.digestHash == item.origin, record.version == item.version else { throw .malformed }
         guard let identity = record.identity, !identity.left else { return }
         if exchange(with: Contact(node: record.origin, address: identity.mesh), .ping, .warn) {
-            tombstones[item.origin]?.toldAt = now
+            tombstones[item.origin]?.notifiedAt = now
         }
     }
 
-    /// Seconds between two words to one node of its grave.
-    private static let graveSpacing = 10.0
+    /// Minimum seconds between tombstone notifications to one node.
+    private static let tombstoneNoticeSeconds = 10.0
 
-    /// As below; what is refused for what it is will not be opened again for the same peer.
+    /// Verifies a token and caches an inherent rejection, so that the same peer cannot make us verify it again.
     private mutating func open(
         _ token: [UInt8], identity: SignedRecord?, _ authority: some RecordAuthority, from peer: NodeID
     ) throws(RecordRefusal) -> SignedRecord {
@@ -115,11 +116,11 @@ extension GossipMachine {
         }
     }
 
-    /// Everything about a record that can be told without the view.
+    /// Performs all checks on a record that do not depend on the view.
     private mutating func open(
         _ token: [UInt8], identity: SignedRecord?, _ authority: some RecordAuthority
     ) throws(RecordRefusal) -> SignedRecord {
-        // Each kind has its part, so that what is taken does not depend on what came first.
+        // Each kind has a fixed share, so that acceptance does not depend on arrival order.
         let most = min(settings.maximumRecordBytes, settings.bytesPerOrigin / RecordKind.allCases.count)
         guard token.count <= most else { throw .oversized }
         counters.recordsOpened += 1
@@ -131,7 +132,7 @@ extension GossipMachine {
         let (leeway, _) = wallSeconds.addingReportingOverflow(UInt64(settings.futureLeewaySeconds))
         guard signed.record.issuedAt <= leeway else { throw .futureDated }
         if case .identity(let identity) = signed.record.body {
-            guard identity.keepsLimits else { throw .malformed }
+            guard identity.isWithinSizeLimits else { throw .malformed }
             if isPast(identity.certificateExpires) { throw .expired }
         }
         return signed
@@ -144,7 +145,7 @@ extension GossipMachine {
         let record = signed.record
         let kind = record.body.kind
         let hash = record.origin.digestHash
-        // 1. Our own, from an earlier life or a twin: go above it.
+        // 1. A record of our own, from an earlier run or a duplicate node: move to a higher generation.
         if record.origin == me {
             guard record.version.generation >= generation else { return }
             if let held = nodes[myHash]?[kind]?.record, record.version <= held.version {
@@ -153,7 +154,7 @@ extension GossipMachine {
             raiseGeneration(above: record.version.generation, authority)
             return
         }
-        // 2. The dead stay dead.
+        // 2. Reject generations covered by a tombstone.
         if let tombstone = tombstones[hash], record.version.generation <= tombstone.generation { throw .buried }
         guard let slot = nodes.slot(of: hash) else {
             try admit(signed, from: peer, isNews: isNews)
@@ -161,7 +162,7 @@ extension GossipMachine {
         }
         // Two names with one hash cannot both be members.
         guard nodes.entries[slot].id == record.origin else { throw .malformed }
-        // 3. Versions never go back; one version has one content.
+        // 3. Versions never decrease, and each version has exactly one content.
         if let held = nodes.entries[slot][kind], held.record.version == record.version {
             // The same content signed again (signatures are randomised) is no equivocation.
             if held.record != record {
@@ -173,20 +174,20 @@ extension GossipMachine {
             return
         }
         guard nodes.digests[slot].lacks(kind, record.version) else { throw .stale }
-        let isNewLife = record.version.generation != nodes.entries[slot].generation
+        let isNewGeneration = record.version.generation != nodes.entries[slot].generation
         let state = nodes.entries[slot].state
-        if isNewLife {
+        if isNewGeneration {
             guard kind == .identity else { throw .unknownOrigin }
         } else if state == .dead || state == .left {
             throw .buried
         }
-        // 4. Is there room?
-        let given = isNewLife ? nodes.entries[slot].recordBytes : nodes.entries[slot][kind]?.token.count ?? 0
+        // 4. Make room.
+        let freedBytes = isNewGeneration ? nodes.entries[slot].recordBytes : nodes.entries[slot][kind]?.token.count ?? 0
         let accused = nodes.entries[slot].accused
-        try makeRoom(for: signed.token.count - given, besides: hash)
-        // 5. In.
+        try makeRoom(for: signed.token.count - freedBytes, besides: hash)
+        // 5. Store the record.
         nodes.update(hash) {
-            if isNewLife {
+            if isNewGeneration {
                 $0.dropRecords()
                 $0.generation = record.version.generation
                 $0.unexplained = 0
@@ -201,20 +202,20 @@ extension GossipMachine {
             if identity.left {
                 setState(hash, .left)
             } else if record.version > accused {
-                exonerate(hash, from: peer)
+                acceptRefutation(hash, from: peer)
             }
         }
         passOn(record, hash, from: peer, isNews: isNews)
     }
 
-    /// A node not heard of before. Only its identity brings it in.
+    /// Adds an unknown node. Only an identity record can do so.
     private mutating func admit(_ signed: SignedRecord, from peer: NodeID, isNews: Bool) throws(RecordRefusal) {
         let record = signed.record
         guard case .identity(let identity) = record.body else { throw .unknownOrigin }
         let hash = record.origin.digestHash
         if nodes.count >= settings.maximumNodes {
-            guard let oldest = oldestOver(besides: hash) else { throw .full }
-            bury(oldest)
+            guard let oldest = oldestTerminated(besides: hash) else { throw .full }
+            replaceWithTombstone(oldest)
         }
         try makeRoom(for: signed.token.count, besides: hash)
         tombstones[hash] = nil
@@ -222,52 +223,85 @@ extension GossipMachine {
         entry[.identity] = signed
         entry.state = identity.left ? .left : .alive
         nodes.insert(entry)
-        broughtIn.append(hash)
+        newlyAdmitted.append(hash)
         if identity.left { retireAt = min(retireAt, now.adding(seconds: settings.forgetAfterSeconds)) }
-        if !keepsActiveView { probeOrder.insert(hash, at: Int.random(in: 0...probeOrder.count, using: &random)) }
+        if !usesActiveView { probeOrder.insert(hash, at: Int.random(in: 0...probeOrder.count, using: &random)) }
         counters.recordsAccepted += 1
         directives.append(.changed(.record(entry.id, .identity)))
         directives.append(.changed(.nodeState(entry.id, from: nil, to: entry.state)))
         passOn(record, hash, from: peer, isNews: isNews)
     }
 
-    /// Those that are over give way to those that are there.
+    /// Evicts dead and left nodes until `bytes` more fit.
     private mutating func makeRoom(for bytes: Int, besides hash: UInt64) throws(RecordRefusal) {
         while nodes.recordBytes + bytes > settings.memoryBytes {
-            guard bytes > 0, let oldest = oldestOver(besides: hash) else {
+            guard bytes > 0, let oldest = oldestTerminated(besides: hash) else {
                 if bytes <= 0 { return }
                 throw .full
             }
-            bury(oldest)
+            replaceWithTombstone(oldest)
         }
     }
 
-    /// Whoever is dead or left the longest.
-    private func oldestOver(besides hash: UInt64) -> UInt64? {
+    /// The node that has been dead or left the longest.
+    private func oldestTerminated(besides hash: UInt64) -> UInt64? {
         let over = (nodes.down + nodes.left).map { nodes.entries[$0] }.filter {
             $0.state != .unreachable && $0.hash != hash
         }
         return over.min { ($0.stateSince, $0.hash) < ($1.stateSince, $1.hash) }?.hash
     }
 
-    /// News goes on at once; what came while catching up does not, unless its origin itself brought it.
+    /// Announces a new record immediately. Records received while catching up are announced only if they came directly from their origin.
     private mutating func passOn(_ record: Record, _ hash: UInt64, from peer: NodeID, isNews: Bool) {
         guard record.body.kind != .load, isNews || record.origin == peer else { return }
-        tell(News(origin: hash, from: peer, isUrgent: record.body.kind == .identity))
+        enqueueAnnouncement(PendingAnnouncement(origin: hash, from: peer, isUrgent: record.body.kind == .identity))
     }
 
     private mutating func refuse(_ cause: RecordRefusal, from peer: NodeID, origin: NodeID?, isOwn: Bool = true) {
         counters.refusals[cause, default: 0] += 1
         penalise(peer, isOwn ? cause.penalty : cause.relayPenalty)
-        // Late and crossing records are the ordinary course of gossip.
+        // Late and out-of-order records are normal in gossip, so they are not logged.
         if cause != .stale, cause != .unknownOrigin, cause != .buried {
             directives.append(.log(.refused(cause, from: peer, origin: origin)))
         }
     }
 
-    /// Whether a certificate's end is behind us, with the leeway for clocks.
+    /// Whether a certificate's expiry has passed, allowing for clock skew.
     func isPast(_ end: UInt64) -> Bool {
         let (limit, overflow) = end.addingReportingOverflow(UInt64(settings.futureLeewaySeconds))
         return !overflow && limit < wallSeconds
+    }
+}
+
+// Nodes that are no longer trusted: the authority rejects their records from now on, and their stored state is removed.
+
+extension GossipMachine {
+    /// Removes all state for nodes that are no longer trusted. No tombstone is left, because the authority decides whether such a node may return
+    /// when it verifies its records.
+    ///
+    /// - Parameter isWithdrawn: called with each node and its stored identity.
+    public mutating func forget(
+        where isWithdrawn: (NodeID, Identity) -> Bool, now: Instant, wallSeconds: UInt64
+    ) -> [Directive] {
+        begin(now, wallSeconds)
+        let withdrawn = nodes.byName.map { nodes.entries[$0] }.filter { entry in
+            entry.hash != myHash && entry.identity.map { isWithdrawn(entry.id, $0) } ?? false
+        }
+        for entry in withdrawn {
+            remove(entry.hash)
+            news.removeAll { $0.origin == entry.hash }
+            pendingClaims.removeAll { $0.node == entry.id }
+            directives.append(.changed(.forgotten(entry.id)))
+        }
+        return finish()
+    }
+}
+
+extension Identity {
+    /// Whether all fields are within their size limits.
+    var isWithinSizeLimits: Bool {
+        scope?.utf8.count ?? 0 <= Self.scopeBytesAllowed && issuers?.count ?? 0 <= Self.issuersAllowed
+            && (issuers ?? []).allSatisfy { $0.utf8.count <= Self.issuerBytesAllowed }
+            && ledger?.utf8.count ?? 0 <= Self.ledgerBytesAllowed && via?.count ?? 0 <= Self.maximumRelays
     }
 }

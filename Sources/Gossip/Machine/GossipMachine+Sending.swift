@@ -1,9 +1,9 @@
-// Nothing goes out but through here: in the peer's version, within the budget.
+// All outgoing messages pass through here, which selects the peer's wire version and enforces the budget.
 
 extension GossipMachine {
     /// Sends a request to a known node.
     ///
-    /// - Returns: whether it goes out.
+    /// - Returns: whether the request is sent.
     @discardableResult
     mutating func exchange(
         with hash: UInt64, _ body: Message.Body, _ purpose: PendingExchange.Purpose, claims: [Claim] = []
@@ -18,32 +18,32 @@ extension GossipMachine {
         depth: Int = 0
     ) -> Bool {
         guard pending.count < settings.maximumPendingExchanges, contact.node != me else { return false }
-        // 1. A conversation of our own counts against the peers of a tick.
+        // 1. A new conversation counts against the per-tick peer limit.
         let isForOthers = purpose.isForOthers
         let isFull =
             isForOthers
             ? begunForOthers >= settings.peersPerTick / 4 : begunInRound >= settings.peersPerTick - settings.peersPerTick / 4
         guard depth > 0 || !isFull else {
-            counters.exchangesPutOff += 1
+            counters.exchangesDeferred += 1
             return false
         }
-        // 2. Within the budget.
-        var told = contact.node.map { self.claims(about: $0) } ?? []
-        told.append(contentsOf: (claims + self.claims(with: body)).filter { !told.contains($0) })
+        // 2. Charge the budget.
+        var attached = contact.node.map { self.claims(about: $0) } ?? []
+        attached.append(contentsOf: (claims + self.claims(with: body)).filter { !attached.contains($0) })
         let version = version(for: contact.node)
-        if version < 2 { told.removeAll(where: \.isHearsay) }
-        let message = Message(body, claims: Array(told.prefix(WireLimits.claims)), version: version)
+        if version < 2 { attached.removeAll(where: \.isHearsay) }
+        let message = Message(body, claims: Array(attached.prefix(WireLimits.claims)), version: version)
         let bytes = settings.requestBytes(message)
         guard budget.take(bytes, body.urgency, settings) else {
-            counters.exchangesPutOff += 1
+            counters.exchangesDeferred += 1
             return false
         }
         if depth == 0 {
             if isForOthers { begunForOthers += 1 } else { begunInRound += 1 }
         }
         counters.bytesSent += UInt64(bytes)
-        // 3. Out.
-        let timeout = timeout(of: purpose) * (contact.node.map(patience) ?? 1)
+        // 3. Send.
+        let timeout = timeout(of: purpose) * (contact.node.map(timeoutMultiplier) ?? 1)
         lastExchange += 1
         let id = ExchangeID(value: lastExchange)
         pending[id] = PendingExchange(
@@ -53,16 +53,17 @@ extension GossipMachine {
         return true
     }
 
-    /// A reply in the version of the request; an acknowledgement where the budget has no room for more; nil where it has none at all.
+    /// Builds a reply in the request's wire version. Falls back to an acknowledgement if the budget is low, and to nil if it is exhausted.
     mutating func reply(
         to request: Message, from peer: NodeID, _ body: Message.Body, claims: [Claim] = []
     ) -> Message? {
         let version = min(max(request.version, settings.lowestVersion), settings.highestVersion)
         for choice in [Message(body, claims: claims, version: version), Message(.ack, version: version)] {
             let bytes = settings.answerBytes(choice)
-            // No peer gets more than its part.
-            let mayGet = choice.body == .ack || standings[peer.digestHash]?.mayGet(bytes, settings, now: now) ?? true
-            guard mayGet, budget.take(bytes, choice.body.urgency, settings) else {
+            // Limit each peer to its share of the budget.
+            let admitReply =
+                choice.body == .ack || reputations[peer.digestHash]?.admitReply(bytes, settings, now: now) ?? true
+            guard admitReply, budget.take(bytes, choice.body.urgency, settings) else {
                 counters.repliesCut += 1
                 continue
             }
@@ -72,7 +73,7 @@ extension GossipMachine {
         return nil
     }
 
-    /// The highest version that both speak; of a node not known, the lowest that we do.
+    /// The highest wire version that both sides support; our lowest for an unknown node.
     private func version(for peer: NodeID?) -> UInt8 {
         guard let peer, let slot = nodes.slot(of: peer.digestHash), let record = nodes.entries[slot].identityRecord else {
             return settings.lowestVersion
@@ -80,23 +81,23 @@ extension GossipMachine {
         return max(settings.lowestVersion, min(record.gossipVersion, settings.highestVersion))
     }
 
-    /// How much longer than others a node is waited for. Where the network loses much it is not the nodes that are slow.
-    private func patience(with id: NodeID) -> Double {
-        guard !isLossy, let slot = nodes.slot(of: id.digestHash), nodes.entries[slot].wrongedAt != nil
+    /// The timeout multiplier for a node that is known to be slow. Not applied on a lossy network, where the nodes are not at fault.
+    private func timeoutMultiplier(with id: NodeID) -> Double {
+        guard !isLossy, let slot = nodes.slot(of: id.digestHash), nodes.entries[slot].falselySuspectedAt != nil
         else {
             return 1
         }
-        return min(1 + nodes.entries[slot].wrongs(settings, now: now), settings.mostPatience)
+        return min(1 + nodes.entries[slot].recentFalseSuspicions(settings, now: now), settings.mostPatience)
     }
 
     private func timeout(of purpose: PendingExchange.Purpose) -> Double {
         switch purpose {
         case .transfer: settings.transferTimeoutSeconds
-        // The first sign makes others look, and us try again with more patience.
+        // Short, because a first failure only triggers indirect probes and a retry with a longer timeout.
         case .probe, .announce, .relay: settings.probeTimeoutSeconds * settings.hasteShare * timeoutStretch
-        // What a look finds is evidence.
+        // The full timeout, because a failure here counts as evidence.
         case .look, .ask, .report, .warn: settings.probeTimeoutSeconds * timeoutStretch
-        // Whoever is slow has time to say so.
+        // Give a slow node time to respond.
         case .verify: settings.probeTimeoutSeconds * (isLossy ? 1 : 2) * timeoutStretch
         }
     }
@@ -107,30 +108,30 @@ extension GossipMachine {
         return isLossy ? min(stretch, 1.5) : stretch
     }
 
-    /// Whether so much of our exchanges with peers that live fails that it is the network's doing: waiting longer is no use then.
+    /// Whether so many exchanges with live peers fail that the network is at fault. Longer timeouts do not help then.
     var isLossy: Bool { losses.mean > settings.lossyShare }
 
-    /// And so are rounds: up to three times.
+    /// Rounds are also longer while our own health is poor: up to three times.
     var roundStretch: Double { isLossy ? 1 : 1 + Double(healthPenalty) / 4 }
 
-    /// Whether a peer may ask once more; counts it.
-    mutating func mayAsk(_ peer: NodeID) -> Bool {
+    /// Counts a request and returns whether it is within the peer's rate limit.
+    mutating func admitRequest(_ peer: NodeID) -> Bool {
         let hash = peer.digestHash
-        guard var standing = standing(of: hash) else { return false }
-        standing.forgive(settings, now: now)
-        let may = standing.mayAsk(settings, now: now)
-        standings[hash] = standing
+        guard var reputation = reputation(of: hash) else { return false }
+        reputation.forgive(settings, now: now)
+        let may = reputation.admitRequest(settings, now: now)
+        reputations[hash] = reputation
         return may
     }
 
-    /// Whether one more token of a peer's may be opened; counts it.
-    mutating func mayOpen(of peer: NodeID) -> Bool {
+    /// Counts a token verification and returns whether it is within the peer's rate limit.
+    mutating func admitVerification(of peer: NodeID) -> Bool {
         let hash = peer.digestHash
-        if standings[hash] == nil { standings[hash] = standing(of: hash) }
-        return standings[hash]?.mayOpen(now: now) ?? false
+        if reputations[hash] == nil { reputations[hash] = reputation(of: hash) }
+        return reputations[hash]?.admitVerification(now: now) ?? false
     }
 
-    /// A peer sent what is no message.
+    /// Penalises a peer that sent an undecodable message.
     public mutating func onGarbage(from peer: NodeID, now: Instant, wallSeconds: UInt64) -> [Directive] {
         begin(now, wallSeconds)
         counters.requestsRefused += 1
@@ -140,22 +141,117 @@ extension GossipMachine {
 
     mutating func penalise(_ peer: NodeID, _ points: Double) {
         let hash = peer.digestHash
-        guard points > 0, peer != me, var standing = standing(of: hash) else { return }
-        if standing.penalise(points, settings, now: now) {
+        guard points > 0, peer != me, var reputation = reputation(of: hash) else { return }
+        if reputation.penalise(points, settings, now: now) {
             counters.peersGreylisted += 1
-            directives.append(.log(.greylisted(peer, score: Int(standing.score))))
+            directives.append(.log(.greylisted(peer, score: Int(reputation.score))))
         }
-        standings[hash] = standing
+        reputations[hash] = reputation
     }
 
-    /// nil where there is no room for another peer that nobody knows.
-    private mutating func standing(of hash: UInt64) -> Standing? {
-        if let known = standings[hash] { return known }
-        if standings.count >= settings.maximumNodes {
-            // Who is not known and has done nothing goes first.
-            standings = standings.filter { nodes.contains($0.key) || $0.value.score > 0 }
-            guard standings.count < settings.maximumNodes * 2 else { return nil }
+    /// Returns or creates a peer's reputation; nil if the table is full.
+    private mutating func reputation(of hash: UInt64) -> PeerReputation? {
+        if let known = reputations[hash] { return known }
+        if reputations.count >= settings.maximumNodes {
+            // Evict unknown peers without penalties first.
+            reputations = reputations.filter { nodes.contains($0.key) || $0.value.score > 0 }
+            guard reputations.count < settings.maximumNodes * 2 else { return nil }
         }
-        return Standing(settings, now: now)
+        return PeerReputation(settings, now: now)
+    }
+}
+
+/// The send budget: a token bucket that fills at `bytesPerSecond` up to `burstBytes`. Less urgent traffic must leave a reserve for more urgent
+/// traffic, and the level never goes below zero.
+///
+/// Comparisons have the lowest priority, but also a small guaranteed share. Without it, a sustained flood of catalogs would stop all comparisons,
+/// and a node that missed an urgent change would not learn of it until the flood ended.
+struct Budget: Sendable {
+    /// Traffic classes, most urgent first.
+    enum Urgency: Int, CaseIterable, Sendable, Comparable {
+        /// Probes, summaries, announcements and leave messages.
+        case control
+        case state
+        case catalog
+        case load
+        /// Hashes and digests, which discover what else must be sent. They rank last so that they never consume the budget needed to send it; but
+        /// see `comparisonShare`.
+        case comparison
+
+        /// The fraction of the bucket that this class leaves for more urgent ones.
+        var reserve: Double {
+            switch self {
+            case .control: 0
+            case .state: 0.1
+            case .catalog: 0.25
+            case .load: 0.5
+            case .comparison: 0.55
+            }
+        }
+
+        static func < (a: Urgency, b: Urgency) -> Bool { a.rawValue < b.rawValue }
+    }
+
+    /// The fraction of the rate and of the burst that is guaranteed to comparisons.
+    private static let comparisonShare = 0.125
+    /// The reserve that applies to the guaranteed share. It is below that of catalogs, so that they cannot exhaust the share, and above that of
+    /// identities, which comparisons exist to find.
+    private static let comparisonReserve = 0.2
+
+    private(set) var level: Double
+    /// What is left of the comparisons' own share.
+    private var comparisonLevel: Double
+    private var filledAt: Instant
+
+    init(_ settings: Settings, now: Instant) {
+        level = settings.burstBytes
+        comparisonLevel = settings.burstBytes * Self.comparisonShare
+        filledAt = now
+    }
+
+    mutating func fill(_ settings: Settings, now: Instant) {
+        let seconds = now.seconds(since: filledAt)
+        guard seconds > 0 else { return }
+        filledAt = now
+        level = min(settings.burstBytes, level + seconds * settings.bytesPerSecond)
+        comparisonLevel = min(
+            settings.burstBytes * Self.comparisonShare,
+            comparisonLevel + seconds * settings.bytesPerSecond * Self.comparisonShare)
+    }
+
+    /// Bytes that may be sent now at this urgency.
+    func allowance(_ urgency: Urgency, _ settings: Settings) -> Int {
+        let allowance = Int(max(0, level - urgency.reserve * settings.burstBytes))
+        guard urgency == .comparison else { return allowance }
+        return max(allowance, Int(max(0, min(comparisonLevel, level - Self.comparisonReserve * settings.burstBytes))))
+    }
+
+    /// - Returns: false if the budget does not allow it; nothing is consumed then.
+    mutating func take(_ bytes: Int, _ urgency: Urgency, _ settings: Settings) -> Bool {
+        guard bytes <= allowance(urgency, settings) else { return false }
+        level -= Double(bytes)
+        if urgency == .comparison { comparisonLevel = max(0, comparisonLevel - Double(bytes)) }
+        return true
+    }
+}
+
+extension RecordKind {
+    var urgency: Budget.Urgency {
+        switch self {
+        case .identity: .state
+        case .catalog: .catalog
+        case .load: .load
+        }
+    }
+}
+
+extension Message.Body {
+    var urgency: Budget.Urgency {
+        switch self {
+        case .summary, .announce, .ping, .probe, .probeResult, .ack: .control
+        case .buckets, .digest: .comparison
+        // Its records were already selected within the allowance of their kinds.
+        case .delta: .control
+        }
     }
 }

@@ -1,17 +1,17 @@
-/// The mesh as one node knows it, kept true by exchanging signed records with others: a value without clock, randomness,
-/// network or keys of its own. Each handler is told what happened and when, and returns what is to be done, in order.
-/// The same seed and the same events give the same directives (docs/internals/gossip.md).
+/// One node's view of the mesh, kept current by exchanging signed records with peers. It is a value with no clock, entropy, network or keys of
+/// its own. Each handler takes an event and the time, and returns an ordered list of directives. The same seed and events give the same
+/// directives (docs/internals/gossip.md).
 public struct GossipMachine: Sendable {
     public let federation: String
     public let me: NodeID
     public let settings: Settings
-    /// Rises when someone holds a higher one of ours.
+    /// This node's generation. It increases when a peer holds a higher one for us.
     public internal(set) var generation: UInt64
     public internal(set) var counters = Counters()
-    /// True after `leave`: it still answers, but begins nothing.
+    /// True after `leave`: the machine still replies but starts no exchanges.
     public internal(set) var hasLeft = false
 
-    /// `me`, as digests name it.
+    /// The hash that identifies `me` in digests.
     let myHash: UInt64
     var now: Instant
     var wallSeconds: UInt64
@@ -21,14 +21,14 @@ public struct GossipMachine: Sendable {
 
     var nodes: NodeTable
     var active = ActiveView()
-    /// Graves, by the hash of the name.
+    /// Tombstones by name hash.
     var tombstones: [UInt64: Tombstone] = [:]
-    /// When the next node is dead or forgotten for its age, or a grave is to be looked at.
+    /// When the next node state expires or the tombstones are next swept.
     var retireAt: Instant
     var own = OwnRecords()
-    /// By peer, for those that have written to us.
-    var standings: [UInt64: Standing] = [:]
-    /// Tokens lately refused, by the peer that brought them: not opened again.
+    /// The reputation of each peer that has contacted us.
+    var reputations: [UInt64: PeerReputation] = [:]
+    /// Recently rejected tokens by sender, so that they are not verified again.
     var refused = RefusedTokens()
 
     var pending: [ExchangeID: PendingExchange] = [:]
@@ -36,56 +36,56 @@ public struct GossipMachine: Sendable {
     var catchUpsLeft = 0
     /// Conversations begun since the round began.
     var begunInRound = 0
-    /// Conversations begun because others asked or said something.
+    /// Conversations begun in this round in response to other nodes' requests or claims.
     var begunForOthers = 0
     var hasAnnouncedInRound = false
     var budget: Budget
     var nextRoundAt: Instant
-    /// When news last came or was made here.
+    /// When a change to announce was last received or created.
     var newsAt: Instant?
-    private var hasPutOffRound = false
+    private var hasDeferredRound = false
 
     var probeOrder: [UInt64] = []
-    /// Nodes to be looked at for what others say of them.
+    /// Nodes to probe because of other nodes' claims.
     var doubts: [UInt64: Doubt] = [:]
     var urgentProbes: [UInt64] = []
     var indirect: [UInt64: IndirectProbe] = [:]
-    /// When suspected nodes are judged and tried next.
+    /// When suspected nodes are next evaluated and probed.
     var verifyAt: Instant
-    /// Whether the present event added to a suspicion, so that a verdict may be due before `verifyAt`.
+    /// Whether the current event added evidence to a suspicion, so that a verdict may be due before `verifyAt`.
     var hasNewEvidence = false
-    /// When those that others doubt are looked at next.
-    var doubtedAt: Instant
-    private static let doubtedSpacing = 0.1
-    /// Lifeguard's local health: 0 is well; timeouts and periods are stretched by what is more.
+    /// When doubted nodes are next probed.
+    var doubtProbeAt: Instant
+    private static let doubtProbeIntervalSeconds = 0.1
+    /// Lifeguard's local health multiplier. 0 is healthy; higher values lengthen timeouts and rounds.
     var healthPenalty = 0
-    var losses = Losses()
+    var losses = LossEstimator()
     var doubtSince: Instant?
-    /// When anybody last answered us or wrote to us.
+    /// When any peer last replied to us or contacted us.
     var anyoneHeardAt: Instant?
-    /// Nodes that became suspect or unreachable lately, the latest last.
+    /// Nodes that recently became suspect or unreachable, newest last.
     var troubles: [UInt64] = []
 
-    var news: [News] = []
-    var claimsToTell: [Claim] = []
-    /// Verdicts of others passed on since the round began.
+    var news: [PendingAnnouncement] = []
+    var pendingClaims: [Claim] = []
+    /// Number of other nodes' verdicts forwarded in this round.
     var hearsayInRound = 0
-    /// Nodes that the present message brought in.
-    var broughtIn: [UInt64] = []
+    /// Nodes first introduced by the current message.
+    var newlyAdmitted: [UInt64] = []
     var announcedAt: Instant?
     var fetches: [UInt64: Fetch] = [:]
-    /// When the next of them is to be asked of another peer.
+    /// When the next overdue fetch is retried with its fallback peer.
     var fetchDueAt: Instant?
 
     var directives: [Directive] = []
 
     /// - Parameters:
-    ///   - federation: name of the federation; records of others are refused.
+    ///   - federation: the federation's name. Records of other federations are rejected.
     ///   - me: this node.
-    ///   - generation: max(stored + 1, seconds since 1970), stored by the caller before this.
-    ///   - seeds: `host:port` of mesh ports to join by; one of them may be our own.
-    ///   - remembered: addresses of the last known mesh; tried while nobody is alive, and no truth.
-    ///   - seed: of the random choices.
+    ///   - generation: max(stored + 1, seconds since 1970). The caller must persist it first.
+    ///   - seeds: `host:port` of mesh ports to join through; may include our own.
+    ///   - remembered: addresses from the last known mesh. They are only hints, tried while no peer is alive.
+    ///   - seed: the random seed.
     ///   - now: the caller's monotonic clock.
     ///   - wallSeconds: seconds since 1970.
     public init(
@@ -110,23 +110,23 @@ public struct GossipMachine: Sendable {
         self.wallSeconds = wallSeconds
         self.nextRoundAt = now
         self.verifyAt = now
-        self.doubtedAt = now
+        self.doubtProbeAt = now
         self.retireAt = now
         self.budget = Budget(settings, now: now)
         self.nodes = NodeTable(me: myHash)
         nodes.insert(NodeEntry(id: me, hash: myHash, generation: self.generation, now: now))
     }
 
-    /// Addresses of the last known mesh that are taken.
+    /// Maximum number of addresses used from the last known mesh.
     public static let rememberedAllowed = 256
 
-    /// The federation as seen from here. Made anew with each call.
+    /// This node's view of the federation. Rebuilt on every access.
     public var view: MeshView { MeshView(at: now, nodes: nodes.byName.map { nodes.entries[$0].view }) }
 
     /// One node as seen from here.
     public func node(_ id: NodeID) -> NodeView? { nodes[id]?.view }
 
-    /// Our own latest record of a kind, with its token, for answers that carry it.
+    /// Our latest signed record of a kind, for attaching to responses.
     public func ownRecord(_ kind: RecordKind) -> SignedRecord? { nodes[myHash]?[kind] }
 
     /// Bytes of all signed records held.
@@ -136,36 +136,36 @@ public struct GossipMachine: Sendable {
 
     public var nodeCount: Int { nodes.count }
 
-    /// Whether nothing counts of what a peer says.
-    public func isGreylisted(_ peer: NodeID) -> Bool { standings[peer.digestHash]?.isGreylisted ?? false }
+    /// Whether the peer's messages are being ignored.
+    public func isGreylisted(_ peer: NodeID) -> Bool { reputations[peer.digestHash]?.isGreylisted ?? false }
 
     /// When `onTick` is to be called at the latest.
     public var nextTick: Instant {
         guard !hasLeft else { return max(nextRoundAt, now) }
         var next = nextRoundAt
         for (_, probe) in indirect { next = min(next, probe.deadline) }
-        if isInHaste { next = min(next, verifyAt) }
-        if !urgentProbes.isEmpty { next = min(next, doubtedAt) }
+        if needsEarlyProbe { next = min(next, verifyAt) }
+        if !urgentProbes.isEmpty { next = min(next, doubtProbeAt) }
         if let due = loadDueAt { next = min(next, due) }
         if let due = fetchDueAt { next = min(next, due) }
-        if !news.isEmpty || !claimsToTell.isEmpty { next = min(next, announceDueAt) }
+        if !news.isEmpty || !pendingClaims.isEmpty { next = min(next, announceDueAt) }
         return max(next, now)
     }
 
-    /// Time has passed. Call it at `nextTick`, or at any other time: what is not due is left alone.
+    /// Performs the work that is due. Call it at `nextTick`; additional calls are harmless.
     public mutating func onTick(now: Instant, wallSeconds: UInt64, authority: some RecordAuthority) -> [Directive] {
         begin(now, wallSeconds)
         guard !hasLeft else {
             nextRoundAt = self.now.adding(seconds: settings.periodSeconds)
             return finish()
         }
-        // 1. What was promised by now and did not happen.
+        // 1. Handle timeouts and overdue work.
         expireExchanges()
         expireIndirectProbes()
-        fetchElsewhere()
+        retryOverdueFetches()
         publishDueLoad(authority)
         // 2. A round, if it is time for one.
-        if self.now >= nextRoundAt, !putsOffRound() {
+        if self.now >= nextRoundAt, !deferRoundIfNeeded() {
             counters.ticks += 1
             begunInRound = 0
             begunForOthers = 0
@@ -177,42 +177,43 @@ public struct GossipMachine: Sendable {
             let jitter = 1 + settings.periodJitter * (2 * random.unit() - 1)
             nextRoundAt = self.now.adding(seconds: settings.periodSeconds * jitter * roundStretch)
         }
-        // 3. Whoever is doubted or suspected.
-        if self.now >= doubtedAt {
-            doubtedAt = self.now.adding(seconds: GossipMachine.doubtedSpacing)
-            tryDoubted()
+        // 3. Probe doubted and suspected nodes.
+        if self.now >= doubtProbeAt {
+            doubtProbeAt = self.now.adding(seconds: GossipMachine.doubtProbeIntervalSeconds)
+            probeDoubtedNodes()
         }
         if self.now >= verifyAt {
             advanceSuspicions()
-            trySuspects()
-            verifyAt = self.now.adding(seconds: suspectTrySpacing)
+            probeSuspects()
+            verifyAt = self.now.adding(seconds: suspectProbeIntervalSeconds)
         }
         return finish()
     }
 
-    /// What came just now is on its way to the others too: a round would only find that they lack it. Once, and by half a period.
-    private mutating func putsOffRound() -> Bool {
-        guard let newsAt, now.seconds(since: newsAt) < settings.periodSeconds / 2, !hasPutOffRound else {
-            hasPutOffRound = false
+    /// Defers a round once, by half a period, after a recent change. The change is still propagating, so a round would only find that peers lack
+    /// it.
+    private mutating func deferRoundIfNeeded() -> Bool {
+        guard let newsAt, now.seconds(since: newsAt) < settings.periodSeconds / 2, !hasDeferredRound else {
+            hasDeferredRound = false
             return false
         }
-        hasPutOffRound = true
+        hasDeferredRound = true
         nextRoundAt = now.adding(seconds: settings.periodSeconds / 2)
         return true
     }
 
     // MARK: - Common to all handlers
 
-    /// Takes over the time, and notices when this process stood still: what timed out meanwhile proves nothing.
+    /// Advances the clock and detects process pauses. Timeouts during a pause are not evidence of failure.
     mutating func begin(_ now: Instant, _ wallSeconds: UInt64) {
         let late = now.seconds(since: nextTick)
         self.now = max(self.now, now)
         self.wallSeconds = wallSeconds
-        broughtIn.removeAll(keepingCapacity: true)
+        newlyAdmitted.removeAll(keepingCapacity: true)
         budget.fill(settings, now: self.now)
         guard late > settings.pauseSeconds, !hasLeft else { return }
         directives.append(.log(.paused(seconds: late)))
-        for id in pending.keys { pending[id]?.isBlameless = true }
+        for id in pending.keys { pending[id]?.spansPause = true }
         indirect.removeAll()
         doubts.removeAll()
         urgentProbes.removeAll()
@@ -225,7 +226,7 @@ public struct GossipMachine: Sendable {
         nextRoundAt = self.now
     }
 
-    /// Hands out what is to be done.
+    /// Completes the current event and returns its directives.
     mutating func finish() -> [Directive] {
         if hasNewEvidence, !hasLeft { advanceSuspicions() }
         hasNewEvidence = false
@@ -243,11 +244,99 @@ public struct GossipMachine: Sendable {
         doubts[hash] = nil
     }
 
-    /// Whether the mesh is so large that this node keeps to an active view.
-    var keepsActiveView: Bool { nodes.live.count > settings.activeViewAbove }
+    /// Whether the mesh is large enough for this node to use an active view.
+    var usesActiveView: Bool { nodes.live.count > settings.activeViewAbove }
 
-    /// Those among whom rounds and announcements are shared out.
+    /// The peers eligible for rounds and announcements.
     func partners() -> [UInt64] {
-        keepsActiveView && !active.isEmpty ? active.members : nodes.live.map { nodes.entries[$0].hash }
+        usesActiveView && !active.isEmpty ? active.members : nodes.live.map { nodes.entries[$0].hash }
     }
+}
+
+/// A seed address and the node that last responded there, if any.
+struct Seed: Sendable {
+    let address: String
+    var node: NodeID?
+    /// Whether the address is from the last known mesh. Such seeds are tried only while no peer is alive.
+    var isRemembered = false
+}
+
+/// An exchange that we began.
+struct PendingExchange: Sendable {
+    enum Purpose: Sendable, Equatable {
+        /// A routine probe, such as the first message of a round. Its failure suggests that the node is down.
+        case probe
+        /// An announcement. Its failure also suggests that the node is down.
+        case announce
+        /// The first probe of a node that others have accused.
+        case look
+        /// A probe of a suspected node, which yields evidence for or against it.
+        case verify
+        /// A transfer of records, which can be slow for many reasons.
+        case transfer
+        /// A request to a helper to probe `target`.
+        case ask(target: NodeID)
+        /// A probe of `target` on behalf of `asker`.
+        case relay(target: NodeID, asker: NodeID)
+        /// A report of a probe's result to its requester.
+        case report
+        /// A notification to a node of the claims against it.
+        case warn
+
+        /// Whether other nodes triggered the exchange. Those have a separate limit, so that they cannot starve our own.
+        var isForOthers: Bool {
+            switch self {
+            case .relay, .report, .warn: true
+            case .probe, .announce, .look, .verify, .transfer, .ask: false
+            }
+        }
+    }
+
+    let contact: Contact
+    let purpose: Purpose
+    let sentAt: Instant
+    /// When the exchange counts as failed if the shell has reported nothing.
+    let lostAt: Instant
+    /// Messages exchanged before it in the same conversation.
+    let depth: Int
+    /// Whether this process was paused during the exchange, so that a failure is not evidence.
+    var spansPause = false
+}
+
+/// A probe that other peers perform on our behalf.
+struct IndirectProbe: Sendable {
+    var helpers: [NodeID]
+    let asked: Int
+    /// Number of our own probes that have failed meanwhile.
+    var failures = 1
+    let deadline: Instant
+}
+
+// Constant-time accessors for the simulator's invariant checks, which run after every event.
+
+/// One machine's state and digest for one node.
+package struct NodeSnapshot: Sendable {
+    package var state: NodeState
+    package var digest: DigestEntry
+
+    package init(state: NodeState, digest: DigestEntry) {
+        self.state = state
+        self.digest = digest
+    }
+}
+
+extension GossipMachine {
+    /// The machine's state and digest for a node; nil if the node is unknown.
+    package func sighting(of id: NodeID) -> NodeSnapshot? {
+        guard let slot = nodes.slot(of: id.digestHash), nodes.entries[slot].id == id else { return nil }
+        var digest = nodes.digests[slot]
+        digest.generation = nodes.entries[slot].generation
+        return NodeSnapshot(state: nodes.entries[slot].state, digest: digest)
+    }
+
+    /// A record as received, with its signature.
+    package func heldRecord(_ kind: RecordKind, of id: NodeID) -> SignedRecord? { nodes[id]?[kind] }
+
+    /// Bytes of the records held of one node.
+    package func recordBytes(of id: NodeID) -> Int { nodes[id]?.recordBytes ?? 0 }
 }

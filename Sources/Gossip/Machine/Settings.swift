@@ -1,4 +1,4 @@
-/// Every tunable of the protocol. The defaults are for some to some hundred sites over a wide-area network.
+/// The protocol's tunables. The defaults suit a few to a few hundred sites on a wide-area network.
 public struct Settings: Equatable, Sendable {
     public init() {}
 
@@ -6,153 +6,155 @@ public struct Settings: Equatable, Sendable {
 
     /// Seconds between rounds (chitchat and foca: 1 s).
     @Limited(0.05...60) public var periodSeconds = 1.0
-    /// Part of the period by which each round varies, so that nodes do not march in step.
+    /// Random variation of each round, as a fraction of the period, so that nodes do not synchronize.
     @Limited(0...0.5) public var periodJitter = 0.2
-    /// Nodes from which a summary is refined by 64 bucket hashes before the digest is sent.
+    /// Node count above which 64 bucket hashes are compared before a digest is sent.
     @Limited(1...4096) public var bucketNodes = 64
-    /// Chance a round of also trying a seed that is not a live peer, while other peers are alive (chitchat: one in N).
+    /// Probability per round of also probing a seed that is not a live peer, while other peers are alive (chitchat: one in N).
     @Limited(0...1) public var seedProbability = 0.1
     /// Seeds tried at once while no peer is alive.
     @Limited(1...16) public var seedFanout = 3
-    /// Least chance a round of trying an unreachable or dead node; it grows to 1 with their share (chitchat).
+    /// Minimum probability per round of probing an unreachable or dead node. It rises to 1 with their share (chitchat).
     @Limited(0...1) public var downProbability = 0.1
 
-    /// Live peers up to which every node exchanges with every other; above it each keeps to an active view. At 50 nodes that costs a
-    /// quarter of what exchanging with all does, most of which is connections made anew (docs/performance.md).
+    /// Number of live peers above which a node uses an active view instead of exchanging with all. At 50 nodes that cuts the cost to a quarter,
+    /// mostly by saving new connections (docs/performance.md).
     @Limited(4...4096) public var activeViewAbove = 24
     /// Peers in the active view: three neighbours on the ring of names and others at random (HyParView has 5; 8–16 here).
     @Limited(4...64) public var activePeers = 12
-    /// Seconds after which the oldest random peer of the active view gives way to another.
+    /// Seconds after which the oldest random peer in the active view is replaced.
     @Limited(1...86_400) public var rotationSeconds = 60.0
 
-    // Budget: hard caps, kept by the machine itself
+    // Budget: hard limits that the machine enforces itself
 
-    /// Bytes a second that this node sends, all messages with their heads, as a mean over any time; see `burstBytes`.
+    /// Average send rate in bytes per second, including headers. See `burstBytes`.
     @Limited(4096...16_777_216) public var bytesPerSecond = 131_072.0
-    /// Bytes that may be sent above that at once: in any time of t seconds no more than this and t x `bytesPerSecond` go out.
+    /// Burst size in bytes: in any t seconds, at most this plus t x `bytesPerSecond` is sent.
     @Limited(65_536...67_108_864) public var burstBytes = 1_048_576.0
-    /// Conversations begun in one period.
+    /// Maximum conversations begun per period.
     @Limited(4...256) public var peersPerTick = 48
-    /// Requests a second that one peer may send us, and as many again eight times over at once; what is above is not answered.
+    /// Requests per second allowed from one peer, with a burst of eight times that. Excess requests get no reply.
     @Limited(1...1000) public var requestsPerPeer = 32.0
-    /// Bytes of the signed records held of one origin; each of the three kinds has a third.
+    /// Maximum bytes of signed records stored per origin. Each of the three kinds gets a third.
     @Limited(4096...196_608) public var bytesPerOrigin = 196_608
-    /// Bytes of all signed records held.
+    /// Maximum bytes of all stored signed records.
     @Limited(65_536...1_073_741_824) public var memoryBytes = 134_217_728
-    /// Bytes that a request, and an answer, cost besides their body (the heads of HTTP; measured at the real node).
+    /// HTTP header overhead of a request and of a response, in bytes, as measured on a real node.
     @Limited(0...1024) public var requestOverheadBytes = 50
     @Limited(0...1024) public var answerOverheadBytes = 38
-    /// Bytes of an acknowledgement without claims, all in all: the head alone says it, from version 2 on.
+    /// Total bytes of an acknowledgement without claims, which from version 2 on consists of headers only.
     @Limited(0...1024) public var acknowledgementBytes = 17
-    /// Wire versions spoken; a peer is written to in the highest that both know.
+    /// The supported wire versions. A peer is addressed in the highest one that both sides support.
     @Limited(1...2) public var lowestVersion: UInt8 = 1
     @Limited(1...2) public var highestVersion: UInt8 = 2
 
-    // News
+    // Announcements
 
-    /// Peers that a node tells of a state change at once. With three, 99 % of 1000 nodes know it within 1.3 s
+    /// Number of peers that a state change is announced to. With three, 99 % of 1000 nodes know it within 1.3 s
     /// (`topology/scenarios/state-change-1000.json5`).
     @Limited(1...16) public var announceFanout = 3
-    /// Live peers above which one more is told: the tail of the last few is longer there, and the cost a smaller part.
+    /// Number of live peers above which the fanout grows by one. In a large mesh the propagation tail is longer and the extra cost relatively
+    /// small.
     @Limited(4...4096) public var widerAbove = 64
-    /// Least seconds between two announcements; what comes meanwhile goes together.
+    /// Minimum seconds between announcements. Changes in between are batched.
     @Limited(0...10) public var announceIntervalSeconds = 0.1
     /// Seconds after which an announced version that has not come is fetched from a second peer.
     @Limited(0...60) public var fetchPatienceSeconds = 0.4
-    /// Peers that are handed the last record of a node that leaves.
+    /// Number of peers that receive the final record of a leaving node.
     @Limited(1...64) public var leaveFanout = 8
 
     // Load
 
-    /// Least seconds between two published load records, unless the load changed by `loadChange`.
+    /// Minimum seconds between published load records, unless the load changed by `loadChange`.
     @Limited(0.1...3600) public var loadIntervalSeconds = 10.0
-    /// Change of running plus waiting, as a part of the slots, that publishes at once.
+    /// The change in running plus waiting requests, as a fraction of the slots, that triggers early publication.
     @Limited(0...10) public var loadChange = 0.25
-    /// Least seconds between two load records in a round, however much changes.
+    /// Minimum seconds between gossiped load records, however much the load changes.
     @Limited(0...3600) public var loadMinimumSeconds = 1.0
     /// Has no effect. The field stays, so that configurations that set it remain valid.
     @Limited(0...3600) public var loadAnswerSeconds = 0.1
 
     // Failure detection (SWIM 2002; Lifeguard, arXiv 1707.00788)
 
-    /// Seconds a small exchange may take; times the local health. memberlist: 0.5 s in a LAN, 3 s in a WAN.
+    /// Timeout of a small exchange in seconds, scaled by the local health. memberlist: 0.5 s in a LAN, 3 s in a WAN.
     @Limited(0.05...60) public var probeTimeoutSeconds = 1.5
-    /// Part of that after which a round's first message has failed so far that others are asked to try: no verdict, only haste.
+    /// The fraction of the probe timeout after which a round's first message triggers indirect probes. This is not a verdict.
     @Limited(0.1...1) public var hasteShare = 0.5
-    /// Seconds that an exchange of records may take; its failure is no sign of death.
+    /// Timeout of a record transfer in seconds. Its failure is not evidence that the node is down.
     @Limited(0.5...600) public var transferTimeoutSeconds = 15.0
-    /// Peers asked to try for us.
+    /// Number of peers asked for an indirect probe.
     @Limited(0...16) public var indirectProbes = 3
     /// Suspicion lasts at least this x max(1, log10 nodes) x period. memberlist: 4; lower here, since `unreachable` is mild:
     /// it is undone by one exchange.
     @Limited(0.5...100) public var suspicionMultiplier = 0.75
     /// Without confirmations suspicion lasts this many times longer (memberlist: 6).
     @Limited(1...100) public var suspicionMaximumMultiplier = 6.0
-    /// Independent confirmations that bring it to the least (Lifeguard: K = 3).
+    /// Number of independent confirmations that shorten a suspicion to its minimum (Lifeguard: K = 3).
     @Limited(1...8) public var suspicionConfirmations = 3
-    /// The worst that our own health can be (Lifeguard: 8): timeouts are five times as long then, rounds three times.
+    /// The worst local health score (Lifeguard: 8), at which timeouts are five times and rounds three times as long.
     @Limited(0...32) public var maximumHealthPenalty = 8
-    /// Seconds after a suspicion or a verdict during which rounds carry it too, and for which a doubt lasts.
+    /// Seconds for which rounds also carry a new suspicion or verdict, and for which a doubt lasts.
     @Limited(0...3600) public var troubleSeconds = 30.0
-    /// Suspicions and verdicts that a round carries, the latest first.
+    /// Maximum suspicions and verdicts attached to a round, newest first.
     @Limited(0...32) public var troubleClaims = 16
-    /// Least seconds between two refutations of suspicions against us.
+    /// Minimum seconds between refutations of suspicions against us.
     @Limited(0...60) public var refutationSeconds = 2.0
-    /// Evidence in bits before a node is held unreachable: each own try that failed counts log2(1/loss), loss being what of such
-    /// tries fails with peers that live; another's finding counts as one try.
+    /// Bits of evidence required to mark a node unreachable. Each failed probe counts log2(1/loss), where loss is the failure rate of probes to
+    /// live peers. A confirmation counts as one probe.
     @Limited(1...100) public var evidenceBits = 17.0
-    /// As many where a failure says less than two bits: own tries alone count there, and there are many more occasions to err.
+    /// Bits of evidence required when a failure is worth less than two bits. Only our own probes count then, and there are many more chances for
+    /// error.
     @Limited(1...100) public var lossyEvidenceBits = 30.0
-    /// Seconds between two tries of suspected nodes, as a part of the period; half of it on a network that loses much.
+    /// Interval between probes of suspected nodes, as a fraction of the period. Halved on a lossy network.
     @Limited(0.1...4) public var suspectTryPeriods = 0.5
-    /// Bits of our own that are needed where another node has come to its verdict already.
+    /// Bits of our own evidence required when another node has already reached a verdict.
     @Limited(1...100) public var ownEvidenceBits = 4.0
-    /// How many times longer a node is waited for that was held for dead wrongly before; each such time counts one more.
+    /// Maximum timeout multiplier for a node that was falsely suspected. Each false suspicion adds one.
     @Limited(1...32) public var mostPatience = 8.0
-    /// Seconds in which one such time is forgotten.
+    /// Seconds after which one false suspicion is forgotten.
     @Limited(1...86_400) public var patienceSeconds = 60.0
-    /// Share of our small exchanges that fails from which on the network counts as one that loses much.
+    /// Failure rate of small exchanges above which the network counts as lossy.
     @Limited(0...1) public var lossyShare = 0.2
-    /// Tries a second that a mesh lets loose on one node when it hears that it is gone: all look for themselves, but not all at once.
+    /// Rate at which the whole mesh probes a node after hearing a verdict on it. Every node checks for itself, but not all at once.
     @Limited(1...10_000) public var triesPerSecond = 100.0
-    /// False accusations, first hand, after which a peer's are not listened to until it is forgiven.
+    /// Number of false first-hand accusations after which a peer's claims are ignored until the count decays.
     @Limited(1...1000) public var falseClaims = 6.0
-    /// Suspected nodes tried at once.
+    /// Maximum suspected nodes probed at once.
     @Limited(1...64) public var suspectTries = 12
-    /// Penalty points from which a peer is greylisted: nothing of what it says counts. A forged record is 5.
+    /// Penalty score at which a peer is greylisted and its messages are ignored. A forged record scores 5.
     @Limited(1...1000) public var greylistScore = 20.0
-    /// Seconds in which one penalty point is forgiven.
+    /// Seconds for one penalty point to decay.
     @Limited(1...3600) public var forgivenessSeconds = 30.0
     /// Seconds of being unreachable after which a node is dead: it then needs a new generation to return.
     @Limited(1...604_800) public var deadAfterSeconds = 1800.0
-    /// Seconds that the dead and left stay in the view.
+    /// Seconds that dead and left nodes stay in the view.
     @Limited(1...604_800) public var forgetAfterSeconds = 3600.0
-    /// Seconds that an unreachable or dead node stays in the view when its catalog offers its endpoints to others meanwhile.
+    /// Seconds that a dead node stays in the view if its catalog offers its endpoints for direct submission.
     @Limited(1...604_800) public var offerKeptSeconds = 86_400.0
-    /// Peers from which on we doubt ourselves when more than half look dead.
+    /// Minimum number of peers for this node to suspect a local fault when more than half look dead.
     @Limited(2...4096) public var doubtPeers = 5
-    /// Seconds for which doubt may hold verdicts back.
+    /// Maximum seconds for which a suspected local fault suspends verdicts.
     @Limited(0...3600) public var doubtSeconds = 60.0
-    /// A wake-up later than this means that this process stood still.
+    /// A tick that is later than this many seconds means that the process was paused.
     @Limited(0.5...3600) public var pauseSeconds = 5.0
 
     // Limits
 
     /// Seconds by which a record's time of issue may be ahead of this node's clock; a later one is rejected.
     @Limited(0...86_400) public var futureLeewaySeconds = 300
-    /// Bytes of one signed record.
+    /// Maximum bytes of one signed record.
     @Limited(1024...65_536) public var maximumRecordBytes = 65_536
-    /// Bytes of all records in one message. A single larger record still goes, alone.
+    /// Maximum bytes of records in one message. A single larger record is sent alone.
     @Limited(1024...524_288) public var deltaBytes = 65_536
-    /// Records in one message, and so in one exchange.
+    /// Maximum records in one message, and therefore in one exchange.
     @Limited(1...256) public var deltaRecords = 256
-    /// Rounds that follow one another at once, with anyone, to catch up.
+    /// Maximum back-to-back rounds, with any peer, for catching up.
     @Limited(0...64) public var catchUpRounds = 16
-    /// Nodes held.
+    /// Maximum nodes in the view.
     @Limited(2...4096) public var maximumNodes = 4096
-    /// Graves held. Each lasts until the certificate of the buried record ends, after which that record is refused anyway.
+    /// Maximum tombstones. Each lasts until the node's certificate expires, after which its records are rejected anyway.
     @Limited(16...65_536) public var maximumTombstones = 4096
-    /// Exchanges under way that we began.
+    /// Maximum outgoing exchanges in flight.
     @Limited(4...4096) public var maximumPendingExchanges = 256
 }
 
@@ -160,7 +162,7 @@ extension Settings {
     /// Bytes of TLS payload that a request takes.
     public func requestBytes(_ message: Message) -> Int { message.encodedByteCount + requestOverheadBytes }
 
-    /// Bytes of TLS payload that an answer takes.
+    /// Bytes of TLS payload that a reply takes.
     public func answerBytes(_ message: Message) -> Int {
         message.isBareAcknowledgement ? acknowledgementBytes : message.encodedByteCount + answerOverheadBytes
     }

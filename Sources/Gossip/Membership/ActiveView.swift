@@ -1,13 +1,12 @@
-/// The peers that a node keeps to in a large mesh: its neighbours on the ring of names, so that everyone is some node's neighbour, and
-/// others at random, of which one after the other gives way (after HyParView, Leitão and others 2007, and RingCast, Voulgaris and
-/// van Steen 2007).
+/// The peers that a node gossips with in a large mesh: its neighbours on the ring of names, so that every node is covered, and random peers that
+/// are replaced one at a time (after HyParView, Leitão et al. 2007, and RingCast, Voulgaris and van Steen 2007).
 struct ActiveView: Sendable {
-    /// The next two and the one before on the ring.
+    /// The two successors and the predecessor on the ring.
     private(set) var neighbours: [UInt64] = []
-    /// The others, the oldest first.
+    /// The random peers, oldest first.
     private(set) var others: [UInt64] = []
     private var rotatedAt: Instant?
-    /// `NodeTable.liveChanges` when it was last drawn.
+    /// `NodeTable.liveChanges` at the last refresh.
     private var drawnAt: UInt64?
 
     var members: [UInt64] { neighbours + others }
@@ -16,7 +15,7 @@ struct ActiveView: Sendable {
 
     func holds(_ hash: UInt64) -> Bool { neighbours.contains(hash) || others.contains(hash) }
 
-    /// Brings the view up to date: whoever is gone or suspect is replaced, and the oldest in its time.
+    /// Replaces peers that are gone or suspect, and rotates out the oldest one when due.
     ///
     /// - Parameter me: the hash of this node's name.
     mutating func refresh(
@@ -34,7 +33,7 @@ struct ActiveView: Sendable {
                 if others.count >= wanted, !others.isEmpty { others.removeFirst() }
             }
         } else {
-            // Not all nodes in step.
+            // Stagger the rotation across nodes.
             rotatedAt = now.adding(seconds: -settings.rotationSeconds * random.unit())
         }
         var tries = 0
@@ -50,7 +49,7 @@ struct ActiveView: Sendable {
 }
 
 extension NodeTable {
-    /// The first two that are alive after a place on the ring, and the first before it.
+    /// The first two alive successors of a ring position, and its first alive predecessor.
     func neighbours(of hash: UInt64) -> [UInt64] {
         var found: [UInt64] = []
         let start = ringIndex(of: hash)

@@ -1,29 +1,29 @@
-/// All nodes known, this one among them: found by the hash of their names, listed by state, and summed up in hashes that are kept true
-/// with each change, so that a round costs the same with ten nodes and with four thousand.
+/// All known nodes, including this one: indexed by name hash, listed by state, and summarized in incrementally updated hashes, so that a round
+/// costs the same with ten nodes as with four thousand.
 ///
-/// Every change of an entry goes through `update`. Its order depends on nothing but the order of the changes.
+/// Every change to an entry goes through `update`. The table's order depends only on the order of the changes.
 struct NodeTable: Sendable {
     private(set) var entries: [NodeEntry] = []
-    /// What is held of each, by slot: comparing looks at all of them, and the entries are large.
+    /// Each entry's digest, by slot. Stored separately because comparisons scan them all and entries are large.
     private(set) var digests: [DigestEntry] = []
-    /// The part of each in the hashes of what is shared, by slot; 0 while it has none.
+    /// Each entry's contribution to the view hashes, by slot; 0 if it is not shared.
     private var contributions: [UInt64] = []
     private var slots = HashIndex()
     private let me: UInt64
 
-    /// Slots of other nodes that are alive or suspect, unreachable or dead, and left: in no order that means anything.
+    /// Slots of the other nodes that are alive or suspect, unreachable or dead, and left. Unordered.
     private(set) var live: [Int] = []
     private(set) var down: [Int] = []
     private(set) var left: [Int] = []
-    /// Hashes of those that are suspect, in the order in which they became so.
+    /// Hashes of the suspect nodes, in the order in which they became suspect.
     private(set) var suspected: [UInt64] = []
-    /// Hashes of those that are alive or suspect, sorted: the ring of names.
+    /// The ring of names: the sorted hashes of the alive and suspect nodes.
     private(set) var ring: [UInt64] = []
 
-    /// Rises with each change of who is alive.
+    /// Incremented whenever the set of alive nodes changes.
     private(set) var liveChanges: UInt64 = 0
     private(set) var hashes = ViewHashes()
-    /// The last changes of what is shared, the newest last.
+    /// The latest changes to the view hashes, newest last.
     private var changes: [HashChange] = []
     /// Bytes of all tokens held.
     private(set) var recordBytes = 0
@@ -40,7 +40,7 @@ struct NodeTable: Sendable {
 
     func contains(_ hash: UInt64) -> Bool { slots[hash] != nil }
 
-    /// Where an entry stands just now: for looking at parts of it in place, without a copy of all of it.
+    /// An entry's current index, for reading its fields in place without copying it.
     func slot(of hash: UInt64) -> Int? { slots[hash] }
 
     func state(of hash: UInt64) -> NodeState? { slots[hash].map { entries[$0].state } }
@@ -49,7 +49,7 @@ struct NodeTable: Sendable {
 
     func digest(of hash: UInt64) -> DigestEntry? { slots[hash].map { digests[$0] } }
 
-    /// Whether the node in this slot counts in the hashes, and is passed on.
+    /// Whether the node in this slot counts in the hashes and is gossiped.
     func isShared(_ slot: Int) -> Bool { contributions[slot] != 0 }
 
     /// Where a node is reached; nil if its identity is not known.
@@ -58,7 +58,7 @@ struct NodeTable: Sendable {
         return Contact(node: entries[slot].id, address: address)
     }
 
-    /// The slots of all entries by name.
+    /// The slots of all entries, sorted by name.
     var byName: [Int] { entries.indices.sorted { entries[$0].id < entries[$1].id } }
 
     // MARK: - Changes
@@ -107,7 +107,7 @@ struct NodeTable: Sendable {
         rehash(slot)
     }
 
-    /// As `update`, for what neither state nor records depend on.
+    /// Like `update`, for changes that affect neither state nor records.
     mutating func touch(_ hash: UInt64, _ change: (inout NodeEntry) -> Void) {
         guard let slot = slots[hash] else { return }
         change(&entries[slot])
@@ -119,7 +119,7 @@ struct NodeTable: Sendable {
         digests[slot] = entries[slot].digest
         let contribution = entries[slot].isShared ? digests[slot].fingerprint : 0
         guard contribution != contributions[slot] else { return }
-        if changes.count == NodeTable.changesKept { changes.removeFirst() }
+        if changes.count == NodeTable.changeHistoryLength { changes.removeFirst() }
         changes.append(
             HashChange(hash: entries[slot].hash, difference: contribution ^ contributions[slot]))
         withdraw(slot)
@@ -128,7 +128,7 @@ struct NodeTable: Sendable {
         hashes.add(contribution, of: entries[slot].hash)
     }
 
-    /// The nodes whose last changes are all that lies between another's hash and ours; nil if something else does.
+    /// The nodes whose latest changes fully explain the difference between a peer's hash and ours; nil if they do not.
     func changes(since total: UInt64) -> [UInt64]? {
         for chosen in 1..<max(1 << changes.count, 2) {
             var before = hashes.total
@@ -142,7 +142,7 @@ struct NodeTable: Sendable {
         return nil
     }
 
-    private static let changesKept = 4
+    private static let changeHistoryLength = 4
 
     private mutating func withdraw(_ slot: Int) {
         guard contributions[slot] != 0 else { return }
@@ -158,15 +158,15 @@ struct NodeTable: Sendable {
         if entry.isLive { liveChanges += 1 }
         switch entry.state {
         case .alive, .suspect:
-            entries[slot].place = live.count
+            entries[slot].listIndex = live.count
             live.append(slot)
             ring.insert(entry.hash, at: ringIndex(of: entry.hash))
             if entry.state == .suspect { suspected.append(entry.hash) }
         case .unreachable, .dead:
-            entries[slot].place = down.count
+            entries[slot].listIndex = down.count
             down.append(slot)
         case .left:
-            entries[slot].place = left.count
+            entries[slot].listIndex = left.count
             left.append(slot)
         }
     }
@@ -175,36 +175,36 @@ struct NodeTable: Sendable {
         let hash = entries[slot].hash
         guard hash != me else { return }
         if state == .alive || state == .suspect { liveChanges += 1 }
-        let place = entries[slot].place
+        let listIndex = entries[slot].listIndex
         switch state {
         case .alive, .suspect:
-            live.swapRemove(at: place)
-            if place < live.count { entries[live[place]].place = place }
+            live.swapRemove(at: listIndex)
+            if listIndex < live.count { entries[live[listIndex]].listIndex = listIndex }
             let index = ringIndex(of: hash)
             if index < ring.count, ring[index] == hash { ring.remove(at: index) }
             if state == .suspect { suspected.removeAll { $0 == hash } }
         case .unreachable, .dead:
-            down.swapRemove(at: place)
-            if place < down.count { entries[down[place]].place = place }
+            down.swapRemove(at: listIndex)
+            if listIndex < down.count { entries[down[listIndex]].listIndex = listIndex }
         case .left:
-            left.swapRemove(at: place)
-            if place < left.count { entries[left[place]].place = place }
+            left.swapRemove(at: listIndex)
+            if listIndex < left.count { entries[left[listIndex]].listIndex = listIndex }
         }
-        entries[slot].place = -1
+        entries[slot].listIndex = -1
     }
 
-    /// The entry that was last stands at `slot` now.
+    /// Updates the state lists after the last entry moved to `slot`.
     private mutating func relocate(_ slot: Int) {
         let entry = entries[slot]
         guard entry.hash != me else { return }
         switch entry.state {
-        case .alive, .suspect: live[entry.place] = slot
-        case .unreachable, .dead: down[entry.place] = slot
-        case .left: left[entry.place] = slot
+        case .alive, .suspect: live[entry.listIndex] = slot
+        case .unreachable, .dead: down[entry.listIndex] = slot
+        case .left: left[entry.listIndex] = slot
         }
     }
 
-    /// Where a hash stands on the ring, or would.
+    /// The position of a hash on the ring, or its insertion point.
     func ringIndex(of hash: UInt64) -> Int {
         var low = 0
         var high = ring.count
@@ -216,7 +216,7 @@ struct NodeTable: Sendable {
     }
 }
 
-/// How one change of one node has changed the hash of all.
+/// The effect of one node's change on the total hash.
 private struct HashChange: Sendable {
     let hash: UInt64
     let difference: UInt64
@@ -230,7 +230,7 @@ extension Array {
     }
 }
 
-/// Hashes of all that is shared, by bucket.
+/// Hashes of all shared records, by bucket.
 struct ViewHashes: Sendable {
     private(set) var buckets = [UInt64](repeating: 0, count: 64)
     private(set) var total: UInt64 = 0
@@ -249,4 +249,131 @@ struct ViewHashes: Sendable {
         total ^= contribution
         nodes -= 1
     }
+}
+
+/// Everything held about one node.
+struct NodeEntry: Sendable {
+    let id: NodeID
+    let hash: UInt64
+    /// The generation of all records held.
+    var generation: UInt64
+    var state: NodeState
+    var stateSince: Instant
+    var heardAt: Instant
+    /// When the stored load was received.
+    var loadHeardAt: Instant?
+    /// When an exchange with the node last succeeded.
+    var provenAt: Instant?
+    /// When a small exchange with it last failed.
+    var failedAt: Instant?
+    var roundTripSeconds: Double?
+    /// Routine exchanges that failed since the node was last heard from. They count as network losses if it responds in the same generation,
+    /// before it is marked unreachable.
+    var unexplained = 0
+    /// Number of recent false suspicions. The node may be slow, so each one lengthens its timeouts.
+    private(set) var falseSuspicions = 0.0
+    private(set) var falselySuspectedAt: Instant?
+    /// The newest identity version that is known not to refute the claims against the node.
+    var accused = Version(generation: 0, sequence: 0)
+    var suspicion: Suspicion?
+    /// When the node was last notified of a claim against it that we do not share.
+    var warnedAt: Instant?
+    /// The entry's index in the table's list for its state.
+    var listIndex = -1
+
+    private(set) var identityRecord: SignedRecord?
+    private(set) var catalogRecord: SignedRecord?
+    private(set) var loadRecord: SignedRecord?
+    /// Bytes of the tokens held.
+    private(set) var recordBytes = 0
+
+    init(id: NodeID, hash: UInt64, generation: UInt64, now: Instant) {
+        self.id = id
+        self.hash = hash
+        self.generation = generation
+        self.state = .alive
+        self.stateSince = now
+        self.heardAt = now
+    }
+
+    subscript(kind: RecordKind) -> SignedRecord? {
+        get {
+            switch kind {
+            case .identity: identityRecord
+            case .catalog: catalogRecord
+            case .load: loadRecord
+            }
+        }
+        set {
+            recordBytes += (newValue?.token.count ?? 0) - (self[kind]?.token.count ?? 0)
+            switch kind {
+            case .identity: identityRecord = newValue
+            case .catalog: catalogRecord = newValue
+            case .load: loadRecord = newValue
+            }
+        }
+    }
+
+    mutating func recordFalseSuspicion(_ settings: Settings, now: Instant) {
+        falseSuspicions = min(recentFalseSuspicions(settings, now: now) + 1, settings.mostPatience)
+        falselySuspectedAt = now
+    }
+
+    /// The number of false suspicions after decay.
+    func recentFalseSuspicions(_ settings: Settings, now: Instant) -> Double {
+        guard let falselySuspectedAt else { return 0 }
+        return max(0, falseSuspicions - now.seconds(since: falselySuspectedAt) / settings.patienceSeconds)
+    }
+
+    mutating func dropRecords() {
+        identityRecord = nil
+        catalogRecord = nil
+        loadRecord = nil
+        loadHeardAt = nil
+        recordBytes = 0
+    }
+
+    var identity: Identity? { identityRecord?.record.identity }
+
+    /// The version that a claim about the node must name in order to count.
+    var identityVersion: Version { identityRecord?.record.version ?? Version(generation: generation, sequence: 0) }
+
+    var digest: DigestEntry {
+        guard identityRecord != nil || catalogRecord != nil || loadRecord != nil else { return DigestEntry(origin: hash) }
+        return DigestEntry(
+            origin: hash, generation: generation, identity: identityRecord?.record.version.sequence ?? 0,
+            catalog: catalogRecord?.record.version.sequence ?? 0, load: loadRecord?.record.version.sequence ?? 0)
+    }
+
+    /// Whether the node's records are gossiped and count in summaries. Those of dead nodes are not.
+    var isShared: Bool { state != .dead && identityRecord != nil }
+
+    var isLive: Bool { state == .alive || state == .suspect }
+
+    /// Whether our latest own evidence is that it answers.
+    func answered(within seconds: Double, of now: Instant) -> Bool {
+        guard let provenAt, failedAt.map({ $0 <= provenAt }) ?? true else { return false }
+        return now.seconds(since: provenAt) <= seconds
+    }
+
+    var view: NodeView {
+        var view = NodeView(
+            id: id, state: state, generation: generation, heardAt: heardAt, exchangedAt: provenAt,
+            roundTripSeconds: roundTripSeconds, stateSince: stateSince)
+        view.identityRecord = identityRecord
+        view.catalogRecord = catalogRecord
+        view.loadRecord = loadRecord
+        view.loadHeardAt = loadHeardAt
+        return view
+    }
+}
+
+/// Marks a forgotten node. Its records of this or an earlier generation are rejected.
+struct Tombstone: Sendable {
+    let generation: UInt64
+    let state: NodeState
+    /// When the node's certificate expires and the tombstone is no longer needed, in seconds since 1970.
+    let endsAt: UInt64
+    /// When the node, which others consider alive, was last notified of this tombstone.
+    var notifiedAt: Instant?
 }

@@ -1,19 +1,19 @@
-/// A doubt about one node, and who shares it (Lifeguard's LHA-Suspicion).
+/// A suspicion against one node, and the nodes that share it (Lifeguard's LHA-Suspicion).
 struct Suspicion: Sendable {
     var startedAt: Instant
     let leastSeconds: Double
     let mostSeconds: Double
-    /// Confirmations that bring it from most to least; 0: it is the least from the start.
+    /// Confirmations that shorten the timeout from its maximum to its minimum. With 0, the minimum applies from the start.
     let needed: Int
     var accusers: [NodeID]
-    /// Own tries that failed since the node was last heard.
+    /// Number of our own probes that failed since the node was last heard from.
     var failures = 0
-    /// Our own finding, which others are to know; else another's that we found true.
+    /// True if we raised the suspicion and must spread it; false if we confirmed another node's.
     var isOwn = true
-    /// Another node has come to its verdict.
+    /// Whether another node has already reached a verdict.
     var isDecided = false
 
-    /// Tries and confirmations, each the same evidence.
+    /// Failed probes plus confirmations, which weigh the same.
     var findings: Int { failures + min(accusers.count - 1, 3) }
 
     var deadline: Instant {
@@ -30,16 +30,65 @@ struct Suspicion: Sendable {
     }
 }
 
-/// What others say of a node that we have not found ourselves: reason to look, no verdict.
+/// Other nodes' claims against a node that we have not confirmed. A reason to probe, not a verdict.
 struct Doubt: Sendable {
-    /// Those who say so of their own finding.
+    /// The peers that made the claim first hand.
     var accusers: [NodeID]
-    /// Whoever told us first.
-    let bringer: NodeID
+    /// The peer that first sent us the claim.
+    let firstReporter: NodeID
     let since: Instant
     let until: Instant
-    /// When the node is to be tried.
+    /// When to probe the node.
     var tryAt: Instant
-    /// Someone has come to its verdict, and does not only suspect.
+    /// Whether some node has reached a verdict, rather than only a suspicion.
     var isDecided: Bool
+}
+
+/// Estimates the failure rate of small exchanges, which determines how much evidence one failure gives against a peer.
+struct LossEstimator: Sendable {
+    /// Moving average of the failure rate with live peers. A failure is counted once the peer responds again.
+    private(set) var mean = LossEstimator.least
+    /// The same average over fewer samples. The worse of the two is used to weigh a failure.
+    private var quickMean = LossEstimator.least
+    /// The latest routine exchanges, whether or not the peer recovered. The averages react slowly when a network turns bad.
+    private var latest: [(peer: UInt64, failed: Bool)] = []
+    private var next = 0
+
+    static let least = 0.05
+    private static let most = 0.7
+    /// Number of exchanges that the average spans.
+    private static let memory = 64.0
+    private static let quickMemory = 16.0
+    private static let window = 10
+
+    mutating func learn(failed: Bool) {
+        LossEstimator.move(&mean, failed, LossEstimator.memory)
+        LossEstimator.move(&quickMean, failed, LossEstimator.quickMemory)
+    }
+
+    private static func move(_ mean: inout Double, _ failed: Bool, _ memory: Double) {
+        mean += ((failed ? 1 : 0) - mean) / memory
+        mean = min(max(mean, least), 1)
+    }
+
+    mutating func note(_ peer: UInt64, failed: Bool) {
+        if latest.count < LossEstimator.window {
+            latest.append((peer, failed))
+        } else {
+            latest[next] = (peer, failed)
+            next = (next + 1) % LossEstimator.window
+        }
+    }
+
+    /// The evidence that one failure gives against a peer: -log2 of the accidental failure rate with other peers.
+    func bits(against peer: UInt64) -> Double {
+        var failures = 0
+        for exchange in latest where exchange.failed && exchange.peer != peer { failures += 1 }
+        // The sample is small, so overweight failures (Laplace's rule). Otherwise a network that has just turned bad would look healthy.
+        let lately = failures == 0 ? 0 : Double(failures + 1) / Double(LossEstimator.window + 1)
+        return -binaryLogarithm(min(max(mean, quickMean, lately), LossEstimator.most))
+    }
+
+    /// The evidence of one failure while no peer responds, when the latest exchanges say nothing about the network. At most two bits.
+    var bitsInSilence: Double { min(2, -binaryLogarithm(min(max(mean, quickMean), LossEstimator.most))) }
 }

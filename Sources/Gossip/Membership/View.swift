@@ -1,9 +1,9 @@
-/// What we think of a node. Only the node itself can say `left`; only its own higher generation undoes `dead` and `left`.
+/// A node's membership state. Only the node itself can declare `left`, and only its own higher generation undoes `dead` and `left`.
 public enum NodeState: String, Codable, Sendable, CaseIterable {
     case alive, suspect, unreachable, dead, left
 }
 
-/// One node as seen from here. All records shown of a node are of one generation; nil where we hold no such record.
+/// This node's view of one node. All its records are of one generation; a record that we do not hold is nil.
 public struct NodeView: Sendable, Equatable {
     public var id: NodeID
     public var state: NodeState
@@ -11,15 +11,15 @@ public struct NodeView: Sendable, Equatable {
     public var identityRecord: SignedRecord?
     public var catalogRecord: SignedRecord?
     public var loadRecord: SignedRecord?
-    /// When it was last known to be alive, by itself or through others.
+    /// When the node was last known to be alive, directly or through others.
     public var heardAt: Instant
-    /// When the load shown was heard.
+    /// When the load record was received.
     public var loadHeardAt: Instant?
-    /// When an exchange between it and us last went through, whoever began it.
+    /// When an exchange with the node last succeeded, in either direction.
     public var exchangedAt: Instant?
     /// The last measured time from request to reply of a small exchange.
     public var roundTripSeconds: Double?
-    /// Since when it has its state.
+    /// When the node entered its current state.
     public var stateSince: Instant
 
     public var identity: Identity? { identityRecord?.record.identity }
@@ -45,7 +45,7 @@ public struct MeshView: Sendable, Equatable {
 
     public subscript(id: NodeID) -> NodeView? { index(of: id).map { nodes[$0] } }
 
-    /// Copies less than the subscript, for those who ask at each request.
+    /// Copies less than the subscript, for use on the request path.
     public func isDraining(_ id: NodeID) -> Bool { index(of: id).flatMap { nodes[$0].identity?.draining } ?? false }
 
     private func index(of id: NodeID) -> Int? {

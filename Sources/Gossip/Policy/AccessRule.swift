@@ -1,9 +1,8 @@
-/// Who may use something: a federation, a site, a model. Two questions, each of which must be answered well.
+/// Who may use a federation, a site or a model. A user must pass two checks.
 ///
-/// Who is it: named one by one in `users`, or met by every other of the lists `domains`, `identityProviders` and `groups`
-/// that is not empty, each by any one of its entries. How did they log in: all of `policies` hold, and the login is no older
-/// than `authenticatedWithinSeconds`. Programs cannot log in, so those that `users` names (static tokens, service accounts)
-/// are not asked the second. A rule with nothing in it admits everyone.
+/// Identity: the user is named in `users`, or matches at least one entry in each non-empty list of `domains`, `identityProviders` and `groups`.
+/// Login: all `policies` hold, and the login is no older than `authenticatedWithinSeconds`. Programs (static tokens, service accounts) cannot log
+/// in, so those named in `users` skip the login check. An empty rule admits everyone.
 public struct AccessRule: Sendable, Hashable {
     /// Domains of identity providers, lower case: `anl.gov`.
     public var domains: [String]
@@ -13,14 +12,14 @@ public struct AccessRule: Sendable, Hashable {
     public var groups: [String]
     /// Globus authentication policies (UUIDs) and assurance values (URLs) that must hold, all of them.
     public var policies: [String]
-    /// Subjects or user names, one by one; a static token as `static:NAME` or `NAME`, another site's as `static:NAME@SITE`.
+    /// Individual subjects or user names. A static token is `static:NAME` or `NAME`; another site's is `static:NAME@SITE`.
     public var users: [String]
-    /// The longest time since the login at the identity provider; nil: any.
+    /// Maximum time since the login at the identity provider; nil for no limit.
     public var authenticatedWithinSeconds: UInt64?
-    /// False for a rule of a peer with parts that this version does not know: it admits nobody here.
+    /// False if a peer's rule has fields that this version does not know. Such a rule admits nobody here.
     public internal(set) var isUnderstood = true
 
-    /// Entries of one list, and bytes of one entry, that a peer's rule may have.
+    /// Maximum entries per list, and bytes per entry, in a peer's rule.
     public static let entriesAllowed = 64
     public static let entryBytesAllowed = 256
 
@@ -40,14 +39,14 @@ public struct AccessRule: Sendable, Hashable {
     public var isEmpty: Bool { self == AccessRule() }
 }
 
-/// A rule and what it guards, as users are told of it: `federation`, `site argonne`, `model llama at argonne`.
+/// A rule and the user-facing name of what it protects: `federation`, `site argonne`, `model llama at argonne`.
 public struct NamedRule: Codable, Sendable, Hashable {
     public var name: String
     public var rule: AccessRule
 
-    /// Rules that stand on one model: the federation's, the site's, its own. One more for what may come.
+    /// Maximum rules on one model: the federation's, the site's, its own, and one spare for future use.
     public static let allowed = 4
-    /// Bytes of a name: the longest model name, a site, and the words between.
+    /// Maximum bytes of a name: enough for the longest model name, a site and the connecting words.
     public static let nameBytesAllowed = 512
 
     public init(name: String, rule: AccessRule) {
@@ -56,7 +55,7 @@ public struct NamedRule: Codable, Sendable, Hashable {
     }
 }
 
-/// A rule that a user does not meet: its name and which of its parts, never who would be admitted.
+/// Names the rule and the part that a user fails. It never reveals who would be admitted.
 public struct AccessRefusal: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Part: String, Sendable {
         case identityProvider = "identity provider"
@@ -65,7 +64,7 @@ public struct AccessRefusal: Error, Hashable, Sendable, CustomStringConvertible 
         case assurance
         case user
         case authenticationAge = "time since login"
-        /// The rule cannot be evaluated: refused all the same.
+        /// The rule cannot be evaluated, so access is denied.
         case unknown
     }
 
@@ -80,9 +79,127 @@ public struct AccessRefusal: Error, Hashable, Sendable, CustomStringConvertible 
 
     public var description: String {
         switch part {
-        case .unknown: "the access rule of \(rule) cannot be checked for this user, who is refused for that"
-        case .authenticationAge: "the access rule of \(rule) wants a newer login: log in again"
+        case .unknown: "the access rule of \(rule) cannot be checked for this user, so access is denied"
+        case .authenticationAge: "the access rule of \(rule) requires a more recent login: log in again"
         default: "the \(part.rawValue) rule of \(rule) does not admit this user"
         }
+    }
+}
+
+extension AccessRule {
+    /// Seconds that a login's time may be ahead of our clock.
+    static let clockLeewaySeconds: UInt64 = 300
+
+    /// The part of the rule that a user fails; nil if the user is admitted. Unknown attributes count as failing.
+    ///
+    /// - Parameters:
+    ///   - name: what the rule protects, for the refusal message.
+    ///   - nowSeconds: seconds since 1970.
+    public func refusal(of user: UserIdentity, rule name: String, nowSeconds: UInt64) -> AccessRefusal? {
+        guard isUnderstood else { return AccessRefusal(rule: name, part: .unknown) }
+        let isNamed = !users.isEmpty && names(user)
+        // 1. Check the identity.
+        if !isNamed {
+            if let part = unmetList(of: user) { return AccessRefusal(rule: name, part: part) }
+            if !users.isEmpty, domains.isEmpty, identityProviders.isEmpty, groups.isEmpty {
+                return AccessRefusal(rule: name, part: .user)
+            }
+        }
+        // 2. Check the login. Programs named in the rule are exempt, since they cannot log in.
+        if isNamed, user.isProgram { return nil }
+        if let unmet = policies.first(where: { !user.policies.contains($0) }) {
+            return AccessRefusal(rule: name, part: UserIdentity.isOpenID(unmet) ? .assurance : .policy)
+        }
+        if let limit = authenticatedWithinSeconds, !isRecent(user.authenticatedAt, within: limit, nowSeconds) {
+            return AccessRefusal(rule: name, part: .authenticationAge)
+        }
+        return nil
+    }
+
+    private func names(_ user: UserIdentity) -> Bool {
+        // A person's name must not match a static token's, which is recognized by its subject prefix.
+        users.contains(user.username) || user.provesSubject && users.contains(user.subject)
+    }
+
+    /// The first identity list that the user does not satisfy.
+    private func unmetList(of user: UserIdentity) -> AccessRefusal.Part? {
+        if !domains.isEmpty {
+            guard let domain = user.domain, domains.contains(domain) else { return .identityProvider }
+        }
+        if !identityProviders.isEmpty {
+            guard let provider = user.identityProvider, identityProviders.contains(provider) else {
+                return .identityProvider
+            }
+        }
+        if !groups.isEmpty, !groups.contains(where: user.groups.contains) { return .group }
+        return nil
+    }
+
+    private func isRecent(_ authenticatedAt: UInt64?, within limit: UInt64, _ nowSeconds: UInt64) -> Bool {
+        guard let authenticatedAt, authenticatedAt <= nowSeconds &+ Self.clockLeewaySeconds else { return false }
+        return nowSeconds <= authenticatedAt || nowSeconds - authenticatedAt <= limit
+    }
+}
+
+extension [NamedRule] {
+    /// The first rule that a user fails; nil if all admit the user.
+    ///
+    /// - Parameter user: nil for an unknown user, whom only empty rules admit.
+    public func refusal(of user: UserIdentity?, nowSeconds: UInt64) -> AccessRefusal? {
+        for named in self {
+            guard let user else {
+                if named.rule.isEmpty { continue }
+                return AccessRefusal(rule: named.name, part: .unknown)
+            }
+            if let refusal = named.rule.refusal(of: user, rule: named.name, nowSeconds: nowSeconds) { return refusal }
+        }
+        return nil
+    }
+}
+
+extension AccessRule: Codable {
+    private struct Key: CodingKey {
+        let stringValue: String
+        var intValue: Int? { nil }
+        init(stringValue: String) { self.stringValue = stringValue }
+        init?(intValue: Int) { nil }
+    }
+
+    private static let keys: Set<String> = [
+        "domains", "identityProviders", "groups", "policies", "users", "authenticatedWithinSeconds",
+    ]
+
+    /// Decodes a peer's rule. Missing lists are empty. An unknown field makes the rule admit nobody.
+    ///
+    /// - Throws: if a list exceeds `entriesAllowed` or an entry exceeds `entryBytesAllowed`.
+    public init(from decoder: any Decoder) throws {
+        let members = try decoder.container(keyedBy: Key.self)
+        func list(_ name: String) throws -> [String] {
+            let entries = try members.decodeIfPresent([String].self, forKey: Key(stringValue: name)) ?? []
+            guard entries.count <= Self.entriesAllowed, entries.allSatisfy({ $0.utf8.count <= Self.entryBytesAllowed })
+            else {
+                throw DecodingError.dataCorrupted(
+                    DecodingError.Context(codingPath: members.codingPath, debugDescription: "an access rule is too long"))
+            }
+            return entries
+        }
+        self.init(
+            domains: try list("domains"), identityProviders: try list("identityProviders"), groups: try list("groups"),
+            policies: try list("policies"), users: try list("users"),
+            authenticatedWithinSeconds: try members.decodeIfPresent(
+                UInt64.self, forKey: Key(stringValue: "authenticatedWithinSeconds")))
+        isUnderstood = members.allKeys.allSatisfy { Self.keys.contains($0.stringValue) }
+    }
+
+    /// Omits empty fields, because catalogs hold many rules.
+    public func encode(to encoder: any Encoder) throws {
+        var members = encoder.container(keyedBy: Key.self)
+        for (name, entries) in [
+            ("domains", domains), ("identityProviders", identityProviders), ("groups", groups), ("policies", policies),
+            ("users", users),
+        ] where !entries.isEmpty {
+            try members.encode(entries, forKey: Key(stringValue: name))
+        }
+        try members.encodeIfPresent(authenticatedWithinSeconds, forKey: Key(stringValue: "authenticatedWithinSeconds"))
     }
 }

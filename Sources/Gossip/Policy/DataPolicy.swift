@@ -1,9 +1,9 @@
-/// What a site says of its users' data, and of the data that its models take: the same at the entry and at the serving site, each of
-/// which holds to its own. What is not known is not allowed.
+/// A site's policy for its users' data and for the data that its models accept. The entry site and the serving site each enforce their own.
+/// Anything unknown is denied.
 public struct DataPolicy: Sendable, Hashable {
     /// Where the data of some users may go.
     public struct Residency: Sendable, Hashable {
-        /// Whom it binds; an empty rule binds everyone.
+        /// The users that this applies to. An empty rule applies to everyone.
         public var users: AccessRule
         public var sites: [String]
 
@@ -13,7 +13,7 @@ public struct DataPolicy: Sendable, Hashable {
         }
     }
 
-    /// A class that all data of some users has, whatever they say.
+    /// A class applied to all data of certain users, regardless of what they declare.
     public struct Assumed: Sendable, Hashable {
         public var users: AccessRule
         public var dataClass: String
@@ -28,7 +28,7 @@ public struct DataPolicy: Sendable, Hashable {
     public var residency: [Residency]
     public var assumed: [Assumed]
 
-    /// Rules of each kind that a site may have.
+    /// Maximum rules of each kind per site.
     public static let rulesAllowed = 64
 
     public init(classes: [DataClass] = [], residency: [Residency] = [], assumed: [Assumed] = []) {
@@ -41,21 +41,21 @@ public struct DataPolicy: Sendable, Hashable {
 
     public subscript(name: String) -> DataClass? { classes.first { $0.name == name } }
 
-    /// What a request's data asks of the place where it runs.
+    /// The restrictions on where a request's data may go.
     ///
     /// - Parameters:
-    ///   - asked: the classes that the request bears; they can only narrow.
-    ///   - user: nil for one of whom nothing is known, whom every rule binds.
-    /// - Throws: for a class that is not known here.
+    ///   - asked: the classes that the request declares. They can only add restrictions.
+    ///   - user: nil for an unknown user, to whom every rule applies.
+    /// - Throws: if a class is not known here.
     public func demands(
         of user: UserIdentity?, asked: [String], nowSeconds: UInt64
-    ) throws(UnknownDataClass) -> DataDemands {
+    ) throws(UnknownDataClass) -> DataRestrictions {
         if self == .none, asked.isEmpty { return .none }
         func binds(_ rule: AccessRule) -> Bool {
             guard let user else { return true }
             return rule.isEmpty || rule.refusal(of: user, rule: "", nowSeconds: nowSeconds) == nil
         }
-        var demands = DataDemands.none
+        var demands = DataRestrictions.none
         for name in asked + assumed.filter({ binds($0.users) }).map(\.dataClass) where !demands.classes.contains(name) {
             guard let known = self[name] else { throw UnknownDataClass(name: name, known: classes.map(\.name)) }
             demands.add(known)
@@ -64,16 +64,16 @@ public struct DataPolicy: Sendable, Hashable {
         return demands
     }
 
-    /// What a serving site asks of its own model for classes that another node tells; a class that it does not know is accepted by no
-    /// model here.
-    public func demands(told classes: [String]) -> DataDemands {
-        var demands = DataDemands.none
+    /// The restrictions that a serving site applies to its own model for classes reported by another node. No model here accepts an unknown
+    /// class.
+    public func demands(told classes: [String]) -> DataRestrictions {
+        var demands = DataRestrictions.none
         for name in classes { demands.add(self[name] ?? DataClass(name: name, paths: [])) }
         return demands
     }
 }
 
-/// A class that a request bears and this node does not know.
+/// A request declared a data class that this node does not know.
 public struct UnknownDataClass: Error, Sendable, Hashable, CustomStringConvertible {
     public var name: String
     public var known: [String]
@@ -85,7 +85,128 @@ public struct UnknownDataClass: Error, Sendable, Hashable, CustomStringConvertib
 
     public var description: String {
         known.isEmpty
-            ? "this node knows no data classes, so it cannot keep data of the class \(name) where it belongs"
-            : "the data class \(name) is not known here; known are \(known.sorted().joined(separator: ", "))"
+            ? "this node has no data classes configured, so it cannot enforce the data class \(name)"
+            : "the data class \(name) is not known here; known classes: \(known.sorted().joined(separator: ", "))"
+    }
+}
+
+/// A path that a request's data can take to reach a model.
+public enum DataPath: String, Codable, Sendable, CaseIterable, Comparable {
+    /// To a server of the site, reached by the site's own network.
+    case onSite
+    /// Through Globus Compute's service.
+    case globusCloud
+    /// To another site.
+    case peer
+
+    /// A description for user-facing messages.
+    public var words: String {
+        switch self {
+        case .onSite: "stays on its site's network"
+        case .globusCloud: "goes through the Globus Compute service"
+        case .peer: "goes to another site"
+        }
+    }
+
+    public static func < (a: DataPath, b: DataPath) -> Bool { a.rawValue < b.rawValue }
+
+    /// The default path for a kind of backend, used if its site declares none; nil for an unknown kind. A FIRST gateway runs its requests through
+    /// Globus Compute.
+    public init?(backend kind: String) {
+        switch kind {
+        case "openai", "simulated": self = .onSite
+        case "globusCompute", "first": self = .globusCloud
+        default: return nil
+        }
+    }
+}
+
+extension Set<DataPath> {
+    /// The sorted names, as they appear in rules and responses.
+    public var names: [String] { sorted().map(\.rawValue) }
+}
+
+/// A label of data, such as `phi` or `export-controlled`, and where such data may go.
+public struct DataClass: Sendable, Hashable {
+    public var name: String
+    /// The paths that data of this class may take. Every leg of a request must use one of them.
+    public var paths: Set<DataPath>
+    /// A description that helps users choose a class.
+    public var description: String?
+
+    /// Maximum classes per site, classes per request, and bytes of a name.
+    public static let allowed = 64
+    public static let perRequest = 8
+    public static let nameBytesAllowed = 63
+
+    public init(name: String, paths: Set<DataPath>, description: String? = nil) {
+        self.name = name
+        self.paths = paths
+        self.description = description
+    }
+}
+
+/// The restrictions that a request's data places on where the request may run.
+public struct DataRestrictions: Sendable, Hashable {
+    /// The data's classes. A model must accept all of them.
+    public private(set) var classes: [String] = []
+    /// The paths allowed by all of the classes; nil allows any.
+    public private(set) var paths: Set<DataPath>?
+    /// Sites where this user's data may go; nil: any.
+    public private(set) var sites: Set<String>?
+
+    public static let none = DataRestrictions()
+
+    public init() {}
+
+    public var isEmpty: Bool { classes.isEmpty && sites == nil }
+
+    mutating func add(_ dataClass: DataClass) {
+        classes.append(dataClass.name)
+        paths = paths?.intersection(dataClass.paths) ?? dataClass.paths
+    }
+
+    mutating func stay(at allowed: [String]) {
+        sites = sites?.intersection(allowed) ?? Set(allowed)
+    }
+
+    /// Why a variant may not receive the data; nil if it may.
+    ///
+    /// - Parameters:
+    ///   - site: the variant's site.
+    ///   - isAway: whether the data must leave its own site to reach the variant.
+    public func refusal(by variant: Variant, at site: String, isAway: Bool) -> DataRefusal? {
+        if let sites, !sites.contains(site) { return .residency(sites.sorted()) }
+        guard let paths else { return nil }
+        if let missing = classes.first(where: { !variant.dataClasses.contains($0) }) { return .classNotAccepted(missing) }
+        guard let own = variant.path else { return .pathUnknown(classes) }
+        if !paths.contains(own) { return .path(own, classes) }
+        return isAway && !paths.contains(.peer) ? .path(.peer, classes) : nil
+    }
+}
+
+/// Why data may not go to a model.
+public enum DataRefusal: Error, Sendable, Hashable, CustomStringConvertible {
+    /// The entry site restricts the user's data to these sites.
+    case residency([String])
+    /// The model does not accept this data class.
+    case classNotAccepted(String)
+    /// These data classes do not allow this path.
+    case path(DataPath, [String])
+    /// The data path to the model is not declared.
+    case pathUnknown([String])
+
+    public var description: String {
+        switch self {
+        case .residency(let sites):
+            sites.isEmpty
+                ? "this site does not allow this user's data at any site"
+                : "this site allows this user's data at \(sites.joined(separator: ", ")) only"
+        case .classNotAccepted(let name): "the model does not accept data of the class \(name) there"
+        case .path(let path, let classes):
+            "a request there \(path.words), which the data class \(classes.joined(separator: ", ")) does not allow"
+        case .pathUnknown(let classes):
+            "its site does not declare the data path, which the data class \(classes.joined(separator: ", ")) demands"
+        }
     }
 }

@@ -1,27 +1,27 @@
 /// A site's consent, in its signed catalog, that nodes of other sites submit a model's requests to its Globus Compute endpoint
 /// themselves while none of its own nodes can be reached.
 public struct DirectOffer: Codable, Sendable, Hashable {
-    /// Sites whose nodes may. The endpoint's owner has mapped their clients' identities.
+    /// The sites whose nodes may submit. The endpoint's owner has mapped their client identities.
     public var entrySites: [String]
-    /// How old the rules in this catalog may be when they are applied there, since the site's node was last heard of.
+    /// How long after the site's node was last heard from the rules in this catalog may still be applied.
     public var maxAgeSeconds: Double
     /// UUIDs of endpoint and function.
     public var endpoint: String
     public var function: String
-    /// `meshnode`: which payload the function takes.
+    /// The payload format that the function accepts: `meshnode`.
     public var style: String
     /// Where the function finds its inference server, a JSON object.
     public var server: String
-    /// What the server calls the model.
+    /// The model's name on the inference server.
     public var upstreamModel: String
     /// `user_endpoint_config`, a JSON object.
     public var endpointConfig: String?
     /// `resource_specification` and `user_runtime`, JSON objects.
     public var resourceSpecification: String?
     public var userRuntime: String?
-    /// From submission to a task's end.
+    /// Maximum time from a task's submission to its completion.
     public var deadlineSeconds: Double
-    /// Requests at once that the site expects from one entry node.
+    /// Concurrent requests that the site expects from one entry node.
     public var slots: Int
 
     public init(

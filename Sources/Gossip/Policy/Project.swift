@@ -1,12 +1,12 @@
-/// What requests are booked to, and counted for: a name that a site maps to people.
+/// A named group of users, defined by a site, to which requests are charged.
 public struct Project: Sendable, Hashable {
     public var name: String
-    /// Its members: those whom the rule admits.
+    /// The rule that defines the members.
     public var members: AccessRule
-    /// A member's request that names no project belongs to it; of several, to the first.
+    /// Whether a member's request that names no project is charged to this one. The first matching default wins.
     public var isDefault: Bool
 
-    /// Projects of one site, and bytes of a name.
+    /// Maximum projects per site, and bytes of a name.
     public static let allowed = 256
     public static let nameBytesAllowed = 64
 
@@ -16,7 +16,8 @@ public struct Project: Sendable, Hashable {
         self.isDefault = isDefault
     }
 
-    /// Whether a text may name a project: letters, digits, and any of `-_.` inside. It stands in headers, logs and messages as it is.
+    /// Whether a string is a valid project name: letters and digits, with `-_.` allowed in the middle. Names appear unescaped in headers, logs
+    /// and messages.
     public static func isName(_ text: String) -> Bool {
         let bytes = text.utf8
         func isLetterOrDigit(_ byte: UInt8) -> Bool {

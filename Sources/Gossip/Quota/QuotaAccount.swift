@@ -1,40 +1,40 @@
-/// What one node has of one limit in one window, and what became of it.
+/// One node's share and usage of one limit in one window.
 struct QuotaAccount: Sendable {
-    /// No limit and no sum is above it, so that sums cannot overflow.
+    /// The upper bound on every limit and sum, which prevents overflow.
     static let most = 1 << 50
-    /// A lender that had nothing is asked again after this part of the window, but after a minute at the latest.
-    private static let retryPart: UInt64 = 12
-    /// What is borrowed beyond what is needed: as much as is used in this part of a window.
-    private static let aheadPart = 30.0
-    /// Of its own share a node lends all but this part, or what it is likely to need.
-    private static let keptPart = 32
+    /// An exhausted lender is asked again after the window length divided by this, or after a minute at most.
+    private static let retryDivisor: UInt64 = 12
+    /// Borrow ahead by the expected use in one window divided by this.
+    private static let borrowAheadDivisor = 30.0
+    /// A node keeps its share divided by this, or its expected need if that is larger, and may lend the rest.
+    private static let reserveDivisor = 32
 
     private(set) var quota: Quota
     let placement: UInt64
-    /// The site for which this node began to count it; nil: its own users use it.
+    /// The site whose request created this account; nil if this node's own users did.
     let openedBy: String?
     private let span: UInt64
     private let isPersonal: Bool
-    /// Windows since 1970.
+    /// The current window's number, counted from 1970.
     private(set) var window: UInt64
 
-    /// Our own share, as of a round of the members; 0: it has to be reckoned anew.
+    /// Our own share as of the membership version `round`. A `round` of 0 means that it must be recomputed.
     private(set) var share = 0
     private(set) var round: UInt64 = 0
     private var isLimitNew = false
     private(set) var taken = 0
-    /// Of the windows before, each of which counts half as much as the one after it.
+    /// Usage in earlier windows, halved for each window of age.
     private var takenBefore = 0
     /// The latest window in which something was taken here; nil: none.
     private var takenIn: UInt64?
     private(set) var lenders: [QuotaLender] = []
     private(set) var borrowed = 0
     private(set) var lent = 0
-    /// Lent of the next window, to nodes whose clocks are there already.
+    /// The amount lent from the next window, to nodes whose clocks are already in it.
     private(set) var lentAhead = 0
     private var borrowers = QuotaBorrowers()
-    /// There was nothing to be had from anybody; asked again after this (milliseconds since 1970).
-    private(set) var spentUntil: UInt64 = 0
+    /// No lender had anything left; do not ask again before this time, in milliseconds since 1970.
+    private(set) var exhaustedUntil: UInt64 = 0
 
     init(_ quota: Quota, openedBy: String? = nil, now: UInt64) {
         self.openedBy = openedBy
@@ -48,13 +48,13 @@ struct QuotaAccount: Sendable {
 
     static func bounded(_ amount: Int) -> Int { min(max(amount, 0), most) }
 
-    /// What was needed so many windows ago, half as much with each.
-    static func faded(_ need: Int, windows: UInt64) -> Int { need >> Int(min(windows, 63)) }
+    /// Decays a past need by half per window.
+    static func decayed(_ need: Int, windows: UInt64) -> Int { need >> Int(min(windows, 63)) }
 
     var available: Int { share + borrowed - lent - taken }
-    private var retry: UInt64 { min(span / Self.retryPart, 60_000) }
+    private var retry: UInt64 { min(span / Self.retryDivisor, 60_000) }
 
-    /// Takes over the time, and the limit where the configuration has another now.
+    /// Advances the time and applies a changed limit.
     mutating func update(limit: Int, now: UInt64) {
         let found = now / span
         let limit = Self.bounded(limit)
@@ -63,16 +63,16 @@ struct QuotaAccount: Sendable {
             isLimitNew = true
             round = 0
         }
-        // One window back is a caller that read the clock just before the others, or a clock that was set back a little: what was
-        // taken stays taken. Further back the clock was wrong before, and nobody is to wait until it says so again.
+        // One window back means a caller that read the clock slightly earlier, or a small clock correction, so keep the usage. Further back means
+        // that the clock was wrong before, so reset rather than wait for it to catch up.
         guard found > window || window - found > 1 else { return }
         let isNext = found == window &+ 1
-        // After a clock that was wrong nothing is known.
+        // After a clock error, discard all history.
         let passed = found > window ? found - window : .max
-        takenBefore = Self.faded(max(taken, takenBefore / 2), windows: passed - 1)
+        takenBefore = Self.decayed(max(taken, takenBefore / 2), windows: passed - 1)
         borrowers.begin(passed: passed)
         lent = isNext ? lentAhead : 0
-        (taken, borrowed, lentAhead, spentUntil, round) = (0, 0, 0, 0, 0)
+        (taken, borrowed, lentAhead, exhaustedUntil, round) = (0, 0, 0, 0, 0)
         lenders.removeAll(keepingCapacity: true)
         window = found
     }
@@ -80,11 +80,11 @@ struct QuotaAccount: Sendable {
     mutating func setShare(_ share: Int, round: UInt64) {
         self.share = share
         self.round = round
-        // With other members there may be others to ask.
-        spentUntil = 0
-        // Whoever borrowed may have named any limit, and must not leave us less than nothing.
+        // The membership changed, so there may be new lenders.
+        exhaustedUntil = 0
+        // A borrower may have named any limit; that must not make our balance negative.
         if isLimitNew {
-            let most = share - share / Self.keptPart
+            let most = share - share / Self.reserveDivisor
             (lent, lentAhead) = (min(lent, most), min(lentAhead, most))
         }
         isLimitNew = false
@@ -99,40 +99,40 @@ struct QuotaAccount: Sendable {
         return true
     }
 
-    /// Corrects what was taken at `moment`; a window that is over is let be.
+    /// Adjusts the amount taken at `moment`. Has no effect if that window has ended.
     mutating func settle(_ difference: Int, takenAt moment: UInt64) {
         guard moment / span == window else { return }
         taken = Self.bounded(taken + min(max(difference, -Self.most), Self.most))
     }
 
-    func stand(now: UInt64) -> QuotaStand {
+    func stand(now: UInt64) -> QuotaStatus {
         let end = (window &+ 1) &* span
-        // What others have not lent yet counts as long as they may.
-        let most = now < spentUntil ? available : max(available, quota.limit - taken - lent)
-        return QuotaStand(
+        // Count what other nodes could still lend, unless they are known to be exhausted.
+        let most = now < exhaustedUntil ? available : max(available, quota.limit - taken - lent)
+        return QuotaStatus(
             limit: quota.limit, remaining: max(0, most), resetSeconds: end > now ? Double(end - now) / 1000 : 0)
     }
 
-    /// Whether nothing of it counts any more.
+    /// Whether the account's window has ended.
     func isOver(now: UInt64) -> Bool { now / span > window }
 
     // MARK: Borrowing
 
-    /// What to ask for, where so much is missing.
+    /// The amount to request, given the shortfall.
     func wanted(missing: Int, now: UInt64) -> Int {
-        min(quota.limit, missing + Int(min(rate(now: now) / Self.aheadPart, Double(Self.most))))
+        min(quota.limit, missing + Int(min(rate(now: now) / Self.borrowAheadDivisor, Double(Self.most))))
     }
 
-    /// Whether a lender may have something for us, and how much at most.
+    /// The most that a lender may still have for us; 0 if it should not be asked now.
     func room(_ node: NodeID, share: Int, now: UInt64) -> Int {
         guard let lender = lenders.first(where: { $0.node == node }) else { return share }
         return lender.asked == 0 && lender.emptyUntil <= now ? share - lender.given : 0
     }
 
-    /// Lenders that had nothing more: the more there are, the more are asked at once.
+    /// Number of exhausted lenders. The more there are, the more lenders are asked in parallel.
     func emptied(now: UInt64) -> Int { lenders.count { $0.emptyUntil > now } }
 
-    /// - Parameter share: what the lender has of its own, beyond which it can lend nothing.
+    /// - Parameter share: the lender's own share, which bounds what it can lend.
     mutating func asked(_ node: NodeID, share: Int, for amount: Int) {
         if !lenders.contains(where: { $0.node == node }) { lenders.append(QuotaLender(node: node)) }
         for index in lenders.indices where lenders[index].node == node {
@@ -141,17 +141,17 @@ struct QuotaAccount: Sendable {
         }
     }
 
-    /// Nobody is left to be asked.
-    mutating func isSpent(now: UInt64) {
-        spentUntil = lenders.map(\.emptyUntil).filter { $0 > now }.min() ?? now &+ retry
+    /// Records that no lender is left to ask.
+    mutating func markExhausted(now: UInt64) {
+        exhaustedUntil = lenders.map(\.emptyUntil).filter { $0 > now }.min() ?? now &+ retry
     }
 
-    /// A lender has answered, or has not: `amount` is 0 then.
+    /// Records a lender's reply. `amount` is 0 if the request failed.
     ///
-    /// - Returns: what was taken of it.
+    /// - Returns: the amount accepted.
     mutating func receive(_ amount: Int, of asked: Int, from node: NodeID, now: UInt64) -> Int {
         guard let index = lenders.firstIndex(where: { $0.node == node }) else { return 0 }
-        // No node ever has more than the whole limit, whatever it is told.
+        // A node never holds more than the whole limit, whatever lenders grant.
         let taken = max(0, min(amount, lenders[index].share - lenders[index].given, quota.limit - share - borrowed))
         lenders[index].given += taken
         lenders[index].asked = 0
@@ -162,45 +162,45 @@ struct QuotaAccount: Sendable {
 
     // MARK: Lending
 
-    /// Whom something is lent to.
-    struct Asker {
+    /// The site that requests a loan.
+    struct Requester {
         let site: String
-        /// It is this node's own.
+        /// Whether it is this node's own site.
         let isOurs: Bool
-        /// How many sites there are.
+        /// The total number of sites.
         let sites: Int
     }
 
-    /// Lends of our own share what neither we nor other sites are likely to need.
+    /// Lends the part of our share that neither we nor other sites are likely to need.
     ///
     /// - Parameters:
-    ///   - window: the asker's: its clock may be in the next one already.
+    ///   - window: the requester's window. Its clock may already be in the next one.
     ///   - next: our share of the next window.
-    mutating func lend(_ amount: Int, to asker: Asker, of window: UInt64, next: Int, now: UInt64) -> Int {
+    mutating func lend(_ amount: Int, to requester: Requester, of window: UInt64, next: Int, now: UInt64) -> Int {
         let isAhead = window == self.window &+ 1
         guard isAhead || window == self.window else { return 0 }
         let amount = Self.bounded(amount)
-        borrowers.note(asker.site, wants: amount, isAhead: isAhead)
+        borrowers.note(requester.site, wants: amount, isAhead: isAhead)
         let whole = isAhead ? next : share
         let left = isAhead ? 1 : 1 - elapsed(now: now)
         let spare = isAhead ? next - lentAhead : min(available, share - lent)
-        let kept = max(isAhead ? taken : likelyNeed(now: now), whole / Self.keptPart)
-        let reserved = borrowers.reserved(from: asker.site, of: whole - kept, left: left, isAhead: isAhead)
-        let room = mostHeld(by: asker, of: whole, left: left) - borrowers.lent(to: asker.site, isAhead: isAhead)
+        let kept = max(isAhead ? taken : likelyNeed(now: now), whole / Self.reserveDivisor)
+        let reserved = borrowers.reserved(from: requester.site, of: whole - kept, left: left, isAhead: isAhead)
+        let room = maximumLoan(by: requester, of: whole, left: left) - borrowers.lent(to: requester.site, isAhead: isAhead)
         let granted = min(amount, spare - kept - reserved, room)
         guard granted > 0 else { return 0 }
         if isAhead { lentAhead += granted } else { lent += granted }
-        borrowers.lend(granted, to: asker.site, isAhead: isAhead)
+        borrowers.lend(granted, to: requester.site, isAhead: isAhead)
         return granted
     }
 
-    /// What a site may hold of our share. Of what belongs to a user who was seen here within a day that is an even part, and more only as the
-    /// window passes.
-    private func mostHeld(by asker: Asker, of whole: Int, left: Double) -> Int {
-        guard isPersonal, !asker.isOurs, let takenIn, window - min(takenIn, window) <= Self.dayMilliseconds / span else {
+    /// The most that a site may hold of our share. For a user who was active here within a day, that is an equal split between sites, growing as
+    /// the window passes.
+    private func maximumLoan(by requester: Requester, of whole: Int, left: Double) -> Int {
+        guard isPersonal, !requester.isOurs, let takenIn, window - min(takenIn, window) <= Self.dayMilliseconds / span else {
             return Self.most
         }
-        let even = whole / max(1, asker.sites)
+        let even = whole / max(1, requester.sites)
         return even + Int(Double(whole - even) * (1 - left))
     }
 
@@ -211,28 +211,28 @@ struct QuotaAccount: Sendable {
         return now > start ? min(1, Double(now - start) / Double(span)) : 0
     }
 
-    /// What a whole window takes at the present pace.
+    /// The usage of a whole window, extrapolated from the current rate.
     private func rate(now: UInt64) -> Double {
-        Double(taken) / max(elapsed(now: now), 1 / Double(Self.retryPart))
+        Double(taken) / max(elapsed(now: now), 1 / Double(Self.retryDivisor))
     }
 
-    /// What we need ourselves until the window ends, by the use so far and, less and less, by that of the window before.
+    /// Our expected need until the window ends, from the usage so far and, with decreasing weight, that of earlier windows.
     private func likelyNeed(now: UInt64) -> Int {
         let left = 1 - elapsed(now: now)
         return Int(min(max(rate(now: now), Double(takenBefore) * left) * left, Double(Self.most)))
     }
 
-    // MARK: Over a restart
+    // MARK: Persistence
 
-    var memory: QuotaMemory.Count {
-        QuotaMemory.Count(
+    var memory: QuotaSnapshot.Count {
+        QuotaSnapshot.Count(
             quota: quota, window: window, taken: taken, borrowed: borrowed,
-            lenders: lenders.map { QuotaMemory.Lender(node: $0.node, given: $0.given) }, lent: lent, lentAhead: lentAhead,
+            lenders: lenders.map { QuotaSnapshot.Lender(node: $0.node, given: $0.given) }, lent: lent, lentAhead: lentAhead,
             borrowers: borrowers.memory)
     }
 
-    mutating func remember(_ count: QuotaMemory.Count) {
-        // A lease of today may have been lent yesterday.
+    mutating func remember(_ count: QuotaSnapshot.Count) {
+        // A lease for the current window may have been granted during the previous one.
         if count.window &+ 1 == window {
             lent = Self.bounded(count.lentAhead)
             borrowers = QuotaBorrowers(count.borrowers)
@@ -249,14 +249,155 @@ struct QuotaAccount: Sendable {
     }
 }
 
-/// Another node of which this one borrows, in one window of one limit.
+/// A node that this one borrows from, for one window of one limit.
 struct QuotaLender: Sendable {
     let node: NodeID
-    /// What it has of its own.
+    /// The lender's own share.
     var share = 0
     var given = 0
-    /// What it is being asked for.
+    /// The amount of the outstanding request.
     var asked = 0
-    /// It had nothing more to spare; asked again after this (milliseconds since 1970).
+    /// The lender was exhausted; do not ask again before this time, in milliseconds since 1970.
     var emptyUntil: UInt64 = 0
+}
+
+/// How much of this node's share of one limit other sites hold and want. A lender uses it to keep one site from leasing what the others are
+/// likely to request.
+struct QuotaBorrowers: Sendable {
+    struct Borrower: Sendable {
+        let site: String
+        /// Amounts lent to the site's nodes from the current and the next window.
+        var lent = 0
+        var lentAhead = 0
+        /// The most that the site would hold if all its requests had been granted.
+        var wanted = 0
+        var wantedAhead = 0
+        /// The demand in earlier windows, halved for each window of age.
+        var wantedBefore = 0
+
+        /// What it is likely to ask for in a whole window.
+        var need: Int { max(wanted, wantedBefore) }
+    }
+
+    private(set) var all: [Borrower] = []
+
+    /// Starts a new window.
+    ///
+    /// - Parameter passed: the number of windows since the previous one.
+    mutating func begin(passed: UInt64) {
+        for index in all.indices {
+            let isNext = passed == 1
+            let before = max(all[index].wanted, all[index].wantedBefore / 2)
+            all[index].wantedBefore = QuotaAccount.decayed(before, windows: passed &- 1)
+            all[index].lent = isNext ? all[index].lentAhead : 0
+            all[index].wanted = isNext ? all[index].wantedAhead : 0
+            (all[index].lentAhead, all[index].wantedAhead) = (0, 0)
+        }
+        all.removeAll { $0.need == 0 && $0.lent == 0 }
+    }
+
+    /// Records a site's demand, whether or not it is granted.
+    mutating func note(_ site: String, wants amount: Int, isAhead: Bool) {
+        let index = index(of: site)
+        let (held, wanted) = isAhead ? (\Borrower.lentAhead, \Borrower.wantedAhead) : (\Borrower.lent, \Borrower.wanted)
+        all[index][keyPath: wanted] = max(
+            all[index][keyPath: wanted], QuotaAccount.bounded(all[index][keyPath: held] + QuotaAccount.bounded(amount)))
+    }
+
+    mutating func lend(_ amount: Int, to site: String, isAhead: Bool) {
+        let index = index(of: site)
+        if isAhead { all[index].lentAhead += amount } else { all[index].lent += amount }
+    }
+
+    func lent(to site: String, isAhead: Bool) -> Int {
+        all.first { $0.site == site }.map { isAhead ? $0.lentAhead : $0.lent } ?? 0
+    }
+
+    /// The amount withheld from a site for the other sites: each one's expected need in the rest of the window, up to an equal split of the
+    /// lendable amount.
+    ///
+    /// - Parameters:
+    ///   - lendable: the amount that can be lent in the whole window, including what is already lent.
+    ///   - left: the remaining fraction of the window.
+    func reserved(from site: String, of lendable: Int, left: Double, isAhead: Bool) -> Int {
+        let others = all.filter { $0.site != site && $0.need > 0 }
+        let even = max(0, lendable) / (others.count + 1)
+        return others.reduce(0) { sum, other in
+            let due = min(other.need, even)
+            return sum + max(0, min(due - (isAhead ? other.lentAhead : other.lent), Int((Double(due) * left).rounded())))
+        }
+    }
+
+    private mutating func index(of site: String) -> Int {
+        if let known = all.firstIndex(where: { $0.site == site }) { return known }
+        all.append(Borrower(site: site))
+        return all.count - 1
+    }
+
+    // MARK: Persistence
+
+    /// The state to persist; nil if no site has borrowed.
+    var memory: [QuotaSnapshot.Borrower]? {
+        all.isEmpty
+            ? nil
+            : all.map { QuotaSnapshot.Borrower(site: $0.site, lent: $0.lent, lentAhead: $0.lentAhead, wanted: $0.need) }
+    }
+
+    init() {}
+
+    init(_ memory: [QuotaSnapshot.Borrower]?) {
+        all = (memory ?? []).map {
+            Borrower(
+                site: $0.site, lent: QuotaAccount.bounded($0.lent), lentAhead: QuotaAccount.bounded($0.lentAhead),
+                wanted: QuotaAccount.bounded($0.wanted))
+        }
+    }
+}
+
+/// Accounts by key, mutated in place. A dictionary of values this large would move each one out and back, with a heap allocation.
+struct QuotaTable: Sendable {
+    private var indexByKey: [QuotaKey: Int] = [:]
+    private(set) var accounts: [QuotaAccount] = []
+    /// Number of accounts created for each other site.
+    private(set) var openedBy: [String: Int] = [:]
+
+    var count: Int { accounts.count }
+
+    func holds(_ key: QuotaKey) -> Bool { indexByKey[key] != nil }
+
+    subscript(key: QuotaKey) -> QuotaAccount? { indexByKey[key].map { accounts[$0] } }
+
+    /// Mutates an existing account.
+    @discardableResult
+    mutating func change<Result>(_ key: QuotaKey, _ body: (inout QuotaAccount) -> Result) -> Result? {
+        guard let index = indexByKey[key] else { return nil }
+        return body(&accounts[index])
+    }
+
+    /// Mutates an account, creating it first if needed.
+    mutating func change<Result>(
+        _ key: QuotaKey, orMake account: @autoclosure () -> QuotaAccount, _ body: (inout QuotaAccount) -> Result
+    ) -> Result {
+        let index: Int
+        if let known = indexByKey[key] {
+            index = known
+        } else {
+            index = accounts.count
+            let made = account()
+            accounts.append(made)
+            indexByKey[key] = index
+            if let site = made.openedBy { openedBy[site, default: 0] += 1 }
+        }
+        return body(&accounts[index])
+    }
+
+    mutating func keep(_ isKept: (QuotaAccount) -> Bool) {
+        accounts.removeAll { !isKept($0) }
+        indexByKey.removeAll(keepingCapacity: true)
+        openedBy.removeAll()
+        for (index, account) in accounts.enumerated() {
+            indexByKey[account.quota.key] = index
+            if let site = account.openedBy { openedBy[site, default: 0] += 1 }
+        }
+    }
 }

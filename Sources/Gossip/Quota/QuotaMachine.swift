@@ -1,7 +1,7 @@
-/// One node's part in keeping the limits that a federation shares: a value without clock, network or keys of its own. Each handler is told
-/// what happened and when, and returns what is to be done, in order (docs/internals/consistency.md).
+/// One node's part in enforcing the limits that a federation shares. It is a value with no clock, network or keys of its own. Each handler takes
+/// an event and the time, and returns an ordered list of directives (docs/internals/consistency.md).
 ///
-/// Wall times are milliseconds since 1970: they say which window it is, and nothing else.
+/// Wall times are milliseconds since 1970 and are used only to determine the window.
 public struct QuotaMachine: Sendable {
     public let settings: QuotaSettings
     public internal(set) var counters = QuotaCounters()
@@ -15,21 +15,21 @@ public struct QuotaMachine: Sendable {
     var clearedIn: UInt64 = 0
 
     var conversations: [NodeID: QuotaConversation] = [:]
-    /// What each asker was answered last, in case it did not hear.
+    /// The last reply to each peer, kept in case it was lost.
     var answered: [NodeID: QuotaReply] = [:]
     var lastNumber: UInt64
 
-    /// Who waits for other nodes' answers, the first first.
-    var lines: [QuotaKey: [QuotaWaiting]] = [:]
+    /// The FIFO queue of callers waiting for a loan, by key.
+    var queues: [QuotaKey: [QuotaWaiter]] = [:]
     public internal(set) var waitingCount = 0
 
     /// - Parameters:
-    ///   - isAlone: there are no other nodes that could have used anything.
-    ///   - memory: what was kept before a restart; nil: this node has never run.
-    ///   - seed: where questions are numbered from; another in each life.
+    ///   - isAlone: whether there are no other nodes that could have used any quota.
+    ///   - memory: the state persisted before a restart; nil on the first run.
+    ///   - seed: the starting request number. It must differ on each run.
     ///   - now: the caller's monotonic clock.
     public init(
-        me: NodeID, isAlone: Bool, settings: QuotaSettings = QuotaSettings(), memory: QuotaMemory? = nil,
+        me: NodeID, isAlone: Bool, settings: QuotaSettings = QuotaSettings(), memory: QuotaSnapshot? = nil,
         numbersFrom seed: UInt64, now: Instant, wall: UInt64
     ) {
         self.settings = settings
@@ -44,16 +44,16 @@ public struct QuotaMachine: Sendable {
 
     // MARK: - Taking
 
-    /// Takes from what this node has.
+    /// Takes from this node's available quota.
     ///
-    /// - Returns: nil where that does not suffice, and other nodes may have some left: then `wait`.
-    public mutating func take(_ amount: Int, of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaAnswer? {
+    /// - Returns: nil if that is not enough but other nodes may have some left. Call `wait` then.
+    public mutating func take(_ amount: Int, of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaDecision? {
         let amount = QuotaAccount.bounded(amount)
         let isSettled = members.isSettled
-        let (answer, window) = withAccount(of: key, limit: limit, wall: wall) { account -> (QuotaAnswer?, UInt64) in
+        let (answer, window) = withAccount(of: key, limit: limit, wall: wall) { account -> (QuotaDecision?, UInt64) in
             if account.take(amount) { return (.taken(account.stand(now: wall)), account.window) }
-            // What is more than all of it is not waited for, nor what nobody had a moment ago.
-            guard account.quota.limit > 0, amount <= account.quota.limit, !isSettled || wall >= account.spentUntil else {
+            // Do not wait if the amount exceeds the whole limit, or if all lenders were exhausted a moment ago.
+            guard account.quota.limit > 0, amount <= account.quota.limit, !isSettled || wall >= account.exhaustedUntil else {
                 return (.refused(account.stand(now: wall)), account.window)
             }
             return (nil, account.window)
@@ -67,16 +67,16 @@ public struct QuotaMachine: Sendable {
         accounts.change(key) { $0.settle(difference, takenAt: moment) }
     }
 
-    public mutating func stand(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaStand {
+    public mutating func stand(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaStatus {
         withAccount(of: key, limit: limit, wall: wall) { $0.stand(now: wall) }
     }
 
-    /// Limits of which something was taken, lent or borrowed, in no order.
+    /// Reports for the limits with any amount taken, lent or borrowed. Unordered.
     public func reports(wall: UInt64) -> [QuotaReport] { accounts.accounts.compactMap { QuotaReport($0, wall: wall) } }
 
     mutating func noteUse(_ window: QuotaKey.Window, _ number: UInt64) {
         let last = used[window]
-        // What is borrowed is no share of ours.
+        // Using borrowed quota does not count as using our share.
         if number > last || last - number > 1, members.owns(window, number) { used[window] = number }
     }
 
@@ -97,7 +97,7 @@ public struct QuotaMachine: Sendable {
         }
     }
 
-    /// Drops what is over; where that is little, also what is far from its limit: it may begin anew.
+    /// Drops expired accounts. If that frees too little, also drops those far from their limit, which restart from zero.
     private mutating func makeRoom(wall: UInt64) {
         let enough = settings.mostKeys / 8 * 7
         accounts.keep { !$0.isOver(now: wall) }
@@ -107,16 +107,288 @@ public struct QuotaMachine: Sendable {
     }
 }
 
-/// Sums since the machine was made.
+/// Totals since the machine was created.
 public struct QuotaCounters: Sendable, Equatable {
     public var questions: UInt64 = 0
     public var failures: UInt64 = 0
-    /// Answers that did not answer what was asked.
+    /// Replies that did not match their request.
     public var refusedReplies: UInt64 = 0
     public var borrowed: UInt64 = 0
     public var lent: UInt64 = 0
-    /// Requests that had to wait for other nodes' answers.
+    /// Requests that had to wait for a loan.
     public var waited: UInt64 = 0
 
     public init() {}
+}
+
+/// The request state for one lender. Only one request is in flight at a time; new demand is batched into the next.
+struct QuotaConversation: Sendable {
+    /// The request that is in flight, or that must be resent because it got no reply.
+    var question: QuotaLoanRequest?
+    var isInFlight = false
+    var next: [QuotaLoanRequest.Want] = []
+}
+
+/// A caller waiting for replies from lenders.
+struct QuotaWaiter: Sendable {
+    let ticket: UInt64
+    let amount: Int
+    let limit: Int
+    let deadline: Instant
+}
+
+extension QuotaMachine {
+    /// Takes the amount once other nodes have lent the shortfall. The result arrives, now or later, as a directive with the ticket.
+    public mutating func wait(
+        _ ticket: UInt64, for amount: Int, of key: QuotaKey, limit: Int, deadline: Instant, wall: UInt64
+    ) -> [QuotaDirective] {
+        guard waitingCount < settings.mostWaiting, key.isSendable else {
+            return [.answer(ticket: ticket, .refused(stand(of: key, limit: limit, wall: wall)))]
+        }
+        let isFirst = queues[key] == nil
+        queues[key, default: []].append(
+            QuotaWaiter(ticket: ticket, amount: QuotaAccount.bounded(amount), limit: limit, deadline: deadline))
+        waitingCount += 1
+        counters.waited &+= 1
+        var directives: [QuotaDirective] = []
+        // If others are queued, a loan was already requested, and it is distributed in order.
+        if isFirst { serve(key, wall: wall, &directives) }
+        return directives
+    }
+
+    /// Handles a lender's reply.
+    public mutating func onReply(_ reply: QuotaReply, from peer: NodeID, wall: UInt64) -> [QuotaDirective] {
+        guard let question = conversations[peer]?.question, reply.answers(question) else {
+            counters.refusedReplies &+= 1
+            return onFailure(from: peer, wall: wall)
+        }
+        let wasSettled = members.isSettled
+        members.onReply(reply, from: peer, present: QuotaWindows(at: wall), now: now)
+        conversations[peer]?.question = nil
+        conversations[peer]?.isInFlight = false
+        for (lease, want) in zip(reply.leases, question.wants) { receive(lease.amount, for: want, from: peer, wall: wall) }
+        var directives: [QuotaDirective] = []
+        sendNextRequest(to: peer, &directives)
+        serve(wasSettled == members.isSettled ? question.wants.map(\.key) : waitingKeys, wall: wall, &directives)
+        return directives
+    }
+
+    /// Handles a failed request. It is resent before any other, because only its reply may have been lost.
+    public mutating func onFailure(from peer: NodeID, wall: UInt64) -> [QuotaDirective] {
+        guard var conversation = conversations[peer], conversation.isInFlight else { return [] }
+        counters.failures &+= 1
+        let wants = (conversation.question?.wants ?? []) + conversation.next
+        conversation.isInFlight = false
+        conversation.next = []
+        conversations[peer] = conversation
+        for want in wants { receive(0, for: want, from: peer, wall: wall) }
+        var directives: [QuotaDirective] = []
+        serve(wants.map(\.key), wall: wall, &directives)
+        return directives
+    }
+
+    private mutating func receive(_ amount: Int, for want: QuotaLoanRequest.Want, from peer: NodeID, wall: UInt64) {
+        let taken = accounts.change(want.key) {
+            $0.window == want.window ? $0.receive(amount, of: want.amount, from: peer, now: wall) : 0
+        }
+        counters.borrowed &+= UInt64(taken ?? 0)
+    }
+
+    // MARK: - Waiters
+
+    /// The keys that have waiters, in a deterministic order.
+    var waitingKeys: [QuotaKey] { queues.keys.sorted { $0.placement < $1.placement } }
+
+    mutating func serve(_ keys: [QuotaKey], wall: UInt64, _ directives: inout [QuotaDirective]) {
+        for key in keys { serve(key, wall: wall, &directives) }
+    }
+
+    /// Serves waiters from what is available and borrows the shortfall.
+    mutating func serve(_ key: QuotaKey, wall: UInt64, _ directives: inout [QuotaDirective]) {
+        guard let queue = queues[key] else { return }
+        var served = 0
+        var hasAsked = false
+        while served < queue.count {
+            let first = queue[served]
+            if let answer = take(first.amount, of: key, limit: first.limit, wall: wall) {
+                directives.append(.answer(ticket: first.ticket, answer))
+                served += 1
+            } else if !hasAsked {
+                hasAsked = true
+                borrow(queue[served...].reduce(0) { QuotaAccount.bounded($0 + $1.amount) }, of: key, wall, &directives)
+            } else {
+                break
+            }
+        }
+        guard served > 0 else { return }
+        waitingCount -= served
+        queues[key] = served < queue.count ? Array(queue[served...]) : nil
+    }
+
+    /// Rejects waiters whose deadline has passed. Call it several times a second while there are waiters.
+    public mutating func onDeadlines(now: Instant, wall: UInt64) -> [QuotaDirective] {
+        self.now = max(self.now, now)
+        var directives: [QuotaDirective] = []
+        for key in waitingKeys {
+            guard let queue = queues[key] else { continue }
+            let left = queue.filter { $0.deadline > self.now }
+            guard left.count < queue.count else { continue }
+            for late in queue where late.deadline <= self.now {
+                directives.append(.answer(ticket: late.ticket, .refused(stand(of: key, limit: late.limit, wall: wall))))
+            }
+            waitingCount -= queue.count - left.count
+            queues[key] = left.isEmpty ? nil : left
+        }
+        return directives
+    }
+
+    // MARK: - Choosing lenders
+
+    /// Asks enough lenders to cover the demand if each grants its maximum, and more of them the more are exhausted.
+    private mutating func borrow(_ demand: Int, of key: QuotaKey, _ wall: UInt64, _ directives: inout [QuotaDirective]) {
+        guard let account = accounts[key] else { return }
+        let wanted = account.wanted(missing: max(1, demand - account.available), now: wall)
+        var missing = wanted
+        for lender in account.lenders { missing -= lender.asked }
+        let least = account.emptied(now: wall) + 1
+        var asked = account.lenders.count { $0.asked > 0 }
+        for lender in members.lenders(account.placement, limit: account.quota.limit, key, account.window)
+        where missing > 0 || asked < least {
+            let room = account.room(lender.id, share: lender.share, now: wall)
+            guard room > 0 else { continue }
+            let amount = min(room, missing > 0 ? missing : wanted)
+            let want = QuotaLoanRequest.Want(key: key, limit: account.quota.limit, window: account.window, amount: amount)
+            guard ask(lender.id, for: want, &directives) else { continue }
+            accounts.change(key) { $0.asked(lender.id, share: lender.share, for: amount) }
+            missing -= amount
+            asked += 1
+        }
+        if asked == 0 { accounts.change(key) { $0.markExhausted(now: wall) } }
+    }
+
+    private mutating func ask(
+        _ node: NodeID, for want: QuotaLoanRequest.Want, _ directives: inout [QuotaDirective]
+    ) -> Bool {
+        let waiting = conversations[node]?.next.count ?? 0
+        guard waiting < QuotaLoanRequest.most else { return false }
+        conversations[node, default: QuotaConversation()].next.append(want)
+        sendNextRequest(to: node, &directives)
+        return true
+    }
+
+    /// Sends the next request to a node, unless one is in flight.
+    mutating func sendNextRequest(to node: NodeID, isGreeting: Bool = false, _ directives: inout [QuotaDirective]) {
+        var conversation = conversations[node] ?? QuotaConversation()
+        guard !conversation.isInFlight else { return }
+        let question: QuotaLoanRequest
+        if let unanswered = conversation.question {
+            question = unanswered
+        } else {
+            guard isGreeting || !conversation.next.isEmpty else { return }
+            lastNumber &+= 1
+            question = QuotaLoanRequest(number: lastNumber, isNew: !members.isSettled, wants: conversation.next)
+            conversation.next = []
+        }
+        conversation.question = question
+        conversation.isInFlight = true
+        conversations[node] = conversation
+        counters.questions &+= 1
+        directives.append(.ask(node, question))
+    }
+
+    /// Handles a peer's request for a loan, or only to be counted as a member.
+    ///
+    /// - Returns: nil if the request is invalid.
+    public mutating func onQuery(_ question: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
+        guard question.wants.count <= QuotaLoanRequest.most, question.wants.allSatisfy(\.key.isSendable) else { return nil }
+        let member = members.meet(peer, used: used, now: now)
+        if question.isNew { members.markNotified(peer) }
+        // The peer missed our reply. Repeat it rather than lending twice.
+        if let said = answered[peer], said.answers(question) { return said }
+        let leases = question.wants.map { want in
+            QuotaReply.Lease(key: want.key, window: want.window, amount: lend(want, to: peer, wall: wall))
+        }
+        let reply = QuotaReply(number: question.number, leases: leases, members: members.counts, used: member.used)
+        answered[peer] = reply
+        return reply
+    }
+
+    private mutating func lend(_ want: QuotaLoanRequest.Want, to peer: NodeID, wall: UInt64) -> Int {
+        // A site's own limit is never lent to other sites.
+        guard want.key.site == nil || want.key.site == peer.site else { return 0 }
+        // The peer's clock may be ahead of ours, but only within the allowed skew.
+        let latest = QuotaWindows(at: wall &+ settings.clockMilliseconds)[want.key.window]
+        guard want.window <= latest else { return 0 }
+        let known = accounts[want.key]
+        guard known != nil || hasRoom(for: peer.site, wall: wall) else { return 0 }
+        let limit = known?.quota.limit ?? want.limit
+        let next = members.share(want.key.placement, limit: QuotaAccount.bounded(limit), want.key, want.window)
+        let requester = QuotaAccount.Requester(
+            site: peer.site, isOurs: peer.site == members.site, sites: members.siteCount)
+        let amount = withAccount(of: want.key, limit: limit, openedBy: peer.site, wall: wall) {
+            $0.lend(want.amount, to: requester, of: want.window, next: next, now: wall)
+        }
+        guard amount > 0 else { return 0 }
+        noteUse(want.key.window, want.window)
+        counters.lent &+= UInt64(amount)
+        return amount
+    }
+
+    /// One site may use the capacity for remote keys divided by this, so that it cannot fill the table with invented keys.
+    private static let perSiteDivisor = 4
+
+    /// Whether there is room for a key that only another site uses. Remote keys must not evict those of our own users.
+    private mutating func hasRoom(for site: String, wall: UInt64) -> Bool {
+        let most = settings.mostKeys / 2
+        var isFull: Bool { accounts.count >= most || accounts.openedBy[site, default: 0] >= most / Self.perSiteDivisor }
+        let minute = QuotaWindows(at: wall).minute
+        if isFull, minute != clearedIn {
+            clearedIn = minute
+            accounts.keep { !$0.isOver(now: wall) }
+        }
+        return !isFull
+    }
+
+    /// Advances the time and updates the membership from gossip. Call it about once a second.
+    ///
+    /// - Parameter nodes: all nodes known to gossip; may include this node.
+    public mutating func onTick(
+        _ nodes: [(id: NodeID, state: NodeState)], now: Instant, wall: UInt64
+    ) -> [QuotaDirective] {
+        var directives = onDeadlines(now: now, wall: wall)
+        members.observe(nodes, used: used, now: self.now, wall: wall)
+        answered = answered.filter { members.byName[$0.key] != nil }
+        conversations = conversations.filter { $0.value.isInFlight || members.byName[$0.key] != nil }
+        for node in members.membersToGreet(now: self.now) { sendNextRequest(to: node, isGreeting: true, &directives) }
+        serve(waitingKeys, wall: wall, &directives)
+        return directives
+    }
+
+    // MARK: - Persistence
+
+    /// The state to persist: the daily counts that were used, and the members that count us.
+    ///
+    /// - Parameter isComplete: whether nothing more will be taken. The per-minute counts are then included.
+    public func memory(isComplete: Bool = false, wall: UInt64) -> QuotaSnapshot {
+        let counts = reports(wall: wall).map(\.count).filter { isComplete || $0.quota.key.window == .day }
+        return QuotaSnapshot(
+            at: wall, isComplete: isComplete, members: members.memory(now: now), barred: members.memoryOfBarred,
+            counts: counts)
+    }
+
+    mutating func remember(_ memory: QuotaSnapshot, wall: UInt64) {
+        let present = QuotaWindows(at: wall)
+        // If the clock was set back meanwhile, the downtime is unknown.
+        let down = wall > memory.at ? Double(wall - memory.at) / 1000 : 0
+        members.remember(memory, downSeconds: down, present: present, now: now)
+        for count in memory.counts.prefix(settings.mostKeys) where count.quota.isShared {
+            withAccount(of: count.quota.key, limit: count.quota.limit, wall: wall) { $0.remember(count) }
+            used[count.quota.key.window] = max(used[count.quota.key.window], count.window)
+        }
+        guard !memory.isComplete else { return }
+        // Usage in the current minute, and loans from the next, were not persisted.
+        let next = QuotaWindows(at: wall &+ settings.clockMilliseconds)
+        for minute in [present.minute, next.minute] { members.bar(.minute, minute, present: present) }
+        used.minute = next.minute
+    }
 }

@@ -1,26 +1,27 @@
-/// Who has a share of its own of what the federation has together, as one node sees it.
+/// One node's view of the members that hold shares of the federation's limits.
 ///
-/// Shares are reckoned, not handed out. They never sum above the limit if whoever uses its share counts all others that do so too; hence a
-/// node that has gone is counted for as long as it may only be cut off, and a new one has no share until all say that they count it.
+/// Shares are computed, not assigned. Their sum never exceeds the limit as long as every node that uses its share counts all others that do. A
+/// missing node is therefore counted for as long as it might merely be partitioned, and a new node has no share until all members confirm that
+/// they count it.
 struct QuotaMembers: Sendable {
     struct Member: Sendable {
         let id: NodeID
         let hash: UInt64
-        /// When it was last not held for dead.
+        /// When the member was last seen in a state other than dead or left.
         var seenAt: Instant
         var isAlive = false
-        /// It may have a share of the present minute, and not of the day alone.
+        /// Whether it may hold a share of the current minute, not only of the day.
         var isInMinute = true
-        /// It said that it counts us, and knew of nobody whom we do not count.
+        /// Whether it confirmed that it counts us, and knew of no member that we do not count.
         var countsUs = false
-        /// It did so before we were restarted.
+        /// Whether it counted us before our restart.
         var countedUs = false
-        /// When it was last asked to.
+        /// When it was last asked to count us.
         var askedAt: Instant?
         /// The latest windows in which we had used our shares before we counted it.
         var used: QuotaWindows
-        /// It knows that it has no share in those, so that ours need not become smaller there.
-        var isTold = false
+        /// Whether it knows that it has no share in those windows, so that ours need not shrink in them.
+        var isNotified = false
     }
 
     let me: UInt64
@@ -30,19 +31,19 @@ struct QuotaMembers: Sendable {
     private(set) var byName: [NodeID: Member] = [:]
     /// Sites of members, with ours.
     private var sites: Set<String>
-    /// Those who count in the present windows, without us.
+    /// The other members that count in the current windows.
     private var minute: [UInt64] = []
     private var day: [UInt64] = []
-    /// Members without a share in some of them, which they know.
+    /// Members that know they have no share in certain windows.
     private var without: [UInt64: QuotaWindows] = [:]
-    /// Rises when shares may have changed.
+    /// Incremented whenever shares may have changed.
     private(set) var round: UInt64 = 1
     /// Whether all others count us.
     private(set) var isSettled: Bool
-    /// Windows in which we have no share all the same: others may have used it before they knew of us, or we before we were restarted.
+    /// Windows in which we have no share even when settled. Others may have used it before they knew of us, or we did before a restart.
     private var barred: [QuotaKey.Window: Set<UInt64>] = [:]
 
-    /// - Parameter isAlone: there are no others.
+    /// - Parameter isAlone: whether there are no other nodes.
     init(me: NodeID, isAlone: Bool, settings: QuotaSettings, now: Instant) {
         self.me = me.digestHash
         site = me.site
@@ -54,13 +55,13 @@ struct QuotaMembers: Sendable {
 
     var siteCount: Int { sites.count }
 
-    /// Those who may have a share in a window, without us.
+    /// The other members that may hold a share in a window.
     func counted(_ window: QuotaKey.Window, _ number: UInt64) -> [UInt64] {
         let all = window == .minute ? minute : day
         return without.isEmpty ? all : all.filter { without[$0]?.cover(window, number) != true }
     }
 
-    /// The same, as far as they have part in a limit.
+    /// The other members that may hold a share of this key's limit in a window.
     func counted(_ key: QuotaKey, _ number: UInt64) -> [UInt64] {
         let all = counted(key.window, number)
         guard let site = key.site else { return all }
@@ -73,7 +74,7 @@ struct QuotaMembers: Sendable {
         (key.site ?? site) == site && owns(key.window, number)
     }
 
-    /// How many may have used shares in the present windows, with us.
+    /// The number of members, including us, that may have used shares in the current windows.
     var counts: QuotaWindows { QuotaWindows(minute: UInt64(minute.count) + 1, day: UInt64(day.count) + 1) }
 
     /// Whether our share of that window is ours to use.
@@ -81,13 +82,13 @@ struct QuotaMembers: Sendable {
         isSettled && barred[window]?.contains(number) != true
     }
 
-    /// Barred windows that are kept: those about the present one matter, and clocks differ.
-    private static let mostBarred = 16
+    /// Number of barred windows above which old ones are pruned. Only those near the current one matter, allowing for clock skew.
+    private static let maximumBarredWindows = 16
 
     mutating func bar(_ window: QuotaKey.Window, _ number: UInt64, present: QuotaWindows) {
         let now = present[window]
         guard max(now, number) - min(now, number) <= 2, barred[window, default: []].insert(number).inserted else { return }
-        if let all = barred[window], all.count > Self.mostBarred {
+        if let all = barred[window], all.count > Self.maximumBarredWindows {
             barred[window] = all.filter { max(now, $0) - min(now, $0) <= 2 }
         }
         round += 1
@@ -102,7 +103,7 @@ struct QuotaMembers: Sendable {
         if let known, known.isInMinute { return known }
         var member = Member(id: id, hash: id.digestHash, seenAt: now, isAlive: true, used: used)
         if let known {
-            // Nobody else had its share of a day in which it was counted all along.
+            // If it was counted all day, no other node received its share of that day.
             member.used.day = known.used.day
         } else {
             day.append(member.hash)
@@ -114,29 +115,28 @@ struct QuotaMembers: Sendable {
         return member
     }
 
-    /// A member that has no share yet is told in which windows it will have none. What it does not have stays with us.
-    mutating func tell(_ id: NodeID) {
-        guard let member = byName[id], !member.isTold else { return }
-        byName[id]?.isTold = true
+    /// Records that a new member is being notified of the windows in which it has no share. We keep that part.
+    mutating func markNotified(_ id: NodeID) {
+        guard let member = byName[id], !member.isNotified else { return }
+        byName[id]?.isNotified = true
         guard member.used != QuotaWindows() else { return }
         without[member.hash] = member.used
         round += 1
     }
 
-    /// Takes over what gossip says of the others.
+    /// Updates the members from gossip.
     ///
-    /// - Parameter wall: milliseconds since 1970; only how far the windows have come counts of it, so that a clock that jumps makes
-    ///   nobody forgotten.
+    /// - Parameter wall: milliseconds since 1970. Only the offset within each window is used, so that a clock jump does not expire members.
     mutating func observe(_ nodes: [(id: NodeID, state: NodeState)], used: QuotaWindows, now: Instant, wall: UInt64) {
         for id in Array(byName.keys) { byName[id]?.isAlive = false }
         for (id, state) in nodes where id.digestHash != me && id.federation == nil {
-            // Who said goodbye counts as long as who is dead: it may be back where others, cut off from here, have not heard that it left.
+            // A node that left is counted as long as a dead one: it may have rejoined a partition that never heard that it left.
             guard state != .dead, state != .left else { continue }
             meet(id, used: used, now: now)
             byName[id]?.seenAt = now
             byName[id]?.isAlive = state == .alive
         }
-        // Whoever counts in this minute counts in this day.
+        // A member that counts in the current minute also counts in the current day.
         byName = byName.filter { counts($0.value, in: .day, now, wall) }
         for (id, member) in byName {
             let isInMinute = counts(member, in: .minute, now, wall)
@@ -163,19 +163,19 @@ struct QuotaMembers: Sendable {
 
     // MARK: Being counted
 
-    /// Takes a member's word that it counts us.
+    /// Handles a member's confirmation that it counts us.
     ///
-    /// - Parameter present: the windows that it is now.
+    /// - Parameter present: the current windows.
     mutating func onReply(_ reply: QuotaReply, from id: NodeID, present: QuotaWindows, now: Instant) {
         guard !isSettled, let member = byName[id], !member.countsUs else { return }
         for window in QuotaKey.Window.allCases where reply.used[window] > 0 {
             bar(window, reply.used[window], present: present)
             bar(window, reply.used[window] - 1, present: present)
         }
-        // It knows of members that we have not heard of: we wait until we have, or until they do not count any more.
+        // It knows members that we do not. Wait until we learn of them or they expire.
         guard reply.members.minute <= counts.minute else { return }
         byName[id]?.countsUs = true
-        // Somebody whom we do not know may have used a share today.
+        // A member unknown to us may have used a share today.
         if reply.members.day > counts.day { bar(.day, present.day, present: present) }
         settle(now, present)
     }
@@ -184,18 +184,18 @@ struct QuotaMembers: Sendable {
         guard !isSettled else { return }
         let waited = now.seconds(since: startedAt)
         let hasHeard = waited >= settings.aloneSeconds
-        // Who counted us before we were restarted, and is dead or cut off, counts us still.
+        // A member that counted us before our restart, and is now dead or partitioned, still counts us.
         let allCount = byName.values.allSatisfy { $0.countsUs || hasHeard && $0.countedUs && !$0.isAlive }
         guard allCount && (hasHeard || !byName.isEmpty) || waited >= settings.memberSeconds else { return }
         isSettled = true
         round += 1
-        // Who did not count us, or did not get to say since when it does, may have used all that there was.
+        // A member that did not count us, or never said since when, may have used the whole limit.
         let isSure = allCount && byName.values.allSatisfy { $0.countsUs || $0.askedAt == nil }
         if !isSure { for window in QuotaKey.Window.allCases { bar(window, present[window], present: present) } }
     }
 
-    /// Members to be told of us now.
-    mutating func toGreet(now: Instant) -> [NodeID] {
+    /// The members to ask now to count us.
+    mutating func membersToGreet(now: Instant) -> [NodeID] {
         guard !isSettled else { return [] }
         let due = byName.values.filter { member in
             member.isAlive && !member.countsUs
@@ -205,9 +205,9 @@ struct QuotaMembers: Sendable {
         return Array(due)
     }
 
-    // MARK: Over a restart
+    // MARK: Persistence
 
-    mutating func remember(_ memory: QuotaMemory, downSeconds: Double, present: QuotaWindows, now: Instant) {
+    mutating func remember(_ memory: QuotaSnapshot, downSeconds: Double, present: QuotaWindows, now: Instant) {
         for barred in memory.barred {
             for window in QuotaKey.Window.allCases { bar(window, barred[window], present: present) }
         }
@@ -218,7 +218,7 @@ struct QuotaMembers: Sendable {
             var known = Member(
                 id: member.node, hash: hash, seenAt: now.adding(seconds: -unseen), used: member.without ?? QuotaWindows())
             known.countedUs = member.countsUs
-            known.isTold = member.without != nil
+            known.isNotified = member.without != nil
             byName[member.node] = known
             sites.insert(member.node.site)
             without[hash] = member.without
@@ -230,19 +230,62 @@ struct QuotaMembers: Sendable {
         round += 1
     }
 
-    func memory(now: Instant) -> [QuotaMemory.Member] {
+    func memory(now: Instant) -> [QuotaSnapshot.Member] {
         byName.values.map {
-            QuotaMemory.Member(
+            QuotaSnapshot.Member(
                 node: $0.id, unseenSeconds: max(0, now.seconds(since: $0.seenAt)), countsUs: isSettled || $0.countsUs,
-                without: $0.isTold ? $0.used : nil)
+                without: $0.isNotified ? $0.used : nil)
         }.sorted { $0.node < $1.node }
     }
 
-    /// The windows in which we have no share, in pairs; 0 where there is none.
+    /// The windows in which we have no share, as minute and day pairs padded with 0.
     var memoryOfBarred: [QuotaWindows] {
         let (minutes, days) = ((barred[.minute] ?? []).sorted(), (barred[.day] ?? []).sorted())
         return (0..<max(minutes.count, days.count)).map {
             QuotaWindows(minute: $0 < minutes.count ? minutes[$0] : 0, day: $0 < days.count ? days[$0] : 0)
         }
+    }
+}
+
+extension QuotaMembers {
+    /// The number of members that hold shares of a limit: all, if each share is large enough to be useful; otherwise fewer, so that a node that
+    /// needs the whole limit has few to ask. The holders differ from key to key.
+    private func holderCount(limit: Int, _ unit: QuotaKey.Unit, _ count: Int) -> Int {
+        let worth = unit == .requests ? settings.requestsWorth : settings.tokensWorth
+        return max(1, min(count, max(settings.leastHolders, limit / worth)))
+    }
+
+    /// A member's rank weight for a key (rendezvous hashing: Thaler, Ravishankar 1998). Counting more members never improves any member's rank.
+    private static func weight(_ placement: UInt64, _ member: UInt64) -> UInt64 { mix64(placement ^ member) }
+
+    private static func share(of limit: Int, rank: Int, among holderCount: Int) -> Int {
+        rank < holderCount ? limit / holderCount + (rank < limit % holderCount ? 1 : 0) : 0
+    }
+
+    /// This node's share of a limit in a window.
+    func share(_ placement: UInt64, limit: Int, _ key: QuotaKey, _ number: UInt64) -> Int {
+        guard owns(key, number) else { return 0 }
+        let others = counted(key, number)
+        let own = Self.weight(placement, me)
+        let rank = others.count { Self.weight(placement, $0) > own }
+        return Self.share(of: limit, rank: rank, among: holderCount(limit: limit, key.unit, others.count + 1))
+    }
+
+    /// The reachable members that hold a share of a limit, with their shares.
+    ///
+    /// The order depends on the requester, so that two borrowers do not start with the same lender.
+    func lenders(_ placement: UInt64, limit: Int, _ key: QuotaKey, _ number: UInt64) -> [(id: NodeID, share: Int)] {
+        var weights = counted(key, number).map { Self.weight(placement, $0) }
+        if owns(key, number) { weights.append(Self.weight(placement, me)) }
+        weights.sort(by: >)
+        let holderCount = holderCount(limit: limit, key.unit, weights.count)
+        weights.removeLast(max(0, weights.count - holderCount))
+        guard let last = weights.last else { return [] }
+        let found = byName.values.compactMap { member -> (id: NodeID, share: Int, order: UInt64)? in
+            let weight = Self.weight(placement, member.hash)
+            guard member.isAlive, weight >= last, let rank = weights.firstIndex(of: weight) else { return nil }
+            return (member.id, Self.share(of: limit, rank: rank, among: holderCount), mix64(weight ^ me))
+        }
+        return found.filter { $0.share > 0 }.sorted { $0.order < $1.order }.map { ($0.id, $0.share) }
     }
 }

@@ -1,26 +1,25 @@
-/// What one node asks of another: to lend it something of its own shares. Without wants it says only that it is there, and is to be
-/// counted.
-public struct QuotaQuestion: Hashable, Codable, Sendable {
+/// A request to borrow from another node's shares. With no wants, it only asks that the sender be counted as a member.
+public struct QuotaLoanRequest: Hashable, Codable, Sendable {
     public struct Want: Hashable, Codable, Sendable {
         public var key: QuotaKey
-        /// As the asker's configuration has it.
+        /// The limit in the requester's configuration.
         public var limit: Int
-        /// Which one, counted from 1970.
+        /// The window's number, counted from 1970.
         public var window: UInt64
         public var amount: Int
     }
 
-    /// Names it. A question whose answer was lost is put again under the same number, and lent for once.
+    /// The request id. If the reply is lost, the request is resent with the same id and granted only once.
     public var number: UInt64
-    /// It has no shares yet, and will have none in the windows that the answer says are used.
+    /// Whether the sender has no shares yet. It will have none in the windows that the reply marks as used.
     public var isNew: Bool
     public var wants: [Want]
 
-    /// Wants in one question.
+    /// Maximum wants in one request.
     static let most = 64
 }
 
-/// The answer: what was lent. The lender has taken it from its own share before it says so.
+/// The amounts lent. The lender deducts them from its own share before it replies.
 public struct QuotaReply: Hashable, Codable, Sendable {
     public struct Lease: Hashable, Codable, Sendable {
         public var key: QuotaKey
@@ -28,25 +27,26 @@ public struct QuotaReply: Hashable, Codable, Sendable {
         public var amount: Int
     }
 
-    /// Of the question.
+    /// The id of the request.
     public var number: UInt64
     /// One for each want, in their order.
     public var leases: [Lease]
-    /// How many members the lender knows of that may have used shares in the present windows, itself and the asker among them.
+    /// The number of members known to the lender that may have used shares in the current windows, including itself and the requester.
     public var members: QuotaWindows
-    /// The latest windows in which it had used its shares before it knew of the asker: in those, and in the ones before, the asker has none.
+    /// The latest windows in which the lender used its shares before it knew of the requester. The requester has no share in those or the
+    /// preceding ones.
     public var used: QuotaWindows
 
-    /// What a node comes to that knows nothing of shared limits: it lends nothing, and uses none.
-    public static func ignorant(of question: QuotaQuestion) -> QuotaReply {
+    /// The reply assumed for a node that does not support shared limits: it lends nothing and uses nothing.
+    public static func unsupportedReply(of question: QuotaLoanRequest) -> QuotaReply {
         QuotaReply(
             number: question.number,
             leases: question.wants.map { Lease(key: $0.key, window: $0.window, amount: 0) },
             members: QuotaWindows(), used: QuotaWindows())
     }
 
-    /// Whether it answers this question, and lends nothing that was not asked for.
-    func answers(_ question: QuotaQuestion) -> Bool {
+    /// Whether this reply matches the request and lends no more than was asked for.
+    func answers(_ question: QuotaLoanRequest) -> Bool {
         number == question.number && leases.count == question.wants.count
             && zip(leases, question.wants).allSatisfy {
                 $0.key == $1.key && $0.window == $1.window && (0...max(0, $1.amount)).contains($0.amount)
@@ -54,10 +54,10 @@ public struct QuotaReply: Hashable, Codable, Sendable {
     }
 }
 
-/// What the shell has to do.
+/// An action for the I/O shell.
 public enum QuotaDirective: Sendable, Equatable {
-    /// Hand the answer to `onReply`, or call `onFailure` after any error; one of the two in any case.
-    case ask(NodeID, QuotaQuestion)
-    /// Whoever waits under this ticket has its answer.
-    case answer(ticket: UInt64, QuotaAnswer)
+    /// Send the request, then call exactly one of `onReply` with the reply and `onFailure` after any error.
+    case ask(NodeID, QuotaLoanRequest)
+    /// Deliver the result to the caller that waits with this ticket.
+    case answer(ticket: UInt64, QuotaDecision)
 }

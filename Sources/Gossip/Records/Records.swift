@@ -1,6 +1,6 @@
 /// A node's name: the site it belongs to and its own name there. Both match `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`.
 public struct NodeID: Hashable, Comparable, Codable, Sendable, CustomStringConvertible {
-    /// nil: this node's own. Others are known by a link's certificates alone; nothing that is read names one.
+    /// The node's federation; nil for our own. Other federations are identified only by a link's certificates, so this is never decoded.
     public private(set) var federation: String?
     public var site: String
     public var node: String
@@ -15,14 +15,14 @@ public struct NodeID: Hashable, Comparable, Codable, Sendable, CustomStringConve
         self.node = node
     }
 
-    /// A node of this federation, as `description` has it.
+    /// Parses `site/node` as a node of this federation.
     public init?(_ text: String) {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         guard parts.count == 2, !parts.contains(where: \.isEmpty), !text.contains(":") else { return nil }
         self.init(site: String(parts[0]), node: String(parts[1]))
     }
 
-    /// The site as people and requests name it; of another federation `FEDERATION:SITE`.
+    /// The site's name as used by people and requests: `FEDERATION:SITE` for a site of another federation.
     public var siteName: String { federation.map { "\($0):\(site)" } ?? site }
 
     public var description: String { "\(siteName)/\(node)" }
@@ -32,7 +32,7 @@ public struct NodeID: Hashable, Comparable, Codable, Sendable, CustomStringConve
     }
 }
 
-/// How new a record is. A node's generation rises with each start; the sequence with each change inside it.
+/// A record's version. The generation increases with each start of the node, and the sequence with each change within a generation.
 public struct Version: Hashable, Comparable, Codable, Sendable, CustomStringConvertible {
     public var generation: UInt64
     public var sequence: UInt64
@@ -56,7 +56,7 @@ public enum RecordKind: UInt8, CaseIterable, Codable, Sendable {
     case load = 3
 }
 
-/// One thing that a node says of itself. Only `origin` may sign it.
+/// A statement that a node makes about itself. Only `origin` may sign it.
 public struct Record: Codable, Sendable, Equatable {
     public var federation: String
     public var origin: NodeID
@@ -80,7 +80,7 @@ extension Record {
     public var load: Load? { if case .load(let load) = body { load } else { nil } }
 }
 
-/// What a record says. Held by reference: an identity is some hundred bytes, and records pass through many hands.
+/// A record's content. Stored indirectly because an identity is several hundred bytes and records are copied often.
 public indirect enum RecordBody: Codable, Sendable, Equatable {
     case identity(Identity)
     case catalog(Catalog)
@@ -95,7 +95,7 @@ public indirect enum RecordBody: Codable, Sendable, Equatable {
     }
 }
 
-/// Where a node is and what it runs. `certificate` (base64 DER of the leaf) is what its other records are checked with.
+/// A node's addresses and software. `certificate` (base64 DER of the leaf) verifies its other records.
 public struct Identity: Codable, Sendable, Equatable {
     public var api: String
     public var mesh: String
@@ -103,35 +103,35 @@ public struct Identity: Codable, Sendable, Equatable {
     public var certificateExpires: UInt64
     public var software: String
     public var draining: Bool
-    /// True in a node's last record: it leaves of its own will.
+    /// True in the final record of a node that leaves voluntarily.
     public var left: Bool
-    /// The scope of a Globus token that this node takes; nil: it takes none. `scopeBytesAllowed` at most.
+    /// The scope of the Globus tokens that the node accepts; nil if it accepts none. At most `scopeBytesAllowed`.
     public var scope: String?
-    /// A node that takes no calls: those that carry them to it, `carriersAllowed` at most; none just now, if empty. nil: it is called
-    /// at `mesh`.
+    /// The relays of a node that accepts no inbound connections, at most `maximumRelays`; empty if it currently has none. nil if the node is
+    /// dialled directly at `mesh`.
     public var via: [NodeID]?
 
-    /// Base64 DER of the certificates between `certificate` and a root, the nearest first; nil: a root signed it.
-    /// `issuersAllowed` at most, each of `issuerBytesAllowed` at most.
+    /// Base64 DER of the intermediate certificates, nearest to the leaf first; nil if a root signed `certificate`. At most `issuersAllowed`, each
+    /// of at most `issuerBytesAllowed`.
     public var issuers: [String]?
-    /// Whether it takes joins and renewals (a registration authority).
+    /// Whether the node is a registration authority, which handles joins and renewals.
     public var issues: Bool?
-    /// Names what it holds of the federation operator's statements: equal at two nodes that hold the same; nil: nothing.
+    /// A digest of the federation operator's statements that the node holds; nil if it holds none.
     public var ledger: String?
-    /// Serial of the trust bundle in force there; nil: what it was set up with. Signed by the node, passed on by all: this is
-    /// how an operator knows that a phase of a rollover has reached everyone.
+    /// The serial of the node's current trust bundle; nil for the one that it was set up with. It is signed and gossiped, so an operator can tell
+    /// when a rollover phase has reached every node.
     public var bundle: UInt64?
-    /// The highest version of gossip's wire form that it speaks; nil: 1. Set by the machine that signs.
+    /// The highest gossip wire version that the node supports; nil means 1. Set by the machine when it signs.
     public var gossip: UInt8?
 
     public static let issuersAllowed = 3
     public static let issuerBytesAllowed = 8192
     public static let ledgerBytesAllowed = 128
 
-    /// Bytes of `scope`.
+    /// Maximum bytes of `scope`.
     public static let scopeBytesAllowed = 512
-    /// Nodes in `via`.
-    public static let carriersAllowed = 8
+    /// Maximum nodes in `via`.
+    public static let maximumRelays = 8
 
     public init(
         api: String, mesh: String, certificate: String, certificateExpires: UInt64, software: String,
@@ -152,8 +152,7 @@ public struct Identity: Codable, Sendable, Equatable {
 /// What a node can run.
 public struct Catalog: Codable, Sendable, Equatable {
     public var models: [Variant]
-    /// By entry site, the domains of users for whom this node takes that site's word; sites that are not named are bound by their
-    /// admission alone. nil: none is named.
+    /// The domains that each entry site may vouch for at this node. Unlisted sites are limited only by their admission; nil if none is listed.
     public var vouching: [String: [String]]?
     /// By linked federation, the ids of the models that this node offers to it; nil: none.
     public var linked: [String: [String]]?
@@ -185,17 +184,17 @@ public struct Fact<Value: Codable & Sendable & Equatable>: Codable, Sendable, Eq
     public static func observed(_ value: Value) -> Fact { Fact(value, .observed) }
 }
 
-/// FIRST's words for what a model is doing, which its users know.
+/// A model's state, using the names that FIRST's users know.
 public enum ModelState: String, Codable, Sendable, CaseIterable {
     case running, starting, queued, stopped, failed, offline, disconnected, maintenance, unknown
 }
 
-/// What a model is at one site. The same id at two sites need not be the same model.
+/// One site's deployment of a model. The same id at two sites need not be the same model.
 public struct Variant: Codable, Sendable, Equatable {
     public var id: String
     public var aliases: [String]
     public var state: ModelState
-    /// Why it is in its state, in the scheduler's words; nil where nobody said.
+    /// The scheduler's reason for the state, if it gave one.
     public var stateReason: String?
     /// `openai`, `globusCompute`, `first` or `simulated`.
     public var backend: String
@@ -204,7 +203,7 @@ public struct Variant: Codable, Sendable, Equatable {
     /// Data type or quantization, for example `bf16`, `Q4_1`.
     public var dtype: Fact<String>
     public var contextTokens: Fact<Int>
-    /// Of `chat`, `completions`, `embeddings`, `tools`, `images`, `audio`, `structuredOutput`, `reasoning`, `logprobs`.
+    /// Any of `chat`, `completions`, `embeddings`, `tools`, `images`, `audio`, `structuredOutput`, `reasoning`, `logprobs`.
     public var capabilities: Fact<[String]>
     /// Capabilities that its server was found not to have.
     public var lacks: [String] = []
@@ -213,17 +212,17 @@ public struct Variant: Codable, Sendable, Equatable {
     public var etaSeconds: Double?
     public var walltimeRemainingSeconds: Double?
     public var policy: String
-    /// Rules that stand on it at its site, all of which a user must meet; the site checks them itself again.
+    /// The access rules at its site, all of which a user must meet. The serving site checks them again.
     public var access: [NamedRule]
-    /// Leave for other sites to use the endpoint while this node is away; nil: none.
+    /// Permission for other sites to use the endpoint directly while this node is unreachable; nil if not granted.
     public var direct: DirectOffer?
-    /// Whether its site starts it where it does not run; nil: nobody can start it.
+    /// The site's offer to start the model on demand; nil if it cannot be started.
     public var start: StartOffer?
-    /// It takes no other site's word on who a user is: its users come to its own node.
+    /// Whether it rejects identities vouched for by other sites. Its users must connect to its own node.
     public var highAssurance: Bool
-    /// Labels of data that it accepts, such as `phi`; a request that bears one runs nowhere else.
+    /// The data classes that it accepts, such as `phi`. A labelled request runs only on models that accept the class.
     public var dataClasses: [String]
-    /// The way that data takes from its node to it; nil: not told.
+    /// The path that data takes from the node to the model; nil if undeclared.
     public var path: DataPath?
     /// When its site stops offering it; nil: no date is set.
     public var retirement: Retirement?
@@ -260,10 +259,10 @@ public struct Variant: Codable, Sendable, Equatable {
     }
 }
 
-/// How busy a node's models are, and how far its audit log has come.
+/// The load of a node's models, and the head of its audit log.
 public struct Load: Codable, Sendable, Equatable {
     public var models: [ModelLoad]
-    /// What others keep as witnesses; nil: the node keeps no audit log.
+    /// The audit log head, which other nodes store as witnesses; nil if the node keeps no audit log.
     public var audit: AuditHead?
 
     public init(models: [ModelLoad], audit: AuditHead? = nil) {
@@ -307,5 +306,135 @@ public struct ModelLoad: Codable, Sendable, Equatable {
         self.queueSeconds = queueSeconds
         self.timeToFirstTokenSeconds = timeToFirstTokenSeconds
         self.walltimeRemainingSeconds = walltimeRemainingSeconds
+    }
+}
+
+extension Variant {
+    private enum Key: String, CodingKey {
+        case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
+        case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
+        case highAssurance, dataClasses, path, lacks, stateReason, retirement
+    }
+
+    /// Decodes a peer's variant. `access` may be absent.
+    ///
+    /// - Throws: if there are more rules than `NamedRule.allowed`, or a rule's name is too long.
+    public init(from decoder: any Decoder) throws {
+        let members = try decoder.container(keyedBy: Key.self)
+        let access = try members.decodeIfPresent([NamedRule].self, forKey: .access) ?? []
+        guard access.count <= NamedRule.allowed,
+            access.allSatisfy({ $0.name.utf8.count <= NamedRule.nameBytesAllowed })
+        else {
+            throw DecodingError.dataCorruptedError(forKey: .access, in: members, debugDescription: "too many rules")
+        }
+        let dataClasses = try members.decodeIfPresent([String].self, forKey: .dataClasses) ?? []
+        guard dataClasses.count <= DataClass.allowed,
+            dataClasses.allSatisfy({ $0.utf8.count <= DataClass.nameBytesAllowed })
+        else {
+            throw DecodingError.dataCorruptedError(
+                forKey: .dataClasses, in: members, debugDescription: "too many classes of data")
+        }
+        let lacks = try members.decodeIfPresent([String].self, forKey: .lacks) ?? []
+        guard lacks.count <= 64, lacks.allSatisfy({ $0.utf8.count <= 64 }) else {
+            throw DecodingError.dataCorruptedError(forKey: .lacks, in: members, debugDescription: "too many names")
+        }
+        // Older nodes report a context length of 0 for a llama.cpp router. It is treated as unknown.
+        let contextTokens = try members.decode(Fact<Int>.self, forKey: .contextTokens)
+        // A path that this version does not know becomes nil, which no data class allows.
+        let path = try members.decodeIfPresent(String.self, forKey: .path).flatMap { DataPath(rawValue: $0) }
+        self.init(
+            id: try members.decode(String.self, forKey: .id), aliases: try members.decode([String].self, forKey: .aliases),
+            state: try members.decode(ModelState.self, forKey: .state),
+            backend: try members.decode(String.self, forKey: .backend),
+            repository: try members.decode(Fact<String>.self, forKey: .repository),
+            revision: try members.decode(Fact<String>.self, forKey: .revision),
+            dtype: try members.decode(Fact<String>.self, forKey: .dtype),
+            contextTokens: contextTokens.value == 0 ? .unknown : contextTokens,
+            capabilities: try members.decode(Fact<[String]>.self, forKey: .capabilities),
+            engine: try members.decode(Fact<String>.self, forKey: .engine),
+            engineVersion: try members.decode(Fact<String>.self, forKey: .engineVersion),
+            etaSeconds: try members.decodeIfPresent(Double.self, forKey: .etaSeconds),
+            walltimeRemainingSeconds: try members.decodeIfPresent(Double.self, forKey: .walltimeRemainingSeconds),
+            policy: try members.decode(String.self, forKey: .policy), access: access,
+            direct: try members.decodeIfPresent(DirectOffer.self, forKey: .direct),
+            start: try members.decodeIfPresent(StartOffer.self, forKey: .start),
+            highAssurance: try members.decodeIfPresent(Bool.self, forKey: .highAssurance) ?? false,
+            dataClasses: dataClasses, path: path)
+        self.lacks = lacks
+        retirement = try members.decodeIfPresent(Retirement.self, forKey: .retirement)
+        guard retirement?.isValid ?? true else {
+            throw DecodingError.dataCorruptedError(forKey: .retirement, in: members, debugDescription: "invalid retirement")
+        }
+        stateReason = try members.decodeIfPresent(String.self, forKey: .stateReason).map(Self.shortened)
+    }
+
+    /// Reduces a reason to one line of at most 200 bytes for the catalog.
+    private static func shortened(_ reason: String) -> String {
+        var scalars = String.UnicodeScalarView()
+        var bytes = 0
+        for scalar in reason.unicodeScalars {
+            bytes += UTF8.width(scalar)
+            guard bytes <= 200 else { break }
+            scalars.append([.control, .format].contains(scalar.properties.generalCategory) ? " " : scalar)
+        }
+        return String(scalars)
+    }
+
+    public func encode(to encoder: any Encoder) throws {
+        var members = encoder.container(keyedBy: Key.self)
+        try members.encode(id, forKey: .id)
+        try members.encode(aliases, forKey: .aliases)
+        try members.encode(state, forKey: .state)
+        try members.encodeIfPresent(stateReason.map(Self.shortened), forKey: .stateReason)
+        try members.encode(backend, forKey: .backend)
+        try members.encode(repository, forKey: .repository)
+        try members.encode(revision, forKey: .revision)
+        try members.encode(dtype, forKey: .dtype)
+        try members.encode(contextTokens, forKey: .contextTokens)
+        try members.encode(capabilities, forKey: .capabilities)
+        try members.encode(engine, forKey: .engine)
+        try members.encode(engineVersion, forKey: .engineVersion)
+        try members.encodeIfPresent(etaSeconds, forKey: .etaSeconds)
+        try members.encodeIfPresent(walltimeRemainingSeconds, forKey: .walltimeRemainingSeconds)
+        try members.encode(policy, forKey: .policy)
+        // Omitted when empty.
+        if !access.isEmpty { try members.encode(access, forKey: .access) }
+        try members.encodeIfPresent(direct, forKey: .direct)
+        try members.encodeIfPresent(start, forKey: .start)
+        if highAssurance { try members.encode(true, forKey: .highAssurance) }
+        if !dataClasses.isEmpty { try members.encode(dataClasses, forKey: .dataClasses) }
+        try members.encodeIfPresent(path, forKey: .path)
+        try members.encodeIfPresent(retirement, forKey: .retirement)
+        if !lacks.isEmpty { try members.encode(lacks, forKey: .lacks) }
+    }
+}
+
+/// When a site stops offering a model, and which model replaces it.
+public struct Retirement: Codable, Sendable, Hashable {
+    /// Seconds since 1970.
+    public var at: UInt64
+    public var successor: String?
+
+    /// The last second of the year 9999.
+    static let latest: UInt64 = 253_402_300_799
+
+    public init(at: UInt64, successor: String? = nil) {
+        self.at = at
+        self.successor = successor
+    }
+
+    /// Whether the values are safe to write into a header. Peers may send anything.
+    var isValid: Bool {
+        let name = (successor ?? "").utf8
+        return at <= Self.latest && name.count <= 256 && name.allSatisfy { $0 >= 32 && $0 != 127 }
+    }
+}
+
+extension Variant {
+    /// - Parameter nowSeconds: seconds since 1970. Not evaluated for a model without a retirement date.
+    @inlinable
+    public func isRetired(nowSeconds: @autoclosure () -> UInt64) -> Bool {
+        guard let at = retirement?.at else { return false }
+        return at <= nowSeconds()
     }
 }

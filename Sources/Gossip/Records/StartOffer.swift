@@ -1,19 +1,19 @@
-/// What a site says of starting a model that does not run just now. A start spends its node-hours, so it has the last word.
+/// A site's offer to start a model that is not running. A start consumes the site's node-hours, so the site makes the final decision.
 public struct StartOffer: Codable, Sendable, Equatable {
     public static let any = "*"
     public static let sitesAllowed = 64
     static let siteBytesAllowed = 190
     public static let secondsAllowed = 0.0...604_800.0
-    /// Seconds that a start is taken to take where nobody has told.
-    public static let usualSeconds = 600.0
+    /// The assumed startup time in seconds if none is known.
+    public static let defaultSeconds = 600.0
 
-    /// Entry sites whose users it is started for, beside its own; `*`: all.
+    /// The other entry sites whose users may trigger a start; `*` for all.
     public var sites: [String]
-    /// From its start to its first answer, as expected.
+    /// The expected time from start to first response.
     public var seconds: Double
-    /// Nobody has measured or configured that.
+    /// Whether `seconds` is a guess, neither measured nor configured.
     public var isGuess: Bool
-    /// Its site keeps it running: it starts it by itself where it has stopped.
+    /// Whether the site keeps the model running and restarts it automatically.
     public var isKept: Bool
 
     public init(sites: [String], seconds: Double, isGuess: Bool = false, isKept: Bool = false) {
@@ -23,8 +23,8 @@ public struct StartOffer: Codable, Sendable, Equatable {
         self.isKept = isKept
     }
 
-    /// What may be told to others; nil: nobody knows.
-    public var toldSeconds: Double? { isGuess ? nil : seconds }
+    /// The startup time to report to others; nil if it is only a guess.
+    public var knownSeconds: Double? { isGuess ? nil : seconds }
 
     private enum Key: String, CodingKey {
         case sites, seconds
@@ -32,9 +32,9 @@ public struct StartOffer: Codable, Sendable, Equatable {
         case isKept = "kept"
     }
 
-    /// Reads a peer's.
+    /// Decodes a peer's offer.
     ///
-    /// - Throws: for more sites or longer names than there may be, and for a time that is none.
+    /// - Throws: if there are too many sites, a name is too long, or the time is out of range.
     public init(from decoder: any Decoder) throws {
         let members = try decoder.container(keyedBy: Key.self)
         sites = try members.decode([String].self, forKey: .sites)
@@ -45,7 +45,7 @@ public struct StartOffer: Codable, Sendable, Equatable {
             Self.secondsAllowed.contains(seconds)
         else {
             throw DecodingError.dataCorruptedError(
-                forKey: .sites, in: members, debugDescription: "no offer to start a model")
+                forKey: .sites, in: members, debugDescription: "invalid start offer")
         }
     }
 
@@ -57,6 +57,6 @@ public struct StartOffer: Codable, Sendable, Equatable {
         if isKept { try members.encode(true, forKey: .isKept) }
     }
 
-    /// Whether it is for users who came to a site, which is not its own.
+    /// Whether the offer covers users of another entry site.
     public func isFor(_ site: String) -> Bool { sites.contains(site) || sites.contains(Self.any) }
 }

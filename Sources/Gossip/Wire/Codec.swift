@@ -4,7 +4,7 @@ struct WireWriter {
 
     init(capacity: Int) { bytes.reserveCapacity(capacity) }
 
-    /// The low `width` bytes of `value`, which has no others.
+    /// Writes the low `width` bytes of `value`. The higher bytes must be zero.
     mutating func integer(_ value: UInt64, width: Int) {
         precondition(width == 8 || value >> UInt64(width * 8) == 0, "value wider than its field")
         for index in (0..<width).reversed() { bytes.append(UInt8(truncatingIfNeeded: value >> UInt64(index * 8))) }
@@ -21,7 +21,7 @@ struct WireWriter {
         bytes.append(contentsOf: token)
     }
 
-    /// Seven bits a byte, the low ones first; the high bit says that more follow (LEB128).
+    /// Writes LEB128: seven bits per byte, low bits first, with the high bit set if more follow.
     mutating func variable(_ value: UInt64) {
         var left = value
         while left >= 0x80 {
@@ -45,7 +45,7 @@ struct WireWriter {
     }
 }
 
-/// Reads what `WireWriter` wrote, trusting nothing: each length is checked against what is left before anything is made.
+/// Reads what `WireWriter` wrote from untrusted input. Every length is checked against the remaining bytes before allocating.
 struct WireReader {
     private let bytes: [UInt8]
     private var position = 0
@@ -64,7 +64,7 @@ struct WireReader {
         return value
     }
 
-    /// What `WireWriter.variable` wrote, and nothing longer than it would have written.
+    /// Reads LEB128, rejecting non-minimal encodings and values above `limit`.
     mutating func variable(atMost limit: UInt64) throws(CodecError) -> UInt64 {
         var value: UInt64 = 0
         for shift in stride(from: UInt64(0), through: 56, by: 7) {
@@ -77,7 +77,7 @@ struct WireReader {
         throw .badValue
     }
 
-    /// A count of elements of at least `elementBytes` each, as `variable`.
+    /// Reads a LEB128 count of elements that take at least `elementBytes` each.
     mutating func variableCount(limit: Int, elementBytes: Int) throws(CodecError) -> Int {
         let value = Int(try variable(atMost: UInt64(limit)))
         guard value * elementBytes <= remaining else { throw .truncated }
@@ -86,7 +86,7 @@ struct WireReader {
 
     mutating func bytes(_ length: Int) throws(CodecError) -> [UInt8] { try take(length) }
 
-    /// A count of elements of at least `elementBytes` each.
+    /// Reads a 16-bit count of elements that take at least `elementBytes` each.
     mutating func count(limit: Int, elementBytes: Int) throws(CodecError) -> Int {
         let value = Int(try integer(width: 2))
         guard value <= limit else { throw .badValue }
@@ -128,6 +128,76 @@ struct WireReader {
 }
 
 extension UInt64 {
-    /// Bytes of it as `WireWriter.variable` writes it.
+    /// The length of the value's LEB128 encoding.
     var variableByteCount: Int { self == 0 ? 1 : (bitWidth - leadingZeroBitCount + 6) / 7 }
+}
+
+// The wire format. The first byte is its version; nodes of this and the previous version must be able to read it.
+
+extension Message {
+    /// Encodes the message in `version`. Traps if the machine exceeded the wire limits, since the receiver would reject it.
+    public func encode() -> [UInt8] {
+        var writer = WireWriter(capacity: encodedByteCount)
+        writer.integer(UInt64(version), width: 1)
+        if version == 1 { writer.version1(self) } else { writer.version2(self) }
+        precondition(writer.bytes.count <= WireLimits.messageBytes, "message larger than the wire form allows")
+        return writer.bytes
+    }
+
+    /// The length of `encode()`, computed without encoding.
+    public var encodedByteCount: Int { version == 1 ? byteCount1 : byteCount2 }
+
+    /// Decodes a message from untrusted input.
+    public static func decode(_ bytes: [UInt8]) throws(CodecError) -> Message {
+        guard bytes.count <= WireLimits.messageBytes else { throw .tooLarge }
+        var reader = WireReader(bytes)
+        let version = UInt8(try reader.integer(width: 1))
+        guard WireLimits.versions.contains(version) else { throw .unknownVersion(version) }
+        let message = version == 1 ? try reader.version1() : try reader.version2()
+        guard reader.remaining == 0 else { throw .trailingBytes }
+        return message
+    }
+}
+
+extension Message.Body {
+    var code: UInt8 {
+        switch self {
+        case .summary: 1
+        case .buckets: 2
+        case .digest: 3
+        case .delta: 4
+        case .announce: 5
+        case .ping: 6
+        case .probe: 7
+        case .probeResult: 8
+        case .ack: 9
+        }
+    }
+}
+
+extension NodeState {
+    var code: UInt64 {
+        switch self {
+        case .alive: 0
+        case .suspect: 1
+        case .unreachable: 2
+        case .dead: 3
+        case .left: 4
+        }
+    }
+
+    init?(code: UInt64) {
+        switch code {
+        case 0: self = .alive
+        case 1: self = .suspect
+        case 2: self = .unreachable
+        case 3: self = .dead
+        case 4: self = .left
+        default: return nil
+        }
+    }
+}
+
+extension NodeID {
+    var wireByteCount: Int { 2 + site.utf8.count + node.utf8.count }
 }

@@ -1,5 +1,5 @@
-// Version 2: counts, generations and sequences take as many bytes as they need (LEB128). What is small most of the time, a summary, an
-// announcement, an acknowledgement, is a third to a half smaller than in version 1; nothing else differs.
+// Version 2: counts, generations and sequences are variable-length (LEB128). The common small messages (summary, announcement, acknowledgement)
+// are a third to a half smaller than in version 1; nothing else differs.
 
 extension Message {
     var byteCount2: Int {

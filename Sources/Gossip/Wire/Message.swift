@@ -1,9 +1,9 @@
-/// One request or reply between two nodes. Who sent it is proven by the connection, not said in it.
+/// One request or reply between two nodes. It does not name its sender, which the connection authenticates.
 public struct Message: Hashable, Sendable {
     public var body: Body
-    /// What the sender thinks is wrong with other nodes, the receiver among them: the accused is told first.
+    /// The sender's claims against other nodes, including the receiver, so that an accused node hears first.
     public var claims: [Claim]
-    /// The version of the wire form that it came in, or goes out in.
+    /// The wire version in which the message was received or will be sent.
     public var version: UInt8
 
     public init(_ body: Body, claims: [Claim] = [], version: UInt8 = WireLimits.versions.upperBound) {
@@ -12,40 +12,40 @@ public struct Message: Hashable, Sendable {
         self.version = version
     }
 
-    /// Nothing but "heard": needs no body on the wire, from version 2 on.
+    /// Whether this is an acknowledgement without claims, which needs no body from version 2 on.
     public var isBareAcknowledgement: Bool { version > 1 && claims.isEmpty && body == .ack }
 
     public enum Body: Hashable, Sendable {
         /// Opens a round. Answered by `ack` if both hold the same, else by `digest` or `buckets`; by `announce` where the last changes
         /// explain the difference (from version 2 on), and by `delta` to a newcomer.
         case summary(Summary)
-        /// 64 hashes, one a bucket of origins. Answered by `digest` of the buckets that differ.
+        /// 64 hashes, one per bucket of origins. Answered by a `digest` of the buckets that differ.
         case buckets([UInt64])
         /// What the sender holds in the buckets of `mask` (bit n: bucket n). Answered by `delta`.
         case digest(mask: UInt64, [DigestEntry])
-        /// Records that the receiver lacks, and what the sender holds of those that it lacks. Answered by `delta` or `ack`.
+        /// Records that the receiver lacks, and the sender's versions of the records that it wants. Answered by `delta` or `ack`.
         case delta(Delta)
-        /// What is new, without the records. Answered by `delta` with wants, or `ack`; itself an answer to `summary`.
+        /// New versions, without the records. Answered by `delta` with wants, or `ack`. Also sent in reply to `summary`.
         case announce([DigestEntry])
-        /// Are you there? Answered by `ack`.
+        /// A liveness check. Answered by `ack`.
         case ping
-        /// Try this node for me. Answered by `ack` and later by a `probeResult` sent the other way, or by that at once.
+        /// Requests an indirect probe of a node. Answered by `probeResult`, or by `ack` with the `probeResult` following as a separate request.
         case probe(NodeID)
         case probeResult(NodeID, reachable: Bool)
         case ack
     }
 }
 
-/// Records on their way.
+/// Records being transferred, and requests for more.
 public struct Delta: Hashable, Sendable {
     public var items: [DeltaItem]
     public var wants: [DigestEntry]
-    /// These items answer an announcement: announce on what was new.
+    /// Whether the items follow from an announcement, so that the receiver should announce the new ones in turn.
     public var isNews: Bool
-    /// The byte budget cut the items short: ask again.
+    /// Whether the byte budget truncated the items, so that the receiver should ask again.
     public var hasMore: Bool
 
-    /// Bytes of one at most, besides items and wants.
+    /// Maximum encoded size in bytes, excluding items and wants.
     static let headBytes = 16
 
     public init(items: [DeltaItem] = [], wants: [DigestEntry] = [], isNews: Bool = false, hasMore: Bool = false) {
@@ -56,14 +56,14 @@ public struct Delta: Hashable, Sendable {
     }
 }
 
-/// A token and what it claims to be, so that what is held already need not be opened.
+/// A token with its unverified origin, kind and version, so that a record already held need not be verified.
 public struct DeltaItem: Hashable, Sendable {
     public var origin: UInt64
     public var kind: RecordKind
     public var version: Version
     public var token: [UInt8]
 
-    /// Bytes of one at most, besides its token.
+    /// Maximum encoded size in bytes, excluding the token.
     static let headBytes = 24
 
     public init(origin: UInt64, kind: RecordKind, version: Version, token: [UInt8]) {
@@ -79,7 +79,7 @@ public struct Claim: Hashable, Sendable {
     public var node: NodeID
     public var version: Version
     public var state: NodeState
-    /// Passed on unchecked. Version 1 of the wire form cannot say so: there only what was found by the sender itself goes.
+    /// Whether the claim was forwarded unverified. Wire version 1 cannot express this, so it carries only first-hand claims.
     public var isHearsay: Bool
 
     public init(node: NodeID, version: Version, state: NodeState, isHearsay: Bool = false) {
@@ -90,9 +90,9 @@ public struct Claim: Hashable, Sendable {
     }
 }
 
-/// Hard limits of the wire form, at both ends.
+/// Hard limits of the wire format, enforced by sender and receiver.
 public enum WireLimits {
-    /// Those that this program reads and writes: its own and the one before.
+    /// The supported wire versions: the current and the previous one.
     public static let versions: ClosedRange<UInt8> = 1...2
     public static let messageBytes = 1 << 20
     public static let tokenBytes = 65_536
@@ -101,7 +101,7 @@ public enum WireLimits {
     public static let claims = 64
 }
 
-/// Why bytes are not a message.
+/// Why a message could not be decoded.
 public enum CodecError: Error, Hashable, Sendable {
     case tooLarge
     case truncated
@@ -109,4 +109,103 @@ public enum CodecError: Error, Hashable, Sendable {
     case unknownVersion(UInt8)
     case unknownKind(UInt8)
     case badValue
+}
+
+/// The record versions that a node holds for one origin. It takes 24 bytes on the wire: name hash 8, generation 5, and sequences 3 (identity), 4
+/// (catalog) and 4 (load). All records of an origin share one generation. Sequence 0 means "not held".
+public struct DigestEntry: Hashable, Sendable {
+    /// Bytes of one entry on the wire.
+    public static let byteCount = 24
+    /// Largest generation: 40 bits of seconds last 34,000 years.
+    public static let maximumGeneration: UInt64 = (1 << 40) - 1
+
+    public var origin: UInt64
+    public var generation: UInt64
+    public var identity: UInt64
+    public var catalog: UInt64
+    public var load: UInt64
+
+    public init(origin: UInt64, generation: UInt64 = 0, identity: UInt64 = 0, catalog: UInt64 = 0, load: UInt64 = 0) {
+        self.origin = origin
+        self.generation = generation
+        self.identity = identity
+        self.catalog = catalog
+        self.load = load
+    }
+
+    package subscript(kind: RecordKind) -> UInt64 {
+        get {
+            switch kind {
+            case .identity: identity
+            case .catalog: catalog
+            case .load: load
+            }
+        }
+        set {
+            switch kind {
+            case .identity: identity = newValue
+            case .catalog: catalog = newValue
+            case .load: load = newValue
+            }
+        }
+    }
+
+    /// The largest sequence that fits a kind's wire field.
+    static func maximumSequence(of kind: RecordKind) -> UInt64 {
+        kind == .identity ? (1 << 24) - 1 : (1 << 32) - 1
+    }
+
+    /// Whether `other` (of the same origin) has anything that is newer than here.
+    func isBehind(_ other: DigestEntry) -> Bool {
+        if generation != other.generation { return generation < other.generation }
+        return identity < other.identity || catalog < other.catalog || load < other.load
+    }
+
+    /// Whether a record of this kind and version is newer than what is held here.
+    func lacks(_ kind: RecordKind, _ version: Version) -> Bool {
+        generation == version.generation ? self[kind] < version.sequence : generation < version.generation
+    }
+
+    /// A hash of the whole entry. The XOR over all entries summarises a view.
+    var fingerprint: UInt64 {
+        var hash = mix64(origin ^ 0x6d65_7368_6e6f_6465)
+        hash = mix64(hash ^ generation)
+        hash = mix64(hash ^ (identity << 32 | catalog))
+        return mix64(hash ^ load)
+    }
+}
+
+extension UInt64 {
+    /// Which of the 64 buckets an origin belongs to.
+    var bucket: Int { Int(self >> 58) }
+}
+
+/// The hash and node count of a whole view.
+public struct Summary: Hashable, Sendable {
+    public var hash: UInt64
+    public var nodes: UInt32
+
+    public init(hash: UInt64, nodes: UInt32) {
+        self.hash = hash
+        self.nodes = nodes
+    }
+}
+
+extension NodeID {
+    /// A 64-bit hash of the name (FNV-1a, mixed). Two names that collide cannot both be members: the later one is rejected.
+    package var digestHash: UInt64 {
+        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
+        for byte in site.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+        hash = (hash ^ 0x2f) &* 0x100_0000_01b3
+        for byte in node.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+        return mix64(hash)
+    }
+
+    /// Whether both parts match `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`.
+    public var isValid: Bool { NodeID.isLabel(site.utf8) && NodeID.isLabel(node.utf8) }
+
+    private static func isLabel(_ bytes: String.UTF8View) -> Bool {
+        guard (1...63).contains(bytes.count), bytes.first != 0x2d, bytes.last != 0x2d else { return false }
+        return bytes.allSatisfy { (0x61...0x7a).contains($0) || (0x30...0x39).contains($0) || $0 == 0x2d }
+    }
 }

@@ -1,12 +1,16 @@
+import Client
+import Configuration
+import Host
+import Lab
 import Simulation
 
-/// `meshnode check FILE`: says what is wrong with a configuration, topology, scenario or study.
+/// `meshnode check FILE`: validates a configuration, topology, scenario or study.
 enum CheckCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         if invocation.flag(.policy) { return try PolicyCommand.run(invocation) }
         if invocation.flag(.fields) { return listFields(asJSON: invocation.flag(.json)) }
         for option in [OptionSpecification.asUser, .policyModel, .domain, .node] where invocation.text(option) != nil {
-            throw CommandFailure(exitCode: 2, message: "check: \(option.name) goes with --policy")
+            throw CommandFailure(exitCode: 2, message: "check: \(option.name) requires --policy")
         }
         guard let path = invocation.positional(CommandSpecification.file) else {
             throw CommandFailure(exitCode: 2, message: "check: FILE is missing: \(CommandSpecification.file.summary)")
@@ -44,7 +48,7 @@ enum CheckCommand {
         }
     }
 
-    /// All that a node's configuration may have.
+    /// Lists every field of a node's configuration.
     private static func listFields(asJSON: Bool) {
         let fields = FieldSurvey.fields(NodeConfiguration.decode).fields
         if asJSON {
@@ -63,5 +67,26 @@ enum CheckCommand {
             table.add([field.path, field.isRequired ? "required" : field.fallback ?? "none", field.allowed + conditions])
         }
         Output.write(table.text)
+    }
+}
+
+/// A file of any kind, for `meshnode check`.
+enum CheckedFile: Equatable, Sendable {
+    case node(NodeConfiguration)
+    case topology(Topology)
+    case scenario(Scenario)
+    case study(RoutingStudy)
+
+    /// Warnings about settings that are valid but should be changed.
+    var warnings: [String] { if case .node(let node) = self { node.warnings } else { [] } }
+
+    /// Loads a file and infers its kind from its keys: a scenario has `scenario`, a study `study`, a topology `sites`, and a node's configuration
+    /// none of them. The files that it references must be readable.
+    static func load(path: String) throws(ConfigurationErrors) -> CheckedFile {
+        try Decoding.decode(path: path, validatingFiles: true) { fields in
+            if fields.holds("scenario") { return .scenario(Scenario.decode(fields)) }
+            if fields.holds("study") { return .study(RoutingStudy.decode(fields)) }
+            return fields.holds("sites") ? .topology(Topology.decode(fields)) : .node(NodeConfiguration.decode(fields))
+        }
     }
 }

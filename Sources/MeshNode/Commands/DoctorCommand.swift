@@ -1,6 +1,9 @@
 import API
+import Client
+import Configuration
+import Host
 
-/// `meshnode doctor`: what keeps a node from working, and what to do about it.
+/// `meshnode doctor`: diagnoses a node's problems and suggests fixes.
 enum DoctorCommand {
     private struct Answer: Encodable {
         var ok: Bool
@@ -29,18 +32,18 @@ enum DoctorCommand {
         }
     }
 
-    /// The findings about other sites, site by site, those in trouble first.
+    /// Groups the findings about other sites by site, sites with problems first.
     ///
-    /// - Parameter isBrief: sites that are well share one line.
+    /// - Parameter isBrief: whether healthy sites share one line.
     static func bySite(_ findings: [Finding], isBrief: Bool) -> [Finding] {
         let sites = Dictionary(grouping: findings.filter { $0.site != nil }) { $0.site ?? "" }.sorted { $0.key < $1.key }
-        let well = sites.filter { $0.value.allSatisfy { $0.level == .ok } }
+        let healthy = sites.filter { $0.value.allSatisfy { $0.level == .ok } }
         let trouble = sites.filter { $0.value.contains { $0.level != .ok } }.flatMap { site, found in
             isBrief
                 ? [Finding(level: found.contains { $0.level == .fail } ? .fail : .warn, name: "site", what: "\(site):")]
                     + found : found
         }
-        guard isBrief, !well.isEmpty else { return trouble + well.flatMap(\.value) }
-        return trouble + [.ok("site", "nothing is wrong with \(well.map(\.key).listed)")]
+        guard isBrief, !healthy.isEmpty else { return trouble + healthy.flatMap(\.value) }
+        return trouble + [.ok("site", "nothing is wrong with \(healthy.map(\.key).listed)")]
     }
 }

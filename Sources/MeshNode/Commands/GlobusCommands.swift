@@ -1,13 +1,17 @@
 import API
+import Backends
+import Client
+import Configuration
 import Globus
+import Host
 import Trust
 
-/// `meshnode globus register`: our functions at Globus Compute, once; their ids are kept for the node.
+/// `meshnode globus register`: registers our functions with Globus Compute once and stores their ids for the node.
 enum GlobusRegisterCommand {
     private struct Registered: Encodable {
         var name: String
         var id: String
-        /// False where it was registered before.
+        /// False if the function was already registered.
         var new: Bool
     }
 
@@ -26,7 +30,7 @@ enum GlobusRegisterCommand {
         let isOffered = configuration.models.contains(where: \.isOffered)
         let needsBatch = configuration.models.contains(where: \.needsBatchFunction)
         for kind in [FunctionStore.Function.inference, .status] + (needsBatch ? [.batch] : []) {
-            // As the node itself would register it, so that it finds what is registered here.
+            // Register the same variant as the node would, so that the node finds this registration.
             let function = isPublic || isOffered && kind.name == FunctionStore.Function.inference.name ? kind.opened : kind
             if !invocation.flag(.force), let known = store.identifier(of: function) {
                 rows.append(Registered(name: function.name, id: known, new: false))
@@ -40,14 +44,14 @@ enum GlobusRegisterCommand {
                 id = try Blocking.run { () async throws(ComputeFailure) in try await service.register(registration) }
             } catch { throw CommandFailure(exitCode: 1, message: "\(function.name) is not registered: \(error.message)") }
             try store.keep(id, for: function)
-            // The newest serves where openness is not needed too, in place of an older one.
+            // The new public function also replaces an older private one.
             if isPublic { try store.keep(id, for: kind) }
             rows.append(Registered(name: function.name, id: id, new: true))
         }
         if invocation.flag(.json) { return Output.write(try encode(["functions": rows])) }
         var table = Table(["FUNCTION", "ID", ""])
         for row in rows {
-            table.add([row.name, row.id, row.new ? "registered" : "registered before; --force does it anew"])
+            table.add([row.name, row.id, row.new ? "registered" : "registered before; --force registers it again"])
         }
         Output.write(
             table.text
@@ -55,7 +59,7 @@ enum GlobusRegisterCommand {
     }
 }
 
-/// `meshnode globus check`: each step of a request through Globus Compute, with its time.
+/// `meshnode globus check`: tests and times each step of a request through Globus Compute.
 enum GlobusCheckCommand {
     private struct Answer: Encodable {
         var ok: Bool
@@ -86,7 +90,7 @@ enum GlobusCheckCommand {
     }
 }
 
-/// What both commands begin with.
+/// Setup shared by both commands.
 private enum GlobusCommand {
     static func load(_ invocation: Invocation) throws(CommandFailure) -> (NodeConfiguration, GlobusComputeConfiguration) {
         let path = invocation.text(.config) ?? ""

@@ -1,3 +1,6 @@
+import Client
+import Configuration
+import Host
 import Transport
 
 /// `meshnode serve --config node.json5`: runs one node until a signal ends it.
@@ -11,14 +14,14 @@ enum ServeCommand {
         node.run(path, under: manager)
     }
 
-    /// The configuration, and FIPS as it says: before anything else uses OpenSSL.
+    /// Loads the configuration and enforces FIPS if it requires that. Call this before anything else uses OpenSSL.
     static func load(_ path: String) throws(CommandFailure) -> NodeConfiguration {
         let configuration = try read(path)
         if configuration.fips == .required { try FIPSRequirement.enforce() }
         return configuration
     }
 
-    /// The configuration alone.
+    /// Loads the configuration without enforcing FIPS.
     static func read(_ path: String) throws(CommandFailure) -> NodeConfiguration {
         do throws(ConfigurationErrors) {
             return try NodeConfiguration.load(path: path)

@@ -1,20 +1,25 @@
 import API
 import Base
 import CLinux
+import Client
+import Configuration
+import Federation
+import Host
+import NodeCore
 import Transport
 import Trust
 
-/// Certificates: files, who may read them, chain, names, and how long they last.
+/// Certificate checks: files, permissions, chain, names and expiry.
 extension Doctor {
-    /// Days before its end at which an authority's certificate, and one that does not renew itself, is worth a word.
-    private static let (authorityDays, ownDays): (Int64, Int64) = (90, 14)
+    /// Days before expiry at which to warn: for a CA certificate, and for a certificate that is not renewed automatically.
+    private static let (authorityWarningDays, apiWarningDays): (Int64, Int64) = (90, 14)
 
-    /// What this node proves itself with; nil where it cannot.
+    /// Checks the mesh certificates. Returns the node's trust state, or nil if it cannot authenticate itself.
     mutating func certificates() -> MeshTrust? {
         let files = configuration.trust
         let trust: MeshTrust
         do throws(CommandFailure) {
-            trust = try Node.trust(configuration, Logger(level: .error, json: false, source: "doctor")).0
+            trust = try MeshTrust.open(configuration, Logger(level: .error, json: false, source: "doctor")).0
         } catch {
             add([.fail("certificate", error.message, Self.advice(for: error.message, files))])
             return nil
@@ -36,7 +41,7 @@ extension Doctor {
         return trust
     }
 
-    /// A mesh certificate renews itself at half of its life: later it is not as it should be.
+    /// Checks a mesh certificate's age. It is renewed automatically halfway through its lifetime, so an older one indicates a problem.
     static func life(of certificate: Certificate, now: Int64, _ path: String) -> Finding {
         let life = max(1, certificate.notAfter - certificate.notBefore)
         let used = Int(max(0, now - certificate.notBefore) * 100 / life)
@@ -53,8 +58,8 @@ extension Doctor {
 
     static func authority(_ root: Certificate, now: Int64, _ path: String) -> Finding {
         let what = "\(path): \(root.subject), until \(Timestamp.text(seconds: root.notAfter))"
-        if root.notAfter <= now { return .fail("authority", what, "take it out, and ask the federation for its new roots") }
-        if root.notAfter - now < authorityDays * 86_400 {
+        if root.notAfter <= now { return .fail("authority", what, "remove it, and ask the federation for its new roots") }
+        if root.notAfter - now < authorityWarningDays * 86_400 {
             return .warn("authority", what, "ask the federation's operator for the rollover of the root")
         }
         return .ok("authority", what)
@@ -62,11 +67,11 @@ extension Doctor {
 
     private static func advice(for message: String, _ files: TrustConfiguration) -> String? {
         if message.contains("chmod") { return nil }
-        if message.contains("not valid before") { return "set this machine's clock right" }
-        return "look at trust.certificateFile, trust.keyFile and trust.caFile; meshnode federation join makes them anew"
+        if message.contains("not valid before") { return "correct this machine's clock" }
+        return "check trust.certificateFile, trust.keyFile and trust.caFile; meshnode federation join makes them anew"
     }
 
-    /// The API port's own certificate.
+    /// Checks the API port's certificate.
     func apiCertificate() -> [Finding] {
         guard let tls = configuration.tls else {
             let behind =
@@ -80,14 +85,14 @@ extension Doctor {
             settings.certificateFile = tls.certificateFile
             settings.keyFile = tls.keyFile
             _ = try TLSContext(settings)
-        } catch { return [.fail("tls", "\(error)", "look at tls.certificateFile and tls.keyFile")] }
+        } catch { return [.fail("tls", "\(error)", "check tls.certificateFile and tls.keyFile")] }
         let left = certificate.notAfter - Int64(mesh_realtime_ns() / 1_000_000_000)
         let what = "\(tls.certificateFile): until \(Timestamp.text(seconds: certificate.notAfter))"
         if left <= 0 { return [.fail("tls", what, "put a new certificate there: clients refuse this one")] }
         if FIPS.isOn, !certificate.hasApprovedKey {
             return [
                 .fail(
-                    "tls", "\(tls.certificateFile) is about a key that FIPS does not allow: no client agrees on TLS",
+                    "tls", "\(tls.certificateFile) has a key that FIPS does not allow: TLS handshakes will fail",
                     "get one for ECDSA on P-256 or P-384, or RSA of 2048 bits or more")
             ]
         }
@@ -98,7 +103,7 @@ extension Doctor {
                     "get one for that name")
             ]
         }
-        if left < Self.ownDays * 86_400 { return [.warn("tls", what, "put a new certificate there soon")] }
+        if left < Self.apiWarningDays * 86_400 { return [.warn("tls", what, "put a new certificate there soon")] }
         return [.ok("tls", what)]
     }
 }

@@ -1,30 +1,32 @@
 import API
 import CLinux
+import Client
+import Configuration
+import FoundationEssentials
 import Gossip
+import Host
+import NodeCore
 import Routing
-import Storage
 import Transport
 
-/// Whether the seeds, and the peers that the node knew last, are reached from here over mesh TLS, whether they reach this node, and what
-/// their clocks and versions are.
+/// Reachability checks: whether the seeds and last known peers are reachable over mesh TLS, whether they can reach this node, and their clocks
+/// and versions.
 extension Doctor {
-    /// More seeds than these are not tried.
-    private static let seedsTried = 8
-    /// Of the peers that it knows beside them.
-    private static let peersTried = 64
-    /// Clocks further apart than these are worth a word, and too far: identity assertions are taken 30 s early or late.
-    static let (fewSeconds, tooManySeconds) = (5.0, 30.0)
+    /// Maximum number of seeds to probe.
+    private static let maximumSeeds = 8
+    /// Maximum number of other known peers to probe.
+    private static let maximumPeers = 64
 
     mutating func reachability(_ worker: Worker, _ trust: MeshTrust, _ links: MeshLinks, _ ports: Ports) {
         let carriers = configuration.outbound?.carriers ?? []
-        let seeds = Array((carriers + configuration.seeds.filter { !carriers.contains($0) }).prefix(Self.seedsTried))
+        let seeds = Array((carriers + configuration.seeds.filter { !carriers.contains($0) }).prefix(Self.maximumSeeds))
         let known = knownPeers
-        let places = seeds + known.map(\.address).filter { !seeds.contains($0) }.prefix(Self.peersTried)
+        let places = seeds + known.map(\.address).filter { !seeds.contains($0) }.prefix(Self.maximumPeers)
         if seeds.isEmpty {
             add([
                 .warn(
-                    "seed", "no seeds: a node that none other names as its seed stays alone",
-                    "name mesh addresses of others in seeds")
+                    "seed", "no seeds: this node stays alone unless another node lists it as a seed",
+                    "add other nodes' mesh addresses to seeds")
             ])
         }
         guard !places.isEmpty else { return }
@@ -40,7 +42,7 @@ extension Doctor {
             switch result {
             case .failure(let error): add([Self.unreached(place, error, name)])
             case .success(let answer) where answer.peer == trust.me: add([.ok(name, "\(place) is this node itself")])
-            // A peer may be known by another address than its seed's.
+            // A peer may also have been probed as a seed, under another address.
             case .success(let answer) where !met.insert(answer.peer).inserted && name == "peer": break
             case .success(let answer):
                 let role = carriers.contains(place) ? ", a carrier" : ""
@@ -68,17 +70,17 @@ extension Doctor {
         }
     }
 
-    /// Other nodes as this one knew them when it ran last, or knows them while it runs.
+    /// The other nodes in this node's saved view of the mesh, from its current or last run.
     private var knownPeers: [(address: HostAndPort, site: String)] {
-        let path = configuration.stateDirectory + "/" + MeshMemoryKeeper.fileName
-        let nodes = (try? MeshMemory.look(at: path, now: Int64(mesh_realtime_ns() / 1_000_000_000))) ?? []
+        let path = configuration.stateDirectory + "/" + MeshMemoryWriter.fileName
+        let nodes = (try? KnownPeerStore.look(at: path, now: Int64(mesh_realtime_ns() / 1_000_000_000))) ?? []
         return nodes.filter {
             $0.state != "dead" && $0.state != "left" && ($0.site, $0.node) != (configuration.site, configuration.node)
         }
         .compactMap { node in HostAndPort(node.address).map { ($0, node.site) } }
     }
 
-    /// Tries them all at once: one that does not answer takes its time.
+    /// Probes all addresses concurrently, because an unresponsive one takes the full timeout.
     private func probe(
         _ places: [HostAndPort], _ worker: Worker, _ links: MeshLinks
     ) -> [Result<MeshProbe.Answer, TransportError>] {
@@ -109,16 +111,17 @@ extension Doctor {
     static func version(_ software: String, of peer: NodeID) -> Finding {
         if software == Version.text { return .ok("version", "\(peer) runs \(software), as this is") }
         return .warn(
-            "version", "\(peer) runs \(software), this is \(Version.text)", "that works; upgrade the older one when it suits"
+            "version", "\(peer) runs \(software), this is \(Version.text)",
+            "they are compatible; upgrade the older one when convenient"
         )
     }
 
-    /// Listens on the mesh port in the node's place; nil where that cannot be done.
+    /// Listens on the mesh port in place of the node. Returns nil if that is not possible.
     private func listenInstead(_ worker: Worker, _ trust: MeshTrust) -> ListeningSocket? {
         guard configuration.listen.mesh.port > 0, let address = try? configuration.listen.mesh.socketAddress,
             let socket = try? ListeningSocket.bind(address, count: 1)
         else { return nil }
-        let service = HTTPService(handler: Stopgap(), securedBy: trust.serverTLS)
+        let service = HTTPService(handler: DialBackResponder(), securedBy: trust.serverTLS)
         Blocking.run { await worker.serve(socket, service) }
         return socket
     }
@@ -126,10 +129,13 @@ extension Doctor {
     static func skew(_ answer: MeshProbe.Answer) -> [Finding] {
         let ahead = answer.aheadSeconds
         let what = "\(answer.peer)'s is \(short(ahead.magnitude)) s \(ahead < 0 ? "behind" : "ahead of") this one"
-        if ahead.magnitude > tooManySeconds {
-            return [.fail("clock", what, "set the wrong one right: what either signs is refused as too early or too late")]
+        if ahead.magnitude > Finding.skewFailureSeconds {
+            return [
+                .fail(
+                    "clock", what, "correct the wrong clock: signatures of either node are refused as too early or too late")
+            ]
         }
-        if ahead.magnitude > fewSeconds { return [.warn("clock", what, "let both be kept right by NTP")] }
+        if ahead.magnitude > Finding.skewWarningSeconds { return [.warn("clock", what, "let both be kept right by NTP")] }
         return [.ok("clock", what)]
     }
 
@@ -151,7 +157,7 @@ extension Doctor {
         case .timedOut:
             return .fail(
                 "dial-back", "\(answer.peer) gets no answer from \(address)",
-                "inbound TCP to it is dropped: \(Reachability.advice)")
+                "inbound TCP to it is dropped: \(DialBack.advice)")
         }
     }
 
@@ -163,19 +169,69 @@ extension Doctor {
         case .unknownHost: advice = "is its name right in seeds? does this machine's DNS know it?"
         case .tls, .handshakeCut:
             advice =
-                "a certificate of another federation, a wrong clock, or a device in between that opens TLS: exempt \(seed) from it"
+                "a certificate of another federation, a wrong clock, or a device in between that inspects TLS: exempt \(seed) from it"
         default: advice = "does a node listen there? is the address in seeds right?"
         }
         return .fail(name, "\(seed) is not reached: \(error.message)", advice)
     }
 }
 
-/// Answers in the node's place while a peer tries to reach it: the handshake is all that counts.
-private struct Stopgap: HTTPHandler {
+/// Stands in for the node while a peer dials back. Only the handshake matters.
+private struct DialBackResponder: HTTPHandler {
     func handle(_ exchange: HTTPExchange) async {
         exchange.closesAfter = true
         await exchange.respond(status: 503, contentType: "text/plain", body: "this node is not started yet\n")
     }
 
     func refused(_ error: TransportError, from address: SocketAddress?) {}
+}
+
+/// One probe of a peer's mesh port: its identity, its clock, and whether it can reach this node.
+struct MeshProbe: Sendable {
+    struct Answer: Sendable {
+        var peer: NodeID
+        var roundTripSeconds: Double
+        /// How far the peer's clock is ahead of this machine's.
+        var aheadSeconds: Double
+        /// The dial-back result, or nil if the peer did not dial back.
+        var dialledBack: (result: DialBack.Result, address: String)?
+        /// The HTTP status of the peer's response.
+        var status: Int
+        /// The peer's software version, if reported.
+        var software: String?
+    }
+
+    let upstream: Upstream
+    /// Where this node listens, for a peer that does not know it yet.
+    let port: Int
+
+    /// The probe's timeout. The peer itself may wait for `DialBack.Limits.timeout`.
+    private static let timeoutNanoseconds: UInt64 = 15_000_000_000
+
+    func run(_ pool: ConnectionPool) async throws(TransportError) -> Answer {
+        var peer: NodeID?
+        let began = mesh_monotonic_ns()
+        var sent = began
+        let answer = try await pool.request(
+            upstream, method: "POST", target: MeshPort.dialBackPath.description,
+            fields: [("Content-Type", "application/json")], body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
+            deadline: began &+ Self.timeoutNanoseconds
+        ) { (stream) throws(TransportError) in
+            peer = stream.peerIdentity as? NodeID
+            sent = mesh_monotonic_ns()
+        }
+        let now = mesh_monotonic_ns()
+        guard let peer else { throw TransportError(.tls, "the server did not prove a node identity") }
+        var found = Answer(
+            peer: peer, roundTripSeconds: Double(sent - began) / 1e9, aheadSeconds: 0, dialledBack: nil,
+            status: answer.status)
+        if let said = try? JSONDecoder().decode(MeshPort.DialBackResponse.self, from: Data(answer.body)) {
+            found.dialledBack = (said.result, said.dialled)
+            found.software = said.software
+            // The peer reads its clock as it responds, so only the return trip adds error.
+            let ours = Double(mesh_realtime_ns() - (mesh_monotonic_ns() - now)) / 1e9
+            found.aheadSeconds = Double(said.at) / 1000 - ours
+        }
+        return found
+    }
 }

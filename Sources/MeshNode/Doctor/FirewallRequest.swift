@@ -1,16 +1,18 @@
+import Client
+import Configuration
 import Globus
 import Transport
 
-/// What to ask of a site's network team, made from a node's configuration: connections outwards and inwards, and what must not be opened
-/// by a device that inspects TLS.
+/// A request to a site's network team, generated from a node's configuration: outbound and inbound connections, and exemptions from TLS
+/// inspection.
 struct FirewallRequest: Encodable {
     struct Row: Encodable, Equatable {
-        /// From where.
+        /// The source of the connection.
         var source: String
-        /// To where: a host name or an address.
+        /// The destination: a host name or an address.
         var host: String
         var port: Int
-        /// What is spoken: `TCP, TLS 1.3 with certificates on both sides`.
+        /// The protocols, such as `TCP, TLS 1.3 with certificates on both sides`.
         var network: String
         var purpose: String
     }
@@ -18,11 +20,11 @@ struct FirewallRequest: Encodable {
     var node: String
     var outbound: [Row] = []
     var inbound: [Row] = []
-    /// `host:port` of what must pass TLS inspection untouched.
+    /// The `host:port` pairs to exempt from TLS inspection.
     var exempt: [String] = []
 
     private static let meshNetwork = "TCP, TLS 1.3, certificates on both sides"
-    /// What connections outwards go through; nil: nothing.
+    /// The proxy for outbound connections, if any.
     private let proxy: HTTPProxy?
 
     private enum CodingKeys: CodingKey {
@@ -40,14 +42,14 @@ struct FirewallRequest: Encodable {
                 Row(
                     source: "this node", host: proxy.address.host, port: Int(proxy.address.port),
                     network: "TCP, HTTP CONNECT",
-                    purpose: "the proxy, which must let the connections marked so pass"))
+                    purpose: "the proxy, which must allow the connections marked as using it"))
         }
         node = "\(configuration.site)/\(configuration.node) of \(configuration.federation)"
         addMesh(configuration)
         addAPI(configuration)
         addGlobus(configuration)
         addBackends(configuration)
-        addWatchers(configuration)
+        addTelemetry(configuration)
         outbound.append(
             Row(source: "this node", host: "the site's NTP servers", port: 123, network: "UDP, NTP", purpose: "the clock"))
     }
@@ -58,7 +60,7 @@ struct FirewallRequest: Encodable {
         for seed in configuration.seeds where !carriers.contains(seed) {
             addPeer(seed, "the federation's mesh: other nodes too, as they join")
         }
-        // Its carriers bring what comes to it.
+        // A node with relays needs no inbound mesh connections.
         guard configuration.outbound == nil else { return }
         let own = configuration.advertise.mesh.flatMap { WebAddress($0) }
         let (host, port) = (own?.host ?? configuration.listen.mesh.address, own?.port ?? configuration.listen.mesh.port)
@@ -103,7 +105,7 @@ struct FirewallRequest: Encodable {
 
     private mutating func addGlobus(_ configuration: NodeConfiguration) {
         func add(_ url: String, _ purpose: String, _ proxy: String?) {
-            guard let address = WebAddress(url), !Self.isHere(address.host) else { return }
+            guard let address = WebAddress(url), !Self.isLocalHost(address.host) else { return }
             let way = proxy.map { ", by the proxy \($0)" } ?? way(to: address.host)
             let row = Row(
                 source: "this node", host: address.host, port: address.port, network: "TCP, TLS 1.2 or later, HTTP\(way)",
@@ -132,7 +134,7 @@ struct FirewallRequest: Encodable {
             case .first(let gateway): url = gateway.url
             case .simulated, .globusCompute: continue
             }
-            guard let address = WebAddress(url), !Self.isHere(address.host) else { continue }
+            guard let address = WebAddress(url), !Self.isLocalHost(address.host) else { continue }
             let row = Row(
                 source: "this node", host: address.host, port: address.port,
                 network: address.scheme == "https" ? "TCP, TLS 1.2 or later, HTTP" : "TCP, HTTP",
@@ -141,27 +143,27 @@ struct FirewallRequest: Encodable {
         }
     }
 
-    /// Where the audit log and traces go.
-    private mutating func addWatchers(_ configuration: NodeConfiguration) {
-        if let syslog = configuration.audit.syslog, !Self.isHere(syslog.host) {
+    /// Adds the destinations of the audit log and traces.
+    private mutating func addTelemetry(_ configuration: NodeConfiguration) {
+        if let syslog = configuration.audit.syslog, !Self.isLocalHost(syslog.host) {
             outbound.append(
                 Row(
                     source: "this node", host: syslog.host, port: syslog.port, network: "TCP, TLS 1.2 or later, syslog",
                     purpose: "the audit log"))
         }
-        if let address = configuration.tracing.flatMap({ WebAddress($0.url) }), !Self.isHere(address.host) {
+        if let address = configuration.tracing.flatMap({ WebAddress($0.url) }), !Self.isLocalHost(address.host) {
             let network = (address.scheme == "https" ? "TCP, TLS 1.2 or later, HTTP" : "TCP, HTTP") + way(to: address.host)
             outbound.append(
                 Row(source: "this node", host: address.host, port: address.port, network: network, purpose: "traces"))
         }
     }
 
-    /// On this machine: no firewall in between.
-    private static func isHere(_ host: String) -> Bool {
+    /// Whether the host is this machine, so that no firewall is involved.
+    private static func isLocalHost(_ host: String) -> Bool {
         host == "localhost" || ListenAddress(address: host, port: 0).isLoopback
     }
 
-    /// For people, to be sent on as it is.
+    /// The request as text, ready to forward.
     func text(columns: Int?) -> String {
         func table(_ rows: [Row]) -> String {
             var table = Table(["FROM", "TO", "PORT", "PROTOCOL", "PURPOSE"])

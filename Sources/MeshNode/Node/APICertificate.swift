@@ -1,8 +1,12 @@
 import Base
+import Configuration
+import Federation
+import Host
+import NodeCore
 import Transport
 
-/// The API port's certificate, read again when its files change: an ACME client renews it, or, where it is the node's own, the
-/// federation does. Connections that exist go on under the one before.
+/// Reloads the API port's certificate when its files change, after renewal by an ACME client or, for the node's own certificate, by the
+/// federation. Existing connections keep the previous one.
 actor APICertificate {
     nonisolated let loop: Loop
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
@@ -15,7 +19,7 @@ actor APICertificate {
 
     private static let tickNanoseconds: UInt64 = 10_000_000_000
 
-    /// - Parameter source: holds the context that was made of the files.
+    /// - Parameter source: holds the TLS context built from the files.
     init(_ files: CertificateConfiguration, _ source: TLSSource, loop: Loop, log: Logger) {
         self.files = files
         self.source = source
@@ -24,12 +28,12 @@ actor APICertificate {
         stamps = FileStamp.of(files)
     }
 
-    /// Begins to watch; returns at once.
+    /// Starts watching the files in the background.
     nonisolated func start() { Task(executorPreference: loop) { await self.run() } }
 
-    /// Shows what is in other files from now on, and watches those.
+    /// Switches to the certificate in other files, and watches those.
     ///
-    /// - Parameter context: made of them.
+    /// - Parameter context: the TLS context built from them.
     nonisolated func use(_ files: CertificateConfiguration, _ context: TLSContext) {
         source.replace(with: context)
         let stamps = FileStamp.of(files)
@@ -51,8 +55,8 @@ actor APICertificate {
                 stamps = found
                 log.info("the API port shows the certificate that is now in \(files.certificateFile)")
             } catch {
-                // One of the two may be there before the other.
-                log.warnSeldom("api certificate", "the API's new certificate is not used yet: \(error.message)")
+                // The certificate and the key may not be replaced at the same moment.
+                log.warnThrottled("api certificate", "the API's new certificate is not used yet: \(error.message)")
             }
         }
     }

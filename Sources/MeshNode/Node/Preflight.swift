@@ -1,11 +1,18 @@
 import API
-import Globus
+import Backends
+import Configuration
+import Federation
+import Host
+import NodeCore
 import Routing
 import Storage
+import Transport
+import Usage
 
 /// Opens the files of a configuration as `meshnode serve` does, for `meshnode check`.
 enum Preflight {
-    /// What `serve` would refuse, or take a model out for. Secrets in variables are left out: the service has its own environment.
+    /// Returns the problems that would make `serve` fail or disable a model. Secrets in environment variables are not checked, because the
+    /// service has its own environment.
     static func problems(of configuration: NodeConfiguration) -> [String] {
         let log = Logger(level: .error, json: false, source: "check")
         var found: [String] = []
@@ -16,13 +23,13 @@ enum Preflight {
             if file != nil { open(field) { try SecretSource(file: file, environment: nil).read() } }
         }
         if configuration.fips == .required { open("fips") { try FIPSRequirement.enforce() } }
-        open("trust") { try Node.trust(configuration, log) }
+        open("trust") { try MeshTrust.open(configuration, log) }
         open("trust.issuer") {
             try configuration.trust.issuer.map {
                 try RegistrationAuthority($0, federation: configuration.federation, log: log)
             }
         }
-        open("tls") { try Node.apiTLS(configuration) }
+        open("tls") { try Ports.apiTLS(configuration) }
         open("proxy") { try configuration.proxy?.httpProxy() }
         open("audit.syslog") { try configuration.audit.syslog.map(SyslogSender.context) }
         open("tracing") { try TraceHeaders(file: configuration.tracing?.headersFile) }
@@ -48,7 +55,7 @@ enum Preflight {
             case .simulated, .globusCompute: continue
             }
             if let key { open(field) { try TokenFile(path: key).readNow() } }
-            if let authorities { open(field) { try Backends.context(caFile: authorities) } }
+            if let authorities { open(field) { try TLSContext.client(caFile: authorities) } }
         }
         return found
     }

@@ -1,15 +1,18 @@
+import Configuration
+import Glibc
+import Host
 import Transport
 
-/// Where a node listens: at sockets that were handed to it or, where there is none for a purpose, at the address configured.
+/// A node's listening sockets: inherited through socket activation or, where none was passed, bound to the configured address.
 struct ListeningSockets: Sendable {
     let api: [ListeningSocket]
     let mesh: [ListeningSocket]
     let admin: [ListeningSocket]
-    /// Whoever made the API's sockets keeps them, and what connects to them, while no node runs.
+    /// Whether the API sockets were inherited. Their creator then keeps them open, and queues connections, while no node is running.
     let areInherited: Bool
 
-    /// - Parameter count: of the loops.
-    /// - Throws: one line naming the socket that cannot be used.
+    /// - Parameter count: the number of event loops.
+    /// - Throws: a one-line error that names the unusable socket.
     init(_ configuration: NodeConfiguration, count: Int) throws(CommandFailure) {
         let activation = try SocketActivation()
         areInherited = activation.descriptors["api"] != nil
@@ -31,7 +34,7 @@ struct ListeningSockets: Sendable {
         try check(configuration)
     }
 
-    /// The rules of `listen` hold for sockets that others made, too.
+    /// Applies the rules for `listen` to inherited sockets as well.
     private func check(_ configuration: NodeConfiguration) throws(CommandFailure) {
         let isProtected = configuration.tls != nil || !configuration.trustedProxies.isEmpty
         for socket in api + admin where !isProtected && !socket.address.isLoopback {
@@ -50,6 +53,50 @@ struct ListeningSockets: Sendable {
                 message:
                     "the socket at \(socket.address) was handed over, which is no address to call; say in `advertise.\(name)` "
                     + "where others reach it")
+        }
+    }
+}
+
+/// Listening sockets inherited through systemd's socket activation (sd_listen_fds(3)). They outlive this process.
+struct SocketActivation: Equatable {
+    /// The valid socket names, in the order in which they are assigned to unnamed sockets.
+    static let names = ["api", "mesh", "admin"]
+    private static let firstDescriptor: Int32 = 3
+    private static let maximumSockets = 64
+
+    /// Descriptors by name.
+    private(set) var descriptors: [String: [Int32]] = [:]
+
+    /// - Parameters:
+    ///   - variable: looks up an environment variable.
+    ///   - process: this process's id. Sockets meant for another process are ignored.
+    /// - Throws: a failure with exit code 2 if a socket would not be served, because its clients would wait forever.
+    init(
+        _ variable: (String) -> String? = { name in getenv(name).map { String(cString: $0) } }, process: Int32 = getpid()
+    ) throws(CommandFailure) {
+        guard variable("LISTEN_PID") == "\(process)", let count = variable("LISTEN_FDS").flatMap({ Int($0) }), count > 0
+        else {
+            return
+        }
+        guard count <= Self.maximumSockets else {
+            throw CommandFailure(
+                exitCode: 2, message: "\(count) sockets were handed over; allowed: at most \(Self.maximumSockets)")
+        }
+        let given = (variable("LISTEN_FDNAMES") ?? "").split(separator: ":", omittingEmptySubsequences: false).map(
+            String.init)
+        let areNamed = given.contains { Self.names.contains($0) }
+        for index in 0..<count {
+            let name =
+                areNamed ? (index < given.count ? given[index] : "") : (index < Self.names.count ? Self.names[index] : "")
+            guard Self.names.contains(name) else {
+                throw CommandFailure(
+                    exitCode: 2,
+                    message: areNamed
+                        ? "a socket with the name “\(name)” was handed over; allowed in FileDescriptorName=: api, mesh, admin"
+                        : "\(count) sockets without names were handed over; allowed: one for the API, one for the mesh, one for "
+                            + "operators, or more with FileDescriptorName=")
+            }
+            descriptors[name, default: []].append(Self.firstDescriptor + Int32(index))
         }
     }
 }

@@ -1,15 +1,18 @@
+import CLinux
+import Client
 import Glibc
-import Storage
+import Host
+import NodeCore
 
 /// The service that the Debian and RPM packages install.
 enum PackagedService {
-    static let directory = "/etc/meshnode"
+    static let directory = JoinFolder.packagedDirectory
     static let user = "meshnode"
     static let startCommand = "systemctl enable --now meshnode"
 
     static var isInstalled: Bool { owner(of: directory) != nil }
 
-    /// The service's user and group, if a directory is theirs.
+    /// The service's user and group ids, if that user owns the directory.
     private static func owner(of path: String) -> (user: uid_t, group: gid_t)? {
         var status = stat()
         guard stat(path, &status) == 0, status.st_uid != 0, status.st_uid == getpwnam(user)?.pointee.pw_uid else {
@@ -28,7 +31,8 @@ enum PackagedService {
         )
     }
 
-    /// Gives the service's user what root has just written into that user's folder. No link is followed: the user could have made it.
+    /// Transfers ownership of the files that root just wrote to the service's user. Symbolic links are not followed, because that user could have
+    /// created them.
     static func handOver(_ folder: JoinFolder) throws(CommandFailure) {
         guard geteuid() == 0, let (user, group) = owner(of: folder.path) else { return }
         let own = [
@@ -44,16 +48,5 @@ enum PackagedService {
                 )
             }
         }
-    }
-}
-
-extension JoinFolder {
-    /// Nodes that were set up on this machine and that the caller runs: the package's, and those in or below the working directory.
-    static var nearby: [JoinFolder] {
-        let own = (["."] + DirectoryNames.all(in: ".").sorted().prefix(1000)).map(JoinFolder.init).filter { folder in
-            var status = stat()
-            return stat(folder.configurationFile, &status) == 0 && status.st_uid == geteuid()
-        }
-        return ([JoinFolder(PackagedService.directory)] + own).filter { access($0.operatorTokenFile, R_OK) == 0 }
     }
 }

@@ -1,26 +1,32 @@
 import API
 import Base
+import CLinux
+import Client
+import Configuration
+import FoundationEssentials
 import Glibc
+import Gossip
+import Host
 import Storage
 import Trust
 
-/// Copies what makes a node, while it runs: each database as it was at one moment, everything else whole.
+/// Backs up a running node: a consistent snapshot of each database, and a full copy of every other file.
 struct Backup {
     /// The node's state directory.
     let directory: String
-    /// Files beside the state directory, absolute: the configuration and what it names.
+    /// Absolute paths of other files to include: the configuration and the files that it refers to.
     let files: [String]
     let node: BackupManifest.Node?
 
-    /// Of a file that is no database: the largest that a node reads.
+    /// Maximum size of a file other than a database. A node reads none larger.
     static let fileBytes = 64 << 20
-    /// The node may change which files there are while they are copied: then it is done again.
+    /// Maximum number of attempts. The copy is repeated if the node changes the set of files meanwhile.
     private static let attempts = 5
 
-    /// Writes the backup beside `target` and then gives it its name: it is there whole or not at all.
+    /// Writes the backup next to `target` and renames it, so that it appears atomically.
     ///
-    /// - Parameter time: of the state, where that is a copy itself.
-    /// - Throws: exit 1; a target that is there already is not touched.
+    /// - Parameter time: the time of the state, if that is itself a copy.
+    /// - Throws: a failure with exit code 1. An existing target is left untouched.
     func write(to target: String, at time: String = Timestamp.now) throws(CommandFailure) -> BackupManifest {
         var status = stat()
         guard lstat(target, &status) != 0 else {
@@ -29,7 +35,7 @@ struct Backup {
         let beside = "\(target).\(Digest.hex(Random.bytes(6))).tmp"
         do throws(CommandFailure) {
             let manifest = try make(beside, at: time)
-            guard rename(beside, target) == 0 else { throw Self.failure("make", target) }
+            guard rename(beside, target) == 0 else { throw CommandFailure.system("make", target) }
             return manifest
         } catch {
             removeTree(beside)
@@ -38,7 +44,7 @@ struct Backup {
     }
 
     private func make(_ folder: String, at time: String) throws(CommandFailure) -> BackupManifest {
-        guard mkdir(folder, 0o700) == 0 else { throw Self.failure("make", folder) }
+        guard mkdir(folder, 0o700) == 0 else { throw CommandFailure.system("make", folder) }
         var paths = try copyState(to: folder)
         for file in Set(files).sorted() where !isOfState(file) {
             let path = BackupManifest.files + Self.plain(file)
@@ -56,7 +62,7 @@ struct Backup {
             && StateDirectory.keeps(String(file.dropFirst(directory.count + 1)))
     }
 
-    /// An absolute path without empty parts, `.` and `..`.
+    /// Normalizes an absolute path, removing empty components, `.` and `..`.
     private static func plain(_ path: String) -> String {
         var parts: [Substring] = []
         for part in path.split(separator: "/") where part != "." {
@@ -70,7 +76,7 @@ struct Backup {
         let copies = folder + "/" + BackupManifest.state
         for attempt in 1...Self.attempts {
             removeTree(copies)
-            guard mkdir(copies, 0o700) == 0 else { throw Self.failure("make", copies) }
+            guard mkdir(copies, 0o700) == 0 else { throw CommandFailure.system("make", copies) }
             let names = stateNames
             guard names.contains(where: StateDirectory.isDatabase) else {
                 throw CommandFailure(exitCode: 1, message: "\(directory) holds no node's state")
@@ -84,7 +90,7 @@ struct Backup {
                     }
                 }
             } catch {
-                // A file that has another name by now is found the next time.
+                // A file that was renamed meanwhile is found in the next attempt.
                 if stateNames == names || attempt == Self.attempts { throw error }
                 continue
             }
@@ -103,7 +109,7 @@ struct Backup {
         } catch { throw CommandFailure(exitCode: 1, message: "\(path) cannot be copied: \(error.message)") }
     }
 
-    /// Copies a file that is no database, and makes the folders that it is in.
+    /// Copies a file other than a database, creating its parent directories.
     private static func copy(_ path: String, to copy: String) throws(CommandFailure) {
         do throws(TrustError) {
             let bytes = try PublicFile.read(path, maximumBytes: fileBytes)
@@ -120,14 +126,84 @@ struct Backup {
 
     private static func described(_ path: String, in folder: String) throws(CommandFailure) -> BackupManifest.File {
         var status = stat()
-        guard stat("\(folder)/\(path)", &status) == 0 else { throw failure("read", "\(folder)/\(path)") }
+        guard stat("\(folder)/\(path)", &status) == 0 else { throw CommandFailure.system("read", "\(folder)/\(path)") }
         do throws(TrustError) {
             let digest = try Digest.sha256(file: "\(folder)/\(path)")
             return BackupManifest.File(path: path, bytes: Int(status.st_size), sha256: digest.hex)
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
     }
 
-    static func failure(_ verb: String, _ path: String) -> CommandFailure {
-        CommandFailure(exitCode: 1, message: "cannot \(verb) \(path): \(String(cString: strerror(errno)))")
+}
+
+/// The contents of a backup, stored in `manifest.json` at its root.
+struct BackupManifest: Codable, Equatable {
+    struct File: Codable, Equatable {
+        /// The path inside the backup: `state/NAME`, or `files/` followed by the original path.
+        var path: String
+        var bytes: Int
+        var sha256: String
+    }
+
+    /// The node's identity. Absent if the backup was made without its configuration.
+    struct Node: Codable, Equatable {
+        var federation: String
+        var site: String
+        var node: String
+    }
+
+    static let fileName = "manifest.json"
+    static let currentFormat = 1
+    static let state = "state/"
+    static let files = "files"
+    private static let bytesAllowed = 16 << 20
+    private static let filesAllowed = 100_000
+
+    var format = BackupManifest.currentFormat
+    /// The version of meshnode that made the backup.
+    var meshnode = Version.text
+    /// RFC 3339 in UTC.
+    var at: String
+    var node: Node?
+    var files: [File] = []
+
+    /// The names of the state files.
+    var stateNames: [String] {
+        files.filter { $0.path.hasPrefix(Self.state) }.map { String($0.path.dropFirst(Self.state.count)) }
+    }
+
+    /// Reads a backup's manifest and verifies each file against it.
+    ///
+    /// - Throws: a failure with exit code 1 that says what is wrong with the backup.
+    static func checked(_ backup: String) throws(CommandFailure) -> BackupManifest {
+        func bad(_ why: String) -> CommandFailure {
+            CommandFailure(exitCode: 1, message: "\(backup) is not a backup that can be restored: \(why)")
+        }
+        let bytes: [UInt8]
+        do throws(TrustError) {
+            bytes = try PublicFile.read("\(backup)/\(fileName)", maximumBytes: bytesAllowed)
+        } catch { throw bad(error.message) }
+        struct Head: Decodable { var format: Int }
+        let data = Data(bytes)
+        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > currentFormat {
+            throw bad("a later version of meshnode made it; restore it with that one")
+        }
+        guard let manifest = try? JSONDecoder().decode(BackupManifest.self, from: data),
+            manifest.files.count <= filesAllowed, manifest.files.allSatisfy({ isSafe($0.path) })
+        else { throw bad("its \(fileName) is damaged") }
+        for file in manifest.files {
+            let digest: SHA256Digest
+            do throws(TrustError) {
+                digest = try Digest.sha256(file: "\(backup)/\(file.path)")
+            } catch { throw bad(error.message) }
+            guard digest.hex == file.sha256 else { throw bad("\(file.path) is not as it was written") }
+        }
+        return manifest
+    }
+
+    /// Whether the path stays inside the backup and, if it is under `state/`, names a state file.
+    private static func isSafe(_ path: String) -> Bool {
+        let parts = path.split(separator: "/", omittingEmptySubsequences: false)
+        guard parts.allSatisfy({ !$0.isEmpty && $0 != "." && $0 != ".." }), !path.utf8.contains(0) else { return false }
+        return path.hasPrefix(state) ? parts.count == 2 && StateDirectory.keeps(String(parts[1])) : parts.first == "files"
     }
 }

@@ -1,32 +1,36 @@
+import Configuration
 import Glibc
+import Host
+import NodeCore
+import Quotas
 import Storage
 import Trust
 
-/// Puts a backup in the place of a node's state. What was there is set aside, not deleted; what must not go back in time stays.
+/// Replaces a node's state with a backup. The previous state is moved aside, not deleted, and data that must not be rolled back is preserved.
 struct Restore {
     let backup: String
     let manifest: BackupManifest
-    /// The node's state directory, which this process holds.
+    /// The node's state directory, which this process has locked.
     let directory: String
 
-    /// What was done.
+    /// The result of a restore.
     struct Outcome {
-        /// Where the state from before is; nil: there was none.
+        /// Where the previous state was moved, or nil if there was none.
         var aside: String?
-        /// What went back in time although it should not, for people.
+        /// Messages about data that was rolled back although it should have been preserved.
         var lost: [String] = []
     }
 
     func run() throws(CommandFailure) -> Outcome {
         for name in manifest.stateNames where StateDirectory.isDatabase(name) { try Self.check("\(backup)/state/\(name)") }
         var outcome = Outcome()
-        let keepsAudit = auditGoesOn(&outcome)
+        let keepsAudit = auditLogExtendsBackup(&outcome)
         let stays = { (name: String) in keepsAudit && name.hasPrefix("audit") }
         let new = try StateSwap.prepare(in: directory)
         defer { removeTree(new) }
         for name in manifest.stateNames where !stays(name) {
             try Self.copy("\(backup)/state/\(name)", to: "\(new)/\(name)")
-            if let why = LastingRows.keep(name, from: "\(directory)/\(name)", in: "\(new)/\(name)") {
+            if let why = PreservedRows.keep(name, from: "\(directory)/\(name)", in: "\(new)/\(name)") {
                 outcome.lost.append("what was revoked or blocked since then, by \(name), is undone: \(why)")
             }
         }
@@ -38,21 +42,21 @@ struct Restore {
         return outcome
     }
 
-    // MARK: What must not go back in time
+    // MARK: Data that must not be rolled back
 
-    /// Whether the audit log that is there has all that the backup's has. It only grows, and other nodes have witnessed it.
-    private func auditGoesOn(_ outcome: inout Outcome) -> Bool {
+    /// Whether the current audit log contains all of the backup's. The log is append-only, and other nodes have witnessed it.
+    private func auditLogExtendsBackup(_ outcome: inout Outcome) -> Bool {
         guard let kept = try? AuditVerification.check(directory: "\(backup)/state") else { return true }
         guard let present = try? AuditVerification.check(directory: directory, witnessed: [kept.head]) else { return false }
         if present.fault == nil { return true }
-        // A node that was set up anew has begun another one.
+        // A freshly set up node has started a different log.
         outcome.lost.append(
             "the audit log that was there does not go on from the backup's, which ends with entry \(kept.head.sequence); it is set aside"
         )
         return false
     }
 
-    /// Others would take a node of an earlier generation for an impostor's, or for gone.
+    /// Keeps the higher generation. Other nodes would treat an earlier one as an impostor, or as gone.
     private func raiseGeneration(in new: String) throws(CommandFailure) {
         guard let generation = [new, directory].compactMap({ GenerationStore.stored(in: $0) }).max() else { return }
         do throws(TrustError) {
@@ -60,8 +64,8 @@ struct Restore {
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
     }
 
-    /// What the federation's operator has said, revocations among it, is what either side knows. Each statement is signed, and the node
-    /// leaves out what another has overtaken.
+    /// Merges both sides' statements from the federation's operator, including revocations. Each statement is signed, and the node ignores
+    /// superseded ones.
     private func joinStatements(in new: String) throws(CommandFailure) {
         var lines: [ArraySlice<UInt8>] = []
         do throws(TrustError) {
@@ -76,7 +80,7 @@ struct Restore {
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
     }
 
-    /// What was used of today's limits since the backup stays used.
+    /// Preserves the quota used today since the backup.
     private func keepQuotas(in new: String) throws(CommandFailure) {
         guard QuotaFile.memory(in: directory) != nil else { return }
         try Self.copy("\(directory)/\(QuotaFile.name)", to: "\(new)/\(QuotaFile.name)")
@@ -103,8 +107,8 @@ struct Restore {
 }
 
 extension Restore {
-    /// Goes back to a database as it was before a later version of the program changed it.
-    static func goBack(to earlier: EarlierCopy) throws(CommandFailure) -> Outcome {
+    /// Reverts a database to its copy from before an upgrade.
+    static func goBack(to earlier: MigrationBackup) throws(CommandFailure) -> Outcome {
         let directory = ConfigurationFile.directory(of: earlier.original)
         let name = String(earlier.original.dropFirst(directory.count + 1))
         let hold = try StateDirectory.claim(directory)
@@ -114,11 +118,123 @@ extension Restore {
         defer { removeTree(new) }
         try copy(earlier.path, to: "\(new)/\(name)")
         var outcome = Outcome()
-        if let why = LastingRows.keep(name, from: earlier.original, in: "\(new)/\(name)") {
+        if let why = PreservedRows.keep(name, from: earlier.original, in: "\(new)/\(name)") {
             outcome.lost.append("what was revoked or blocked since then, by \(name), is undone: \(why)")
         }
-        let old = StateDirectory.files(among: [name] + StateDirectory.databaseSides.map { name + $0 })
+        let old = StateDirectory.files(among: [name] + StateDirectory.auxiliaryFileSuffixes.map { name + $0 })
         outcome.aside = try StateSwap(directory: directory).swap(old, for: new)
         return outcome
     }
+}
+
+/// SQL that preserves the rows that restoring an older database must not undo. The restored database is `main`; the one that it replaces is
+/// `present`.
+///
+/// Only rows that exist in `present` are carried over, never their absence, because a freshly set up node has an empty database.
+enum PreservedRows {
+    /// The statements by file name. A database without such rows needs no entry; it is backed up and restored like any other.
+    private static let statements: [String: [String]] = [
+        // This table was added in schema version 2 (`KeyDatabase`), but an older database must keep revocations too.
+        "keys.db": [
+            "CREATE TABLE IF NOT EXISTS main.revoked (id TEXT PRIMARY KEY, expires_at INTEGER NOT NULL) STRICT",
+            "INSERT OR IGNORE INTO main.revoked SELECT id, expires_at FROM present.revoked",
+            "DELETE FROM main.keys WHERE id IN (SELECT id FROM main.revoked)",
+        ],
+        "blocks.db": [
+            """
+            INSERT OR REPLACE INTO main.blocks (id, kind, subject, reason, set_by, at, until)
+            SELECT id, kind, subject, reason, set_by, at, until FROM present.blocks
+            """
+        ],
+        // A used invitation must not become valid again.
+        "federation.db": [
+            """
+            INSERT OR REPLACE INTO main.invites
+              (digest, site, nodes, domains, addsNodes, expiresAt, createdAt, createdBy, admission)
+            SELECT digest, site, nodes, domains, addsNodes, expiresAt, createdAt, createdBy, admission FROM present.invites
+            """,
+            """
+            INSERT OR REPLACE INTO main.uses (digest, key, node, certificates, expiresAt, usedAt, address)
+            SELECT digest, key, node, certificates, expiresAt, usedAt, address FROM present.uses
+            """,
+            "INSERT OR REPLACE INTO main.members (site, node, key, since) SELECT site, node, key, since FROM present.members",
+            "INSERT OR REPLACE INTO main.names (name, site) SELECT name, site FROM present.names",
+        ],
+        "usage.db": accounts,
+    ]
+
+    /// Copies the preserved rows from the current database into the restored one.
+    ///
+    /// - Returns: an error message, or nil on success or if there is nothing to copy.
+    static func keep(_ name: String, from present: String, in restored: String) -> String? {
+        guard let statements = statements[name], StateDirectory.isFile(present) else { return nil }
+        do throws(StorageError) {
+            try DatabaseFile.amend(restored, from: present, statements)
+            return nil
+        } catch { return error.message }
+    }
+}
+
+/// Preserves the usage recorded since the backup was made.
+extension PreservedRows {
+    /// If the current accounts continue those of the backup, they replace them entirely, because the backup's rows may already be in their
+    /// totals. Otherwise they were started afresh and are added.
+    static let accounts =
+        [
+            """
+            CREATE TEMP TABLE continued AS
+            SELECT 1 FROM present.spans JOIN main.spans USING(id, startedAt) LIMIT 1
+            """
+        ]
+        + tables.map { "DELETE FROM main.\($0.name) WHERE EXISTS (SELECT 1 FROM continued)" }
+        + tables.map { table in
+            "INSERT INTO main.\(table.name)(\(table.columns)) SELECT \(table.columns) FROM present.\(table.name) WHERE true "
+                + "ORDER BY \(table.order) ON CONFLICT\(table.conflict)"
+        }
+        + ["DROP TABLE continued"]
+
+    private static let tables = [
+        (
+            name: "accounts",
+            columns: """
+            requestId, entry, server, scope, at, user, subject, institution, key, project, model, variant, route, isDirect, isContinuation, \
+            requests, failures, inputTokens, outputTokens, cachedTokens, isEstimated, firstTokenMilliseconds, milliseconds, outcome, status, \
+            state
+            """, order: "id", conflict: " DO NOTHING"
+        ),
+        (
+            name: "totals",
+            columns: """
+            day, scope, user, subject, institution, key, project, model, entry, server, \
+            requests, failures, inputTokens, outputTokens, cachedTokens, milliseconds
+            """, order: "day",
+            conflict: """
+            (day, scope, user, subject, institution, key, project, model, entry, server) DO \
+            UPDATE SET requests = requests + excluded.requests, failures = failures + excluded.failures, \
+            inputTokens = inputTokens + excluded.inputTokens, outputTokens = outputTokens + excluded.outputTokens, \
+            cachedTokens = cachedTokens + excluded.cachedTokens, milliseconds = milliseconds + excluded.milliseconds
+            """
+        ),
+        (
+            name: "jobs", columns: "id, model, elapsedSeconds, seenAt", order: "seenAt",
+            conflict: """
+            (id, model) DO UPDATE SET \
+            elapsedSeconds = max(elapsedSeconds, excluded.elapsedSeconds), seenAt = excluded.seenAt
+            """
+        ),
+        (
+            name: "nodeTimes", columns: "day, model, seconds", order: "day",
+            conflict: "(day, model) DO UPDATE SET seconds = seconds + excluded.seconds"
+        ),
+        (name: "spans", columns: "startedAt, aliveAt, isEnded", order: "id", conflict: " DO NOTHING"),
+        (
+            name: "disputes",
+            columns: "foundAt, reason, requestId, entry, server, at, model, ourInput, ourOutput, theirInput, theirOutput",
+            order: "id", conflict: " DO NOTHING"
+        ),
+        (
+            name: "statements", columns: "peer, at, requests, inputTokens, outputTokens, cachedTokens, jws", order: "id",
+            conflict: " DO NOTHING"
+        ),
+    ]
 }

@@ -1,7 +1,8 @@
 import FoundationEssentials
+import Host
 import Trust
 
-/// What `up` tells the Globus emulation that it starts: a client a site, an endpoint a model behind Globus.
+/// The configuration of the Globus emulation that `up` starts: one client per site, and one endpoint per model behind Globus.
 struct EmulatedGlobus {
     /// One site's client.
     struct Client {
@@ -11,14 +12,14 @@ struct EmulatedGlobus {
     }
 
     let clients: [Client]
-    /// What functions of FIRST's kind prove themselves by, at every site.
+    /// The secret with which FIRST-style functions authenticate, at every site.
     let internalSecret = Random.token()
     private let endpoints: [EndpointFile]
     private let functions: [FunctionFile]
 
-    /// nil where no model of the topology is behind an emulated endpoint.
+    /// Returns nil if no model of the topology is behind an emulated endpoint.
     ///
-    /// - Throws: a function's file that cannot be read.
+    /// - Throws: if a function's source file cannot be read.
     init?(_ topology: Topology) throws(CommandFailure) {
         var functions: [FunctionFile] = []
         var clients: [Client] = []
@@ -70,12 +71,12 @@ struct EmulatedGlobus {
         identifier("endpoint", federation, site, model)
     }
 
-    /// The id of the function of FIRST's kind of one model at one site.
+    /// The id of the FIRST-style function of one model at one site.
     static func function(_ federation: String, _ site: String, _ model: String) -> String {
         identifier("function", federation, site, model)
     }
 
-    /// The same of the function that runs its batches.
+    /// The id of the batch function of one model at one site.
     static func batchFunction(_ federation: String, _ site: String, _ model: String) -> String {
         identifier("batch function", federation, site, model)
     }
@@ -90,7 +91,7 @@ struct EmulatedGlobus {
         return parts.map { String($0) }.joined(separator: "-")
     }
 
-    /// Writes the emulation's configuration; for its owner alone, since secrets are in it.
+    /// Writes the emulation's configuration, readable only by its owner because it contains secrets.
     func write(_ path: String) throws(CommandFailure) {
         let file = File(
             clients: clients.map { ClientFile(id: $0.id, secret: $0.secret, kind: "confidential") }, users: [],

@@ -1,11 +1,16 @@
 import API
+import Backends
 import Base
 import CLinux
-import Gossip
+import Configuration
 import Glibc
+import Gossip
+import Host
+import NodeCore
+import Transport
 import Trust
 
-/// What `up` writes before it starts anything: a federation's authority, and for each node a folder with certificate, key and
+/// The files that `up` writes before it starts anything: the federation's authority, and for each node a directory with its certificate, key and
 /// configuration.
 struct FederationFiles {
     struct PlannedNode {
@@ -18,7 +23,7 @@ struct FederationFiles {
         var meshAddress: HostAndPort { HostAndPort(host: "127.0.0.1", port: meshPort) }
     }
 
-    /// The tokens of one `up`, good at every node.
+    /// The tokens of one `up` run, valid at every node.
     struct Tokens {
         let user: String
         let viewer: String
@@ -32,7 +37,7 @@ struct FederationFiles {
         }
     }
 
-    /// Days that the certificates of an `up` last: it is started anew more often than that.
+    /// Lifetime of the node certificates of an `up` run, in seconds. It is restarted more often than that.
     private static let certificateSeconds = 7 * 86_400
     private static let authorityDays = 365
 
@@ -40,7 +45,7 @@ struct FederationFiles {
     let directory: String
     let tokens: Tokens
     let nodes: [PlannedNode]
-    /// What the Globus emulation is told; nil where no model needs it.
+    /// The configuration of the Globus emulation, or nil if no model needs it.
     let globus: EmulatedGlobus?
     var authorityFile: String { directory + "/ca.pem" }
 
@@ -69,7 +74,7 @@ struct FederationFiles {
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
     }
 
-    /// The authority of an earlier `up` in the same folder serves again, if it is of this federation.
+    /// Reuses the authority of an earlier `up` in the same directory if it belongs to this federation, or creates one.
     private static func authority(_ federation: String, _ directory: String) throws -> FederationAuthority {
         if access(directory + "/federation.json", F_OK) == 0 {
             let found = try FederationAuthority.load(directory: directory)
@@ -80,12 +85,12 @@ struct FederationFiles {
                     "\(directory) holds the federation \(found.federation); give another --state folder for \(federation)")
         }
         let made = try FederationAuthority.create(federation: federation, directory: directory, validDays: authorityDays)
-        // Beside the root: some of what a federation of this machine is used with cannot follow a chain that is sent.
+        // Also write the root as `ca.pem`: some tools used with a local federation cannot follow a chain sent by the server.
         try made.root.write(pemFile: directory + "/ca.pem")
         return made
     }
 
-    /// The first node is the registration authority, by the federation's own files.
+    /// The first node is the registration authority, and uses the federation's own issuer files.
     private func issuer(of node: PlannedNode) -> CertificateConfiguration? {
         guard node.id == nodes.first?.id else { return nil }
         return CertificateConfiguration(
@@ -101,11 +106,11 @@ struct FederationFiles {
             addresses: ["127.0.0.1"], validSeconds: certificateSeconds)
         try key.write(pemFile: node.directory + "/node.key")
         try certificate.write(pemFile: node.directory + "/node.pem", issuers: authority.issuer.chain)
-        // Each node keeps its own, and writes it anew when the roots change.
+        // Each node has its own copy, which it rewrites when the roots change.
         try authority.root.write(pemFile: node.directory + "/ca.pem")
     }
 
-    /// A port that is free just now, where none is given.
+    /// Returns `wanted`, or a free port if that is 0.
     private static func port(_ wanted: Int) throws(CommandFailure) -> Int {
         if wanted != 0 { return wanted }
         guard let port = freePort() else {
@@ -145,32 +150,40 @@ struct FederationFiles {
                 }
                 backend = .globusCompute(globus)
             }
-            return ModelConfiguration(
-                id: model.id, aliases: model.aliases, backend: backend, description: model.description, policy: model.policy,
-                access: model.access, admission: model.admission, data: model.data, start: model.start,
-                retirement: model.retirement)
+            var made = ModelConfiguration.model(model.id, on: backend)
+            (made.aliases, made.description, made.retirement) = (model.aliases, model.description, model.retirement)
+            (made.policy, made.access, made.data) = (model.policy, model.access, model.data)
+            (made.admission, made.start) = (model.admission, model.start)
+            return made
         }
-        let configuration = NodeConfiguration(
-            federation: topology.federation, site: node.id.site, node: node.id.node,
-            listen: ListenConfiguration(
-                api: ListenAddress(address: "127.0.0.1", port: node.apiPort),
-                mesh: ListenAddress(address: "127.0.0.1", port: node.meshPort)),
-            trust: TrustConfiguration(
-                caFile: node.directory + "/ca.pem", certificateFile: node.directory + "/node.pem",
-                keyFile: node.directory + "/node.key", issuer: issuer(of: node)),
-            seeds: nodes.filter { $0.id != node.id && !isOutbound($0.id.site) }.prefix(8).map(\.meshAddress),
-            outbound: outbound(site), carrier: carries(node.id) ? CarrierConfiguration() : nil,
-            stateDirectory: node.directory, tokens: tokens.configured,
-            authentication: site.authentication ?? topology.authentication, access: site.access ?? topology.access,
-            data: site.data ?? topology.data, links: site.links, keys: site.keys ?? topology.keys,
-            projects: topology.projects, quotas: topology.quotas, clusters: topology.clusters, cors: topology.cors,
-            loops: topology.loops,
-            limits: topology.limits, routing: topology.routing,
-            timeouts: topology.timing.timeouts, health: topology.timing.health,
-            log: topology.log, tracing: topology.tracing,
-            fips: FIPS.isOn ? .required : .off, receipts: topology.receipts,
-            accounts: topology.accounts, responses: topology.responses, batches: topology.batches,
-            globusCompute: try globusCompute(of: node, globusURL), models: models)
+        var configuration = NodeConfiguration.initial
+        (configuration.federation, configuration.site, configuration.node) = (
+            topology.federation, node.id.site, node.id.node
+        )
+        configuration.listen = ListenConfiguration(
+            api: ListenAddress(address: "127.0.0.1", port: node.apiPort),
+            mesh: ListenAddress(address: "127.0.0.1", port: node.meshPort))
+        configuration.trust.caFile = node.directory + "/ca.pem"
+        configuration.trust.certificateFile = node.directory + "/node.pem"
+        configuration.trust.keyFile = node.directory + "/node.key"
+        configuration.trust.issuer = issuer(of: node)
+        configuration.seeds = nodes.filter { $0.id != node.id && !isOutbound($0.id.site) }.prefix(8).map(\.meshAddress)
+        (configuration.outbound, configuration.carrier) = (outbound(site), carries(node.id) ? .initial : nil)
+        (configuration.stateDirectory, configuration.tokens) = (node.directory, tokens.configured)
+        configuration.authentication = site.authentication ?? topology.authentication
+        (configuration.access, configuration.data) = (site.access ?? topology.access, site.data ?? topology.data)
+        (configuration.links, configuration.keys) = (site.links, site.keys ?? topology.keys)
+        (configuration.projects, configuration.quotas) = (topology.projects, topology.quotas)
+        (configuration.clusters, configuration.cors, configuration.loops) = (
+            topology.clusters, topology.cors, topology.loops
+        )
+        (configuration.limits, configuration.routing) = (topology.limits, topology.routing)
+        (configuration.timeouts, configuration.health) = (topology.timing.timeouts, topology.timing.health)
+        (configuration.log, configuration.tracing) = (topology.log, topology.tracing)
+        (configuration.receipts, configuration.accounts) = (topology.receipts, topology.accounts)
+        (configuration.responses, configuration.batches) = (topology.responses, topology.batches)
+        configuration.fips = FIPS.isOn ? .required : .off
+        (configuration.globusCompute, configuration.models) = (try globusCompute(of: node, globusURL), models)
         let path = node.directory + "/node.json5"
         do {
             try SecretFile.write(path, Array(configuration.render().utf8))
@@ -178,7 +191,7 @@ struct FederationFiles {
         return path
     }
 
-    /// A site's client of the emulation, its secret in a file of its own.
+    /// A site's client configuration for the emulation, with its secret in a separate file.
     private func globusCompute(
         of node: PlannedNode, _ globusURL: String?
     ) throws(CommandFailure) -> GlobusComputeConfiguration? {
@@ -189,16 +202,19 @@ struct FederationFiles {
             try SecretFile.write(secretFile, Array(client.secret.utf8))
             try SecretFile.write(internalFile, Array(globus.internalSecret.utf8))
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
-        // Functions that an earlier emulation knew are gone with it.
+        // Functions registered with an earlier emulation no longer exist.
         unlink(FunctionStore(stateDirectory: node.directory).path)
-        var configuration = GlobusComputeConfiguration(clientID: client.id, secretFile: secretFile)
+        var configuration = GlobusComputeConfiguration.initial
+        (configuration.clientID, configuration.secretFile) = (client.id, secretFile)
         configuration.internalSecretFile = internalFile
         configuration.direct = directPeers(of: node.id.site)
-        configuration.services = GlobusServicesConfiguration(auth: globusURL, groups: globusURL, compute: globusURL)
+        (configuration.services.auth, configuration.services.groups, configuration.services.compute) = (
+            globusURL, globusURL, globusURL
+        )
         return configuration
     }
 
-    /// The endpoints that other sites of the topology offer to one.
+    /// The endpoints that other sites of the topology offer to this site.
     private func directPeers(of site: String) -> [GlobusComputeConfiguration.DirectPeer] {
         topology.sites.filter { $0.site != site }.compactMap { other in
             let endpoints = other.models.compactMap { model -> String? in
@@ -223,4 +239,89 @@ struct FederationFiles {
             + #""tokens":{"user":"\#(jsonEscaped(tokens.user))","viewer":"\#(jsonEscaped(tokens.viewer))","operator":"\#(jsonEscaped(tokens.operate))"},"#
             + #""ca":"\#(jsonEscaped(authorityFile))"}"# + "\n"
     }
+}
+
+extension FederationFiles {
+    /// Writes each site's admission, with its domains from the topology, to every node's statement store. Statements left by an earlier `up` in
+    /// the same directory are kept, so a restart does not undo a revocation.
+    static func admit(_ topology: Topology, _ nodes: [PlannedNode], by authority: FederationAuthority) throws {
+        let now = FederationAuthority.currentSeconds()
+        let log = Logger(level: .warning, json: false, source: "up")
+        let stores = nodes.map { StatementStore(directory: $0.directory, log: log) }
+        let ledgers = stores.map { store in
+            let ledger = TrustLedger(federation: topology.federation, roots: [authority.root])
+            store.load(into: ledger, now: now)
+            return ledger
+        }
+        for site in topology.sites {
+            let admission = Admission(site: site.site, domains: site.vouches, nodes: site.nodes.count)
+            if ledgers.allSatisfy({ $0.admission(of: site.site) == admission }) { continue }
+            let previous = ledgers.flatMap(\.held).map(\.statement.serial).max() ?? 0
+            // All nodes get the same token, because signing a statement twice would yield two statements.
+            let token = try authority.issuer.sign(.admission(admission), now: now, previous: previous)
+            for ledger in ledgers { _ = try ledger.take(token, now: now) }
+        }
+        for (store, ledger) in zip(stores, ledgers) { store.save(ledger) }
+    }
+
+    func isOutbound(_ site: String) -> Bool { topology.sites.contains { $0.site == site && $0.outboundOnly } }
+
+    /// The relay configuration for a site whose nodes accept no inbound connections.
+    func outbound(_ site: Topology.Site) -> OutboundConfiguration? {
+        let carriers = topology.carriers(of: site)
+        guard !carriers.isEmpty else { return nil }
+        return OutboundConfiguration(carriers: nodes.filter { carriers.contains($0.id) }.map(\.meshAddress))
+    }
+
+    /// Whether a node is a relay for others.
+    func carries(_ id: NodeID) -> Bool { topology.sites.contains { topology.carriers(of: $0).contains(id) } }
+}
+
+/// Ports below Linux's ephemeral range (`ip_local_port_range` starts at 32768), so that a port that is free now is not taken by chance before it
+/// is bound.
+private let nonEphemeralPorts = 20_000..<32_000
+private let maximumPortAttempts = 256
+
+/// Returns a free loopback TCP port, reserved for a minute. Its user has yet to bind it, while others, including other `meshnode up` processes,
+/// are looking for ports too.
+func freePort() -> Int? {
+    for _ in 0..<maximumPortAttempts {
+        if let port = reserved(Int.random(in: nonEphemeralPorts)) { return port }
+    }
+    return reserved(0)
+}
+
+/// Returns the port if it could be bound; 0 lets the kernel choose.
+///
+/// This opens a connection to the port and closes it at once, which leaves it in TIME_WAIT for 60 s. The kernel then refuses the port to a plain
+/// bind like this one, but grants it to servers, which set SO_REUSEADDR or SO_REUSEPORT.
+private func reserved(_ port: Int) -> Int? {
+    let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+    guard listener >= 0 else { return nil }
+    defer { close(listener) }
+    var address = sockaddr_in()
+    address.sin_family = sa_family_t(AF_INET)
+    address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
+    address.sin_port = UInt16(port).bigEndian
+    var length = socklen_t(MemoryLayout<sockaddr_in>.size)
+    return withUnsafeMutablePointer(to: &address) {
+        $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { address in
+            guard bind(listener, address, length) == 0, getsockname(listener, address, &length) == 0 else { return nil }
+            leaveInTimeWait(listener, address)
+            return Int(UInt16(bigEndian: UnsafeRawPointer(address).load(as: sockaddr_in.self).sin_port))
+        }
+    }
+}
+
+/// Leaves a connection in TIME_WAIT by closing this side first. If that fails, the port is still free, just not reserved.
+private func leaveInTimeWait(_ listener: Int32, _ address: UnsafePointer<sockaddr>) {
+    var one: Int32 = 1
+    for option in [SO_REUSEADDR, SO_REUSEPORT] {
+        setsockopt(listener, SOL_SOCKET, option, &one, socklen_t(MemoryLayout<Int32>.size))
+    }
+    let client = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+    guard client >= 0 else { return }
+    defer { close(client) }
+    guard listen(listener, 1) == 0, connect(client, address, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0 else { return }
+    close(accept(listener, nil, nil))
 }

@@ -1,12 +1,15 @@
 import Base
 import CLinux
-import Gossip
+import Client
+import Configuration
+import FoundationEssentials
 import Glibc
+import Gossip
+import Host
 import Routing
 import Trust
 
-/// Runs a federation on this machine: starts the stand-ins and the nodes as its own children, sees that they are ready, and ends
-/// them all when it ends.
+/// Runs a federation on this machine: starts the emulators and nodes as child processes, waits until they are ready, and stops them all on exit.
 final class Supervisor {
     struct Options {
         var stateDirectory: String?
@@ -16,9 +19,9 @@ final class Supervisor {
 
     private enum Role {
         case node(FederationFiles.PlannedNode, configuration: String)
-        /// A stand-in.
+        /// A simulated server or the Globus emulation.
         case server(name: String, arguments: [String])
-        /// A process that the caller wants beside the nodes.
+        /// An additional process supplied by the caller.
         case companion
     }
 
@@ -32,7 +35,7 @@ final class Supervisor {
     private var children: [pid_t: (child: ChildProcess, role: Role)] = [:]
     private var isEnding = false
 
-    /// Nodes that start together: each begins with a TLS handshake with every other.
+    /// Number of nodes started at once. Each begins with a TLS handshake with every other node.
     private static let nodesPerStep = 5
     /// Seconds within which one more node must become ready.
     private static let readySeconds = 60
@@ -62,7 +65,7 @@ final class Supervisor {
         var template = Array((base + "/meshnode-XXXXXX").utf8CString)
         guard mkdtemp(&template) != nil else {
             throw CommandFailure(
-                exitCode: 1, message: "no temporary folder can be made in \(base): \(String(cString: strerror(errno)))")
+                exitCode: 1, message: "cannot create a temporary directory in \(base): \(String(cString: strerror(errno)))")
         }
         return String(decoding: template.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
@@ -73,7 +76,7 @@ final class Supervisor {
             if let globus = files.globus { globusURL = try startGlobus(globus) }
             for first in stride(from: 0, to: files.nodes.count, by: Self.nodesPerStep) {
                 for node in files.nodes[..<first].suffix(Self.nodesPerStep) { try awaitReady(node, isWhole: false) }
-                if first > 0 { say("\(first) of \(files.nodes.count) nodes run") }
+                if first > 0 { say("\(first) of \(files.nodes.count) nodes running") }
                 for node in files.nodes[first...].prefix(Self.nodesPerStep) { try startNode(node) }
             }
             for node in files.nodes { try awaitReady(node, isWhole: true) }
@@ -84,7 +87,7 @@ final class Supervisor {
         }
     }
 
-    /// Takes a process of the caller's under this supervisor's care.
+    /// Supervises a process that the caller started.
     func adopt(_ child: ChildProcess) { children[child.pid] = (child, .companion) }
 
     // MARK: Children
@@ -105,9 +108,9 @@ final class Supervisor {
         try start(.node(node, configuration: configuration))
     }
 
-    /// Starts a simulated server and waits until it listens: its URL.
+    /// Starts a simulated server, waits until it listens, and returns its URL.
     private func startServer(
-        _ model: Topology.Model, _ server: SimulatedServer, _ node: FederationFiles.PlannedNode
+        _ model: Topology.Model, _ server: SimulatedServerOptions, _ node: FederationFiles.PlannedNode
     ) throws(CommandFailure) -> String {
         let index = children.count
         let ready = node.directory + "/simulated-\(index).ready"
@@ -121,7 +124,7 @@ final class Supervisor {
         return "http://\(try startServer("simulated server of \(model.id)", arguments, ready))/v1"
     }
 
-    /// Starts the Globus emulation: its URL.
+    /// Starts the Globus emulation and returns its URL.
     private func startGlobus(_ globus: EmulatedGlobus) throws(CommandFailure) -> String {
         let file = directory + "/globus-emulation.json"
         try globus.write(file)
@@ -131,13 +134,13 @@ final class Supervisor {
         return "http://\(try startServer("Globus emulation", arguments, ready))"
     }
 
-    /// Starts a stand-in and waits until it listens: its address.
+    /// Starts an emulator, waits until it listens, and returns its address.
     private func startServer(_ name: String, _ arguments: [String], _ ready: String) throws(CommandFailure) -> String {
         let pid = try start(.server(name: name, arguments: arguments))
         for _ in 0..<1000 {
             if let text = try? SecretFile.read(ready) {
                 let address = String(decoding: text, as: UTF8.self).split(separator: "\n").first.map(String.init) ?? ""
-                // Should it have to be started again, its port must be the same.
+                // A restarted server must use the same port.
                 if let port = address.split(separator: ":").last {
                     let fixed = arguments.map { $0 == "0" ? String(port) : $0 }
                     children[pid]?.role = .server(name: name, arguments: fixed)
@@ -146,7 +149,7 @@ final class Supervisor {
             }
             try reap()
             _ = Signals.wait(milliseconds: 10)
-            guard children[pid] != nil else { throw CommandFailure(exitCode: 1, message: "the \(name) ended at once") }
+            guard children[pid] != nil else { throw CommandFailure(exitCode: 1, message: "the \(name) exited immediately") }
         }
         throw CommandFailure(exitCode: 1, message: "the \(name) did not start in time")
     }
@@ -158,7 +161,7 @@ final class Supervisor {
         case .node(let node, let configuration):
             child = try ChildProcess.start(
                 "node \(node.id)", ChildProcess.ownPath, ["serve", "--config", configuration],
-                // What the topology has nodes read keys from.
+                // The variables from which the topology's nodes read keys.
                 passing: [FIPSRequirement.variable] + ProgramEnvironment.secretVariables,
                 output: node.directory + "/node.log")
         case .server(let name, let arguments):
@@ -171,7 +174,7 @@ final class Supervisor {
         return child.pid
     }
 
-    /// Notes children that have ended; one that ends before all is ready is an error.
+    /// Reaps exited children. An exit before the mesh is ready is an error.
     private func reap(failing: Bool = true) throws(CommandFailure) {
         while true {
             var status: Int32 = 0
@@ -182,7 +185,7 @@ final class Supervisor {
             let how = signal != 0 ? "killed by signal \(signal)" : "ended with \(mesh_wait_status_exit(status))"
             if failing {
                 throw CommandFailure(
-                    exitCode: 1, message: "\(child.name) \(how) before the mesh was ready\(lastWords(role))")
+                    exitCode: 1, message: "\(child.name) \(how) before the mesh was ready\(lastLogLine(role))")
             }
             say("\(child.name) (pid \(pid)) \(how)")
             if options.restarts, case .companion = role {
@@ -194,7 +197,7 @@ final class Supervisor {
     }
 
     /// The last line that a node logged.
-    private func lastWords(_ role: Role) -> String {
+    private func lastLogLine(_ role: Role) -> String {
         guard case .node(let node, _) = role, let file = fopen(node.directory + "/node.log", "r") else { return "" }
         defer { fclose(file) }
         fseek(file, -2000, SEEK_END)
@@ -234,14 +237,14 @@ final class Supervisor {
     private func writeReadyFile() throws(CommandFailure) {
         guard let path = options.readyFile else { return }
         do {
-            // Holds tokens: for its owner alone.
+            // The file contains tokens, so only its owner may read it.
             try SecretFile.write(path, Array(files.readyText(pids: pids).utf8))
         } catch { throw CommandFailure(exitCode: 1, message: "cannot write the ready file: \(error)") }
     }
 
     // MARK: Running
 
-    /// Watches over the children until a signal comes.
+    /// Supervises the children until a termination signal arrives.
     func runUntilSignal() throws(CommandFailure) {
         while true {
             switch Signals.wait() {
@@ -251,7 +254,7 @@ final class Supervisor {
         }
     }
 
-    /// Ends all children: in order first, then by force.
+    /// Stops all children: gracefully first, then by force.
     func end() {
         isEnding = true
         for pid in children.keys { kill(pid, SIGTERM) }
@@ -274,22 +277,92 @@ final class Supervisor {
     }
 }
 
-/// Removes a folder and all in it. Of a link the link alone: root removes things in folders of the node's user.
-func removeTree(_ path: String) {
-    let descriptor = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-    guard descriptor >= 0, let folder = fdopendir(descriptor) else {
-        if descriptor >= 0 { close(descriptor) }
-        unlink(path)
-        return
-    }
-    while let entry = readdir(folder) {
-        let name = withUnsafePointer(to: &entry.pointee.d_name) {
-            $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+/// Checks whether a started federation is ready: every node reports ready, has every model of the topology in its catalog in the declared initial
+/// state, and knows the relays of outbound-only sites.
+struct ReadyCheck {
+    let files: FederationFiles
+
+    /// Timeout for one request, which is then retried: another program may hold the port, and the node may have exited because of that.
+    private static let timeoutSeconds: Double = 2
+
+    private struct Catalog: Decodable {
+        struct Model: Decodable {
+            struct Site: Decodable {
+                var site: String
+                var node: String
+                var state: String
+                var startsFor: [String]
+            }
+            var id: String
+            var sites: [Site]
         }
-        if name == "." || name == ".." { continue }
-        let inner = path + "/" + name
-        if entry.pointee.d_type == UInt8(DT_DIR) { removeTree(inner) } else { unlink(inner) }
+        var models: [Model]
     }
-    closedir(folder)
-    rmdir(path)
+
+    private struct Sites: Decodable {
+        struct Site: Decodable {
+            struct Node: Decodable {
+                var node: String
+                var via: [String]?
+            }
+            var site: String
+            var nodes: [Node]
+        }
+        var sites: [Site]
+    }
+
+    /// Returns the first unmet readiness condition at a node, or nil if it is ready.
+    ///
+    /// - Parameter isWhole: whether all nodes have been started. Until then, the node only has to report ready.
+    func missing(at node: FederationFiles.PlannedNode, isWhole: Bool) -> String? {
+        do throws(CommandFailure) {
+            let client = try NodeClient(node: node.api, token: files.tokens.viewer, timeoutSeconds: Self.timeoutSeconds)
+            let ready = try client.fetch("/readyz")
+            guard ready.status == 200 else {
+                return "node \(node.id) is not ready: \(String(decoding: ready.body, as: UTF8.self))"
+            }
+            guard isWhole else { return nil }
+            let catalog = try client.fetch("/mesh/catalog")
+            guard catalog.status == 200, let found = try? JSONDecoder().decode(Catalog.self, from: Data(catalog.body))
+            else { return "node \(node.id) returned no catalog" }
+            if let missing = missing(in: found) { return "at node \(node.id): \(missing)" }
+            return try missingCarrier(client).map { "at node \(node.id): \($0)" }
+        } catch { return "node \(node.id): \(error.message)" }
+    }
+
+    private func missingCarrier(_ client: NodeClient) throws(CommandFailure) -> String? {
+        let carried = files.topology.sites.filter(\.outboundOnly)
+        guard !carried.isEmpty else { return nil }
+        let answer = try client.fetch("/mesh/topology")
+        let found = try? JSONDecoder().decode(Sites.self, from: Data(answer.body))
+        for site in carried {
+            let told = found?.sites.first { $0.site == site.site }?.nodes ?? []
+            for node in site.nodes {
+                let via = told.first { $0.node == node.node }?.via ?? []
+                for carrier in files.topology.carriers(of: site) where !via.contains("\(carrier)") {
+                    return "\(carrier) is not relaying for \(site.site)/\(node.node) yet"
+                }
+            }
+        }
+        return nil
+    }
+
+    private func missing(in catalog: Catalog) -> String? {
+        for site in files.topology.sites {
+            for node in site.nodes {
+                for model in site.models where model.retirement?.at ?? .max > mesh_realtime_ns() / 1_000_000_000 {
+                    let entry = catalog.models.first { $0.id == model.id }?.sites.first {
+                        $0.site == site.site && $0.node == node.node
+                    }
+                    guard let entry else { return "\(model.id) of \(site.site)/\(node.node) is not in the catalog" }
+                    // The server loads this model on the first request.
+                    let isOnDemand = model.start == nil && entry.state == "stopped" && !entry.startsFor.isEmpty
+                    if entry.state != model.state.rawValue, !isOnDemand {
+                        return "\(model.id) of \(site.site)/\(node.node) is \(entry.state), expected \(model.state.rawValue)"
+                    }
+                }
+            }
+        }
+        return nil
+    }
 }

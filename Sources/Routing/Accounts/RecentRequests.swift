@@ -1,5 +1,5 @@
 import Base
-public import Gossip
+import Gossip
 
 /// How the requests for one model ended, at one site or in all.
 public struct RequestCounts: Codable, Sendable, Equatable {
@@ -32,7 +32,7 @@ public struct RequestCounts: Codable, Sendable, Equatable {
 
     public var key: Key { Key(model: model, site: site) }
 
-    /// Adds the counts of another node, which may be nonsense.
+    /// Adds the counts of another node, which are untrusted.
     public mutating func add(_ other: RequestCounts) {
         for count in [\Self.answered, \.failures, \.failedAttempts, \.users] {
             self[keyPath: count] += min(max(other[keyPath: count], 0), 1 << 40)
@@ -75,7 +75,7 @@ public final class RecentRequests: Sendable {
         }
     }
 
-    /// Pairs of model and site. Further ones are not counted until others expire.
+    /// Maximum number of model and site pairs. Further ones are not counted until others expire.
     public static let seriesLimit = 1024
     static let usersPerMinute = 256
     private static let minutes: UInt64 = 15
@@ -83,7 +83,7 @@ public final class RecentRequests: Sendable {
 
     init() {}
 
-    /// Counts the answered requests among `records` that came to `entry`.
+    /// Counts the answered requests among `records` whose entry node is `entry`.
     public func take(_ records: [RequestRecord], at entry: NodeID, now: UInt64) {
         var run: (model: String, server: NodeID?, count: Int) = ("", nil, 0)
         func flush() { if run.count > 0 { answered(run.model, at: run.server?.siteName, count: run.count, now: now) } }

@@ -26,7 +26,7 @@ public final class RequestJournal: Sendable {
     /// Serializes deliveries. Readers get records in order, and `drain` returns only after a running delivery has ended.
     private let delivery = Locked(())
     /// Whether a delivery is scheduled.
-    private let isAwaited = Atomic<Bool>(false)
+    private let isScheduled = Atomic<Bool>(false)
 
     public init() {}
 
@@ -36,13 +36,13 @@ public final class RequestJournal: Sendable {
     /// Adds the record of a request that ran on `worker`. Never blocks.
     func put(_ record: consuming RequestRecord, from worker: WorkerContext) {
         let ring = worker.attachment(WorkerRing.self) { WorkerRing(newRing()) }.ring
-        if ring.hasRoom { ring.put(record) } else { putAside(record) }
+        if ring.hasRoom { ring.put(record) } else { putInOverflow(record) }
         wake()
     }
 
     /// Adds a record from any thread. Never waits for a reader.
     public func put(_ record: RequestRecord) {
-        putAside(record)
+        putInOverflow(record)
         wake()
     }
 
@@ -52,7 +52,7 @@ public final class RequestJournal: Sendable {
         return ring
     }
 
-    private func putAside(_ record: RequestRecord) {
+    private func putInOverflow(_ record: RequestRecord) {
         state.withLock { state in
             guard state.others.count < Self.overflowLimit else {
                 state.lost += 1
@@ -63,8 +63,8 @@ public final class RequestJournal: Sendable {
     }
 
     private func wake() {
-        guard !isAwaited.load(ordering: .sequentiallyConsistent),
-            !isAwaited.exchange(true, ordering: .sequentiallyConsistent)
+        guard !isScheduled.load(ordering: .sequentiallyConsistent),
+            !isScheduled.exchange(true, ordering: .sequentiallyConsistent)
         else { return }
         Task { await run() }
     }
@@ -73,14 +73,14 @@ public final class RequestJournal: Sendable {
         repeat {
             try? await Task.sleep(for: .milliseconds(Self.gatherMilliseconds))
             drain()
-        } while !endsWait()
+        } while !stopIfEmpty()
     }
 
     /// Whether there is nothing left to deliver. The next record then schedules a new delivery.
-    private func endsWait() -> Bool {
-        isAwaited.store(false, ordering: .sequentiallyConsistent)
+    private func stopIfEmpty() -> Bool {
+        isScheduled.store(false, ordering: .sequentiallyConsistent)
         let isEmpty = state.withLock { state in state.others.isEmpty && state.rings.allSatisfy(\.isEmpty) }
-        return isEmpty || isAwaited.exchange(true, ordering: .sequentiallyConsistent)
+        return isEmpty || isScheduled.exchange(true, ordering: .sequentiallyConsistent)
     }
 
     /// Delivers all records now, so that a reader knows every request that has ended.
@@ -100,5 +100,60 @@ public final class RequestJournal: Sendable {
     private final class WorkerRing {
         let ring: RecordRing
         init(_ ring: RecordRing) { self.ring = ring }
+    }
+}
+
+/// A lock-free ring buffer with one producer and one consumer: an event loop adds finished requests, the journal removes them.
+///
+/// `@unchecked Sendable`: the slots from `taken` to `put` belong to the consumer, all others to the producer. Each side publishes its progress with
+/// an atomic store.
+package final class RecordRing: @unchecked Sendable {
+    private let slots: UnsafeMutablePointer<RequestRecord>
+    private let capacity: Int
+    /// Total number of records added and removed.
+    private let put = Atomic<Int>(0)
+    private let taken = Atomic<Int>(0)
+
+    /// - Parameter capacity: a power of two.
+    package init(capacity: Int = 1024) {
+        precondition(capacity > 0 && capacity & (capacity - 1) == 0, "the capacity is a power of two")
+        self.capacity = capacity
+        slots = .allocate(capacity: capacity)
+    }
+
+    deinit {
+        for place in taken.load(ordering: .relaxed)..<put.load(ordering: .relaxed) {
+            (slots + place % capacity).deinitialize(count: 1)
+        }
+        slots.deallocate()
+    }
+
+    var isEmpty: Bool { put.load(ordering: .sequentiallyConsistent) == taken.load(ordering: .relaxed) }
+
+    /// Whether `put` would succeed. Only the event loop that owns the ring may ask.
+    var hasRoom: Bool { put.load(ordering: .relaxed) - taken.load(ordering: .acquiring) < capacity }
+
+    /// Adds a record. Only the event loop that owns the ring may call this.
+    ///
+    /// - Returns: false if the ring is full.
+    @discardableResult
+    package func put(_ record: consuming RequestRecord) -> Bool {
+        guard hasRoom else { return false }
+        let place = put.load(ordering: .relaxed)
+        (slots + place & (capacity - 1)).initialize(to: record)
+        put.store(place + 1, ordering: .sequentiallyConsistent)
+        return true
+    }
+
+    /// Moves all records to the end of `records`. Only one thread at a time may call this.
+    package func take(into records: inout [RequestRecord]) {
+        let end = put.load(ordering: .acquiring)
+        var place = taken.load(ordering: .relaxed)
+        records.reserveCapacity(records.count + end - place)
+        while place < end {
+            records.append((slots + place & (capacity - 1)).move())
+            place += 1
+        }
+        taken.store(end, ordering: .releasing)
     }
 }

@@ -2,47 +2,47 @@ import CLinux
 import Gossip
 import Transport
 
-/// What one node gave of an answer.
+/// The part of a response that one node produced.
 struct AnswerPart {
     let server: NodeID
     let tokens: TokenCount
-    /// Monotonic nanoseconds of its first piece.
+    /// Arrival time of the first chunk, in monotonic nanoseconds.
     let firstAt: UInt64
     let isDirect: Bool
-    /// It went on with another one's text.
+    /// Whether this part continues another node's text.
     let isContinuation: Bool
-    /// Set where this node was the one.
+    /// Set if this node produced the part.
     var run: RequestRun?
 }
 
 extension Router {
-    /// Whether anybody writes down what requests took.
-    public var keepsAccounts: Bool { journal != nil }
+    /// Whether request usage is recorded.
+    public var recordsUsage: Bool { journal != nil }
 
-    /// Writes down what no request of this router's was.
+    /// Records a request that did not pass through this router.
     public func take(_ record: RequestRecord) { journal?.put(record) }
 
-    /// Those of a request, as its client has them: what its server is asked may be in other words.
+    /// The parameters as the client sent them. The request to the server may be translated.
     func parameters(of request: InferenceRequest) -> ParameterText? {
         guard signsRecords, journal != nil, !request.route.isForm else { return nil }
-        return request.worker.attachment(KnownParameters.self) { KnownParameters() }
+        return request.worker.attachment(ParameterCache.self) { ParameterCache() }
             .text(of: request.bodyBytes, prompt: request.promptRange)
     }
 
-    /// A request has run here: what is known of that goes with the last part of its answer, if it gave any.
+    /// Attaches the details of a local run to the last part of the response, if there is one.
     @inline(never)
-    func noteRun(of request: InferenceRequest, by model: LocalModel) {
+    func recordRun(of request: InferenceRequest, by model: LocalModel) {
         guard signsRecords, journal != nil, request.inFlight.notes.hasAnswer else { return }
         let told = request.inFlight.notes.told
-        request.inFlight.ranHere(
+        request.inFlight.attachRun(
             RequestRun(
                 variant: model.served, endpointSite: request.endpointSite, parameters: request.parameters,
                 inputTokens: told.inputTokens, outputTokens: told.outputTokens, finish: told.finish))
     }
 
-    /// A node has given an answer, or some of it.
+    /// Records that a node produced all or part of the response.
     @inline(never)
-    func tookPart(in request: InferenceRequest, _ attempt: Attempt) {
+    func recordPart(in request: InferenceRequest, _ attempt: Attempt) {
         guard request.inFlight.notes.hasAnswer else { return }
         switch attempt {
         case .answered, .interrupted, .broken, .clientGone: break
@@ -56,24 +56,24 @@ extension Router {
                 isDirect: request.endpointSite != nil, isContinuation: request.isContinuation))
     }
 
-    /// As the server told; what it did not is reckoned from what came.
-    private func tokens(of request: InferenceRequest, _ notes: AnswerNotes, from server: NodeID) -> TokenCount {
+    /// The token counts that the server reported. Missing ones are estimated from the response.
+    private func tokens(of request: InferenceRequest, _ notes: ResponseTap, from server: NodeID) -> TokenCount {
         var told = notes.told
         if server.siteName != me.siteName {
             told = told.within(
                 promptBytes: request.wording.made?.bytes.count ?? request.body.count, answerBytes: notes.bytes)
         }
-        let writesText = request.route.writesText
-        let pieces = request.isStream ? notes.pieces : writesText ? notes.bytes / 4 : 0
-        // Streams of messages begin with counts, which know nothing yet of the answer.
-        let isCut = request.isStream && writesText && told.finish == nil
+        let generatesText = request.route.generatesText
+        let pieces = request.isStream ? notes.pieces : generatesText ? notes.bytes / 4 : 0
+        // A Messages stream starts with counts that do not include the output yet.
+        let isCut = request.isStream && generatesText && told.finish == nil
         let output = isCut ? max(told.outputTokens ?? 0, pieces) : told.outputTokens ?? pieces
         return TokenCount(
             input: told.inputTokens ?? request.needs.promptTokens, output: output, cached: told.cachedTokens ?? 0,
-            isEstimated: told.inputTokens == nil || isCut || writesText && told.outputTokens == nil)
+            isEstimated: told.inputTokens == nil || isCut || generatesText && told.outputTokens == nil)
     }
 
-    /// A request that came to this node is over.
+    /// Records a finished request for which this node is the entry node.
     func account(
         for request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?,
         _ receipt: borrowing ReceiptTrail
@@ -97,14 +97,14 @@ extension Router {
             record.firstTokenMilliseconds = milliseconds(request, parts[index].firstAt)
             guard index < parts.count - 1 else { break }
             var interrupted = record
-            (interrupted.wentOn, interrupted.outcome) = (true, .interrupted)
+            (interrupted.wasContinued, interrupted.outcome) = (true, .interrupted)
             journal.put(interrupted, from: request.worker)
             record.earlierServers.append(parts[index].isDirect ? me : parts[index].server)
         }
         journal.put(record, from: request.worker)
     }
 
-    /// A request of another node's user has run here.
+    /// Records a request that ran here for another node.
     @inline(never)
     func account(for request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
         guard let journal, let peer = request.inFlight.peer, let part = request.inFlight.parts.last else { return }
@@ -126,7 +126,7 @@ extension Router {
         journal.put(record, from: request.worker)
     }
 
-    /// Milliseconds since 1970 when a request came.
+    /// Arrival time of a request, in milliseconds since 1970.
     private func began(_ request: InferenceRequest) -> UInt64 {
         let passed = request.loop.now &- request.inFlight.startedAt
         return (mesh_realtime_ns() &- passed) / 1_000_000
@@ -137,19 +137,19 @@ extension Router {
             ?? variantText(server, routes.id) ?? ""
     }
 
-    /// As nodes were told, so that it need not be written anew for each request.
+    /// Uses the precomputed text from the routes, to avoid formatting it for each request.
     private func variantText(_ server: NodeID, _ model: String) -> String? {
         view.routes[model]?.candidates.first { $0.node == server }?.variantText
     }
 
-    /// From when a request came.
+    /// Milliseconds from the arrival of the request to `until`.
     private func milliseconds(_ request: InferenceRequest, _ until: UInt64) -> Int {
         Int((until &- min(request.inFlight.startedAt, until)) / 1_000_000)
     }
 }
 
 extension RequestRecord {
-    /// Makes it the record of one node's part of the answer.
+    /// Turns the record into that of one node's part of the response.
     fileprivate mutating func take(_ part: AnswerPart, variant: String) {
         server = part.server
         self.variant = variant
@@ -157,19 +157,19 @@ extension RequestRecord {
         isDirect = part.isDirect
         isContinuation = part.isContinuation
         run = part.run
-        // What it was given to go on with is none of the user's prompt.
+        // The input of a continuation is not the user's prompt.
         if part.isContinuation { tokens.input = 0 }
     }
 }
 
 extension Variant {
-    /// As it stands in `X-Mesh-Variant`.
+    /// The value of the `X-Mesh-Variant` header.
     var text: String { "revision=\(revision.value ?? "unknown"); dtype=\(dtype.value ?? "unknown")" }
 }
 
 extension InferenceRoute {
-    /// Its answers have tokens of their own.
-    var writesText: Bool {
+    /// Whether responses on this route contain generated tokens.
+    var generatesText: Bool {
         switch self {
         case .chat, .completions, .responses, .messages: true
         default: false

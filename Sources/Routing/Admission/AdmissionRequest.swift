@@ -1,20 +1,20 @@
-/// What comes first where not all can be served at once.
+/// Determines which requests are served first when not all can run at once.
 public enum Priority: String, Sendable, CaseIterable {
-    /// Somebody waits for the answer.
+    /// A user is waiting for the response.
     case interactive
-    /// Nobody does just now: what is done in bulk, and what asks for `service_tier: "flex"`.
+    /// No user is waiting: bulk work, and requests with `service_tier: "flex"`.
     case batch
 }
 
-/// What a gate knows of a request: what stands in its head, and nothing of its body.
+/// The request metadata that a gate uses for admission. It contains nothing of the body.
 public struct AdmissionRequest: Sendable, Equatable {
     public var priority: Priority
-    /// The site that it came to, and its user there, as keys (`key`).
+    /// The entry site and the user at that site, hashed with `key`.
     public var entry: UInt64
     public var user: UInt64
-    /// Tokens that it is expected to take, prompt and answer together.
+    /// Expected number of tokens, prompt and response together.
     public var tokens: Int
-    /// Monotonic nanoseconds after which nobody waits for its answer.
+    /// When the client stops waiting for a response, in monotonic nanoseconds.
     public var deadline: UInt64
 
     public init(
@@ -27,10 +27,27 @@ public struct AdmissionRequest: Sendable, Equatable {
         self.deadline = deadline
     }
 
-    /// A name as a key. The hash is seeded anew in each process, so that nobody can choose a name that shares another's turn.
+    /// Hashes a name. The seed differs in each process, so a user cannot choose a name that shares another user's turn.
     public static func key(_ name: String) -> UInt64 {
         var hasher = Hasher()
         hasher.combine(name)
         return UInt64(bitPattern: Int64(hasher.finalize()))
     }
+}
+
+extension InferenceRequest {
+    /// The request as a gate sees it.
+    ///
+    /// - Parameter entry: the entry site.
+    func admission(at entry: String) -> AdmissionRequest {
+        AdmissionRequest(
+            priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
+            tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)
+    }
+}
+
+extension RoutingFailure {
+    static let clientGone = RoutingFailure(.clientGone, status: 499, "the client went away")
+    /// The client's own deadline passed.
+    static let deadline = RoutingFailure(.deadline, status: 504, "the deadline passed before a site could answer")
 }

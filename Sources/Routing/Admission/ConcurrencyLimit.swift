@@ -1,47 +1,49 @@
-/// How many requests a backend serves well at once, found from how long it takes to the first token: more are let in step by step as
-/// long as that is about what it is at best, and fewer at once when it is not (additive increase, multiplicative decrease).
+import Base
+
+/// An adaptive concurrency limit for a backend, driven by the time to first token. The limit rises while that time stays near its baseline and
+/// drops when it does not (additive increase, multiplicative decrease).
 ///
-/// Samples are taken together by windows, of each the median counts: single prompts that are long, or cached, say little. The best is the
-/// least median of the last minutes; now and then the limit is lowered for a moment to see what it is with fewer.
+/// Samples are grouped into windows and only the median counts, because single long or cached prompts say little. The baseline is the lowest
+/// median of the last minutes. A periodic probe lowers the limit briefly to measure it under less load.
 struct ConcurrencyLimit: Sendable {
     struct Settings: Sendable, Equatable {
-        /// Few, so that the first samples show what it is at best.
+        /// The initial limit. It is low, so that the first samples establish the baseline.
         var first = 4
-        /// Never above.
+        /// Upper bound of the limit.
         var most = 256
-        /// A median is bad when it is as many times the best, and worse by as many seconds.
+        /// A median signals overload if it exceeds the baseline both by this factor and by `slackSeconds`.
         var tolerance = 3.0
         var slackSeconds = 0.1
-        /// What is left of the limit then.
+        /// Factor applied to the limit on overload.
         var decrease = 0.8
-        /// Tokens of a prompt that take as long to read as all else before the first token, about.
+        /// Approximate prompt length whose processing takes as long as all other work before the first token.
         var promptTokens = 2048.0
         var windowNanoseconds: UInt64 = 500_000_000
-        /// How long the best is remembered, and after what time without a look it is looked for.
+        /// How long the baseline is remembered, and the time without a probe after which one starts.
         var memoryNanoseconds: UInt64 = 600_000_000_000
-        var lookNanoseconds: UInt64 = 300_000_000_000
+        var probeNanoseconds: UInt64 = 300_000_000_000
         init() {}
     }
 
     private static let memorySlots: UInt64 = 20
-    private static let mostSamples = 32
+    private static let maxSamples = 32
 
     let settings: Settings
-    /// Never above; at least 1.
+    /// Upper bound of the limit, at least 1.
     private var most: Int
     private var value: Double
     private var samples: [Double] = []
     private var windowBegan: UInt64 = 0
     private var wasUsed = false
-    /// It grows by doubling until it has once been too high.
+    /// The limit doubles until its first decrease.
     private var hasDecreased = false
-    /// What began before was measured under another limit.
+    /// When the limit last changed. Requests that began earlier ran under another limit and are ignored.
     private var changed: UInt64 = 0
-    private var best = [Double](repeating: .infinity, count: Int(memorySlots))
+    private var baselines = [Double](repeating: .infinity, count: Int(memorySlots))
     private var bestSlot: UInt64 = 0
-    private var looked: UInt64 = 0
-    /// What the limit was before it was lowered for a look.
-    private var before: Double?
+    private var lastProbe: UInt64 = 0
+    /// The limit to restore after the current probe.
+    private var limitBeforeProbe: Double?
 
     init(settings: Settings = Settings()) {
         self.settings = settings
@@ -51,31 +53,32 @@ struct ConcurrencyLimit: Sendable {
 
     var limit: Int { max(1, Int(value)) }
 
-    /// The backend tells, or its operator, how many it has room for.
+    /// Sets the upper bound to the capacity that the backend or its operator reports.
     mutating func bound(by most: Int) {
         self.most = max(most, 1)
         value = min(value, Double(self.most))
-        before = before.map { min($0, Double(self.most)) }
+        limitBeforeProbe = limitBeforeProbe.map { min($0, Double(self.most)) }
     }
 
-    /// A request had its first token.
+    /// Records the first token of a request.
     ///
     /// - Parameters:
-    ///   - began: monotonic nanoseconds when it was sent to the backend.
-    ///   - running: requests there now, this one among them.
+    ///   - began: when it was sent to the backend, in monotonic nanoseconds.
+    ///   - running: requests on the backend now, including this one.
     mutating func sample(began: UInt64, now: UInt64, promptTokens: Int, running: Int) {
         guard now > began, began >= changed else { return }
         if samples.isEmpty {
             windowBegan = now
             wasUsed = false
         }
-        if looked == 0 { looked = now }
+        if lastProbe == 0 { lastProbe = now }
         if running * 4 >= limit * 3 { wasUsed = true }
         let seconds = Double(now - began) * 1e-9
-        if samples.count < Self.mostSamples {
+        if samples.count < Self.maxSamples {
             samples.append(seconds / (1 + Double(max(promptTokens, 0)) / settings.promptTokens))
         }
-        guard samples.count >= min(max(limit / 2, 4), 16), Self.passed(windowBegan, now) >= settings.windowNanoseconds else {
+        guard samples.count >= min(max(limit / 2, 4), 16), Self.elapsed(windowBegan, now) >= settings.windowNanoseconds
+        else {
             return
         }
         samples.sort()
@@ -86,30 +89,30 @@ struct ConcurrencyLimit: Sendable {
 
     private mutating func close(_ median: Double, _ now: UInt64) {
         remember(median, now)
-        if let before {
-            // The look is over.
-            self.before = nil
-            return set(before, now)
+        if let limitBeforeProbe {
+            // The probe has finished.
+            self.limitBeforeProbe = nil
+            return set(limitBeforeProbe, now)
         }
-        let least = best.min() ?? median
+        let least = baselines.min() ?? median
         if median > least * settings.tolerance, median > least + settings.slackSeconds {
             hasDecreased = true
             return set(value * settings.decrease, now)
         }
         guard wasUsed else {
-            // With room to spare this was a look.
-            looked = now
+            // A window with spare capacity counts as a probe.
+            lastProbe = now
             return
         }
-        if Self.passed(looked, now) >= settings.lookNanoseconds, value >= 2 {
-            looked = now
-            before = value
+        if Self.elapsed(lastProbe, now) >= settings.probeNanoseconds, value >= 2 {
+            lastProbe = now
+            limitBeforeProbe = value
             return set(value / 2, now)
         }
         value = min(hasDecreased ? value + 1 : value * 2, Double(most))
     }
 
-    private static func passed(_ since: UInt64, _ now: UInt64) -> UInt64 { now > since ? now - since : 0 }
+    private static func elapsed(_ since: UInt64, _ now: UInt64) -> UInt64 { now > since ? now - since : 0 }
 
     private mutating func set(_ wanted: Double, _ now: UInt64) {
         value = min(max(wanted, 1), Double(most))
@@ -120,9 +123,78 @@ struct ConcurrencyLimit: Sendable {
         let slot = now / (settings.memoryNanoseconds / Self.memorySlots)
         if slot > bestSlot {
             let forgotten = min(slot - bestSlot, Self.memorySlots)
-            for back in 0..<forgotten { best[Int((slot - back) % Self.memorySlots)] = .infinity }
+            for back in 0..<forgotten { baselines[Int((slot - back) % Self.memorySlots)] = .infinity }
             bestSlot = slot
         }
-        best[Int(slot % Self.memorySlots)] = min(best[Int(slot % Self.memorySlots)], median)
+        baselines[Int(slot % Self.memorySlots)] = min(baselines[Int(slot % Self.memorySlots)], median)
     }
+}
+
+/// Estimates how fast slots become free while all are taken, to predict queue times and retry delays.
+struct ServiceRate: Sendable {
+    /// Length of the averaging window, in rounds of all slots. Requests that start together end together, so less than a round says little.
+    private static let rounds = 4
+    private static let minSamples = 8
+    /// Number of samples that suffices for an estimate, even if there are more slots.
+    private static let sufficientSamples = 32
+    /// Moving average of how long a request holds a slot.
+    private var slotSeconds = 0.0
+    private var samples = 0
+    /// When a slot was last released or the gate became full. Nil while slots are free.
+    private var since: UInt64?
+
+    /// Records that all slots are now taken.
+    mutating func becameFull(now: UInt64) { if since == nil { since = now } }
+
+    /// Records a change in the number of slots.
+    mutating func capacityChanged(isFull: Bool, now: UInt64) { since = isFull ? since ?? now : nil }
+
+    /// Records that a request released its slot.
+    ///
+    /// - Parameter isFull: whether another request took the slot immediately.
+    mutating func left(slots: Int, isFull: Bool, now: UInt64) {
+        if let since {
+            let seconds = Double(now > since ? now - since : 0) * 1e-9 * Double(max(slots, 1))
+            samples = min(samples + 1, max(Self.rounds * slots, Self.minSamples))
+            slotSeconds += (seconds - slotSeconds) / Double(samples)
+        }
+        since = isFull ? now : nil
+    }
+
+    /// Seconds until `count` slots become free, or nil if there are too few samples.
+    func seconds(for count: Int, slots: Int, now: UInt64) -> Double? {
+        guard samples >= min(slots, Self.sufficientSamples), slotSeconds > 0 else { return nil }
+        // Running requests have held their slots at least since the last release. This detects a server that has slowed down.
+        let silence = since.map { now > $0 ? Double(now - $0) * 1e-9 : 0 } ?? 0
+        return max(slotSeconds, silence) / Double(max(slots, 1)) * Double(count)
+    }
+}
+
+/// Moving averages of the time to first token and the generation speed of one local model.
+final class GenerationSpeed: Sendable {
+    /// Minimum length of a sample. Shorter responses reflect the server's buffering rather than its speed.
+    static let fewestTokens = 8
+    /// Weight of the newest sample.
+    private static let weight = 0.1
+
+    private let measured = Locked<(tokensPerSecond: Double?, firstTokenSeconds: Double?)>((nil, nil))
+
+    init() {}
+
+    /// Nil until the first measurement.
+    var tokensPerSecond: Double? { measured.withLock { $0.tokensPerSecond } }
+    /// Measured from when a request gets its slot. Nil until the first measurement.
+    var firstTokenSeconds: Double? { measured.withLock { $0.firstTokenSeconds } }
+
+    func addFirstToken(seconds: Double) {
+        measured.withLock { $0.firstTokenSeconds = Self.mean($0.firstTokenSeconds, seconds) }
+    }
+
+    func add(tokens: Int, seconds: Double) {
+        guard tokens >= Self.fewestTokens, seconds > 0 else { return }
+        let speed = min(Double(tokens) / seconds, 1e6)
+        measured.withLock { $0.tokensPerSecond = Self.mean($0.tokensPerSecond, speed) }
+    }
+
+    private static func mean(_ before: Double?, _ new: Double) -> Double { before.map { $0 + (new - $0) * weight } ?? new }
 }

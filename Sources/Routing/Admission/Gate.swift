@@ -1,18 +1,18 @@
 import Base
 import CLinux
-public import Transport
+import Transport
 
-/// The slots of one model's backend and the queue before them, node-wide: the one place that decides whether a request runs here
-/// now. It refuses before queueing where the caller would rather go elsewhere, where the line is full, and where waiting is in vain.
+/// Node-wide admission control for one model's backend: its slots and the queue in front of them. This is the only place that decides whether a
+/// request runs here now. It rejects without queueing if the caller prefers another node, the queue is full, or the request would time out.
 public final class Gate: Sendable {
     public enum Refusal: String, Error, Sendable, CaseIterable {
-        /// No slot is free, and the caller would not wait.
+        /// No slot is free, and the caller does not want to wait.
         case full
-        /// The queue holds its limit already.
+        /// The queue is at its limit.
         case queueFull
-        /// The line is longer than its deadline, or than anyone may wait.
+        /// The expected wait exceeds the request's deadline or the queue timeout.
         case late
-        /// Its model is being stopped.
+        /// The model is being stopped.
         case closed
         /// No slot came free in time.
         case timedOut
@@ -20,47 +20,49 @@ public final class Gate: Sendable {
     }
 
     struct State {
-        /// As configured, or as the server tells.
+        /// The concurrency limit as configured or reported by the server.
         var cap: Int
         var limit: ConcurrencyLimit?
         var running = 0
-        /// Nobody is let in.
+        /// Whether all requests are rejected.
         var isClosed = false
-        /// People in line, and since when one of them has been at any time; monotonic nanoseconds.
+        /// Number of queued interactive requests, and since when there has been at least one, in monotonic nanoseconds.
         var people = 0
-        var peopleSince: UInt64 = 0
-        /// Running lines of batches that would give their slots back, and those that are about to.
+        var interactiveQueuedSince: UInt64 = 0
+        /// Running batch requests that can be preempted, and those that are about to yield their slots.
         var yieldable = 0
         var yielding = 0
-        /// When somebody came last who waits for the answer; monotonic nanoseconds, 0: nobody did.
+        /// Arrival time of the last interactive request in monotonic nanoseconds, or 0 if there was none.
         var interactiveAt: UInt64 = 0
-        var queue: FairQueue<Parking>
+        var queue: FairQueue<OneShotWaiter>
         var rate = ServiceRate()
         var statistics = AdmissionStatistics()
 
-        /// How many may run at once.
+        /// The effective concurrency limit.
         var slots: Int { min(cap, limit?.limit ?? cap) }
         var hasRoom: Bool { running < slots && !isClosed }
 
-        /// Whether there is room for one of a batch that comes again by itself: while people use the model, it leaves them some.
+        /// Whether there is room for a batch request that retries by itself. Some slots are reserved while the model is in interactive use.
         func hasRoomForBatch(now: UInt64) -> Bool {
-            guard interactiveAt != 0, now &- interactiveAt < Gate.usedNanoseconds, slots > 1 else { return hasRoom }
-            return hasRoom && running < slots - max(1, slots / Gate.shareLeft)
+            guard interactiveAt != 0, now &- interactiveAt < Gate.interactiveUseNanoseconds, slots > 1 else {
+                return hasRoom
+            }
+            return hasRoom && running < slots - max(1, slots / Gate.reservedSlotDivisor)
         }
     }
 
     public let settings: Settings
     let state: Locked<State>
-    /// How fast the model writes.
-    let speed = AnswerSpeed()
-    /// What the choice reads; kept in step with the state.
+    /// The model's measured speed.
+    let speed = GenerationSpeed()
+    /// The load that route selection reads. Updated with every change of state.
     public let load: LiveLoad
 
-    /// - Parameter slots: requests that may run at once; nil: nobody has told yet.
+    /// - Parameter slots: the concurrency limit, or nil if it is not known yet.
     public init(slots: Int?, settings: Settings = Settings(), load: LiveLoad = LiveLoad()) {
         self.settings = settings
         self.load = load
-        var queue = FairQueue<Parking>.Settings()
+        var queue = FairQueue<OneShotWaiter>.Settings()
         queue.capacity = settings.queueLimit
         queue.batchShare = settings.batchShare
         var limit: ConcurrencyLimit?
@@ -75,32 +77,32 @@ public final class Gate: Sendable {
         state.withLock { report($0) }
     }
 
-    /// The number of requests that may run at once; raising it lets waiting ones in.
+    /// Sets the concurrency limit. Raising it admits queued requests.
     public func resize(slots: Int) {
         precondition(slots > 0, "a gate has at least one slot")
         change { state in
             state.cap = slots
-            // Whoever counts them knows better than what can be measured.
+            // A reported limit is more reliable than a measured one.
             if settings.feedback == .whereUnknown { state.limit = nil } else { state.limit?.bound(by: slots) }
         }
     }
 
-    /// A request on the backend had its first token.
+    /// Records the first token of a request on the backend.
     ///
-    /// - Parameter began: when it was sent there; monotonic nanoseconds.
+    /// - Parameter began: when the request was sent, in monotonic nanoseconds.
     func sawFirstToken(began: UInt64, promptTokens: Int, now: UInt64) {
         guard settings.feedback != .off else { return }
         change { $0.limit?.sample(began: began, now: now, promptTokens: promptTokens, running: $0.running) }
     }
 
-    /// Changes how many may run, and lets in as many as may.
+    /// Applies a change to the concurrency limit and admits queued requests up to it.
     private func change(_ body: (inout State) -> Void) {
         let now = mesh_monotonic_ns()
-        let freed: [Parking] = state.withLock { state in
+        let freed: [OneShotWaiter] = state.withLock { state in
             let before = state.slots
             body(&state)
             guard state.slots != before else { return [] }
-            var freed: [Parking] = []
+            var freed: [OneShotWaiter] = []
             while state.hasRoom, let next = state.queue.next() {
                 state.running += 1
                 freed.append(next)
@@ -112,23 +114,23 @@ public final class Gate: Sendable {
         for parking in freed where !parking.grant() { leave() }
     }
 
-    /// For how long after a request that somebody waits for the model counts as used by people.
-    static let usedNanoseconds: UInt64 = 60_000_000_000
-    /// The part of the slots that batches leave to them: one in so many, and one at least.
-    static let shareLeft = 8
+    /// How long after an interactive request the model counts as in interactive use.
+    static let interactiveUseNanoseconds: UInt64 = 60_000_000_000
+    /// One in this many slots, and at least one, is reserved for interactive requests.
+    static let reservedSlotDivisor = 8
 
-    /// Takes a slot if one is free and nobody waits. Each success is followed by one `leave`.
+    /// Takes a slot if one is free and the queue is empty. Each success must be balanced by one `leave`.
     ///
     /// - Parameters:
-    ///   - priority: one of a batch leaves some slots free while people use the model.
-    ///   - orRefuses: the caller goes elsewhere if there is none.
-    public func tryEnter(_ priority: Priority = .interactive, orRefuses: Bool = true) -> Bool {
+    ///   - priority: a batch request leaves some slots free while the model is in interactive use.
+    ///   - rejectWhenFull: whether the caller tries another node on failure, instead of queueing.
+    public func tryEnter(_ priority: Priority = .interactive, rejectWhenFull: Bool = true) -> Bool {
         let now = mesh_monotonic_ns()
         return state.withLock { state in
             if priority == .interactive { state.interactiveAt = now }
-            guard priority == .batch && orRefuses ? state.hasRoomForBatch(now: now) : state.hasRoom, state.queue.isEmpty
+            guard priority == .batch && rejectWhenFull ? state.hasRoomForBatch(now: now) : state.hasRoom, state.queue.isEmpty
             else {
-                if orRefuses { state.statistics.refused[.full, default: 0] += 1 }
+                if rejectWhenFull { state.statistics.refused[.full, default: 0] += 1 }
                 return false
             }
             enter(&state)
@@ -143,7 +145,7 @@ public final class Gate: Sendable {
         report(state)
     }
 
-    /// Takes a slot, waiting in line for one, no longer than the request's deadline and the queue's own limit.
+    /// Takes a slot, queueing until the request's deadline or the queue timeout, whichever comes first.
     public func enter(_ request: AdmissionRequest, for client: RequestCancellation) async throws(Refusal) {
         let began = client.loop.now
         let limit = min(began &+ settings.queueNanoseconds, request.deadline)
@@ -151,7 +153,7 @@ public final class Gate: Sendable {
         case .entered: return
         case .refused(let refusal): throw refusal
         case .wait(let parking, let ticket):
-            defer { if request.priority == .interactive { personWaitsNoMore() } }
+            defer { if request.priority == .interactive { interactiveLeftQueue() } }
             switch await parking.wait(for: client, deadline: limit) {
             case .granted: entered(after: client.loop.now &- began)
             case .timedOut: throw abandon(ticket, .timedOut)
@@ -162,11 +164,11 @@ public final class Gate: Sendable {
 
     private enum Step {
         case entered
-        case wait(Parking, FairQueue<Parking>.Ticket)
+        case wait(OneShotWaiter, FairQueue<OneShotWaiter>.Ticket)
         case refused(Refusal)
     }
 
-    /// - Parameter limit: until when it may wait; monotonic nanoseconds.
+    /// - Parameter limit: the deadline for queueing, in monotonic nanoseconds.
     private func step(_ request: AdmissionRequest, _ limit: UInt64, now: UInt64) -> Step {
         state.withLock { state in
             if state.hasRoom, state.queue.isEmpty {
@@ -177,17 +179,17 @@ public final class Gate: Sendable {
                 state.statistics.refused[.closed, default: 0] += 1
                 return .refused(.closed)
             }
-            if settings.refusesLate, isLate(request, limit, state, now: now) {
+            if settings.rejectsLate, isLate(request, limit, state, now: now) {
                 state.statistics.refused[.late, default: 0] += 1
                 return .refused(.late)
             }
-            let parking = Parking()
+            let parking = OneShotWaiter()
             guard let ticket = state.queue.add(parking, request) else {
                 state.statistics.refused[.queueFull, default: 0] += 1
                 return .refused(.queueFull)
             }
             if request.priority == .interactive {
-                if state.people == 0 { state.peopleSince = now }
+                if state.people == 0 { state.interactiveQueuedSince = now }
                 state.people += 1
             }
             report(state)
@@ -195,12 +197,12 @@ public final class Gate: Sendable {
         }
     }
 
-    /// Whether its turn would come too late for it.
+    /// Whether the request is expected to time out in the queue.
     private func isLate(
         _ request: AdmissionRequest, _ limit: UInt64, _ state: borrowing State, now: UInt64
     ) -> Bool {
         guard limit > now else { return true }
-        // Lines of a batch make room for people, however long they are.
+        // Batch requests are preempted for interactive ones, so their duration does not matter.
         if request.priority == .interactive, state.yieldable > state.people { return false }
         let turn = state.queue.ahead(of: request) + 1
         guard let seconds = state.rate.seconds(for: turn, slots: state.slots, now: now) else { return false }
@@ -211,7 +213,7 @@ public final class Gate: Sendable {
         state.withLock { $0.statistics.waited.add(Double(nanoseconds) * 1e-9) }
     }
 
-    private func abandon(_ ticket: FairQueue<Parking>.Ticket, _ why: Refusal) -> Refusal {
+    private func abandon(_ ticket: FairQueue<OneShotWaiter>.Ticket, _ why: Refusal) -> Refusal {
         state.withLock {
             $0.statistics.refused[why, default: 0] += 1
             if $0.queue.remove(ticket) { report($0) }
@@ -219,55 +221,56 @@ public final class Gate: Sendable {
         return why
     }
 
-    /// Gives a slot back: to the next in line, if there is one.
+    /// Releases a slot, handing it to the next queued request if there is one.
     public func leave() {
         let now = mesh_monotonic_ns()
         while true {
-            let heir: Parking? = state.withLock { state in
+            let successor: OneShotWaiter? = state.withLock { state in
                 if state.running <= state.slots, let next = state.queue.next() {
                     state.rate.left(slots: state.slots, isFull: true, now: now)
                     report(state)
                     return next
                 }
                 state.running -= 1
-                precondition(state.running >= 0, "a slot was given back twice")
+                precondition(state.running >= 0, "a slot was released twice")
                 state.rate.left(slots: state.slots, isFull: !state.hasRoom, now: now)
                 report(state)
                 return nil
             }
-            // One that has given up meanwhile takes nothing.
-            guard let heir, !heir.grant() else { return }
+            // If that request has given up in the meantime, try the next.
+            guard let successor, !successor.grant() else { return }
         }
     }
 
-    // MARK: Making room for people
+    // MARK: Preempting batch requests
 
-    /// How long somebody waits before lines of batches make room.
-    static let patienceNanoseconds: UInt64 = 250_000_000
+    /// How long an interactive request waits before batch requests are preempted.
+    static let preemptionDelayNanoseconds: UInt64 = 250_000_000
 
-    private func personWaitsNoMore() { state.withLock { $0.people -= 1 } }
+    private func interactiveLeftQueue() { state.withLock { $0.people -= 1 } }
 
-    /// Something runs that would give its slot back; followed by one `runsNoMore`.
-    func runsYieldable() { state.withLock { $0.yieldable += 1 } }
+    /// Registers a running request that can be preempted. Must be balanced by one `endPreemptible`.
+    func beginPreemptible() { state.withLock { $0.yieldable += 1 } }
 
-    /// - Parameter hasYielded: `isToYield` was true.
-    func runsNoMore(hasYielded: Bool) {
+    /// - Parameter hasYielded: whether `claimYield` returned true.
+    func endPreemptible(hasYielded: Bool) {
         state.withLock { state in
             state.yieldable -= 1
             if hasYielded { state.yielding -= 1 }
         }
     }
 
-    /// Whether somebody has waited for long enough, for whom nobody else makes room: whoever asks is to give its slot back then.
-    func isToYield(now: UInt64) -> Bool {
+    /// Whether an interactive request has waited long enough and no other request is yielding to it. If so, the caller must release its slot.
+    func claimYield(now: UInt64) -> Bool {
         state.withLock { state in
-            guard state.people > state.yielding, now >= state.peopleSince &+ Self.patienceNanoseconds else { return false }
+            guard state.people > state.yielding, now >= state.interactiveQueuedSince &+ Self.preemptionDelayNanoseconds
+            else { return false }
             state.yielding += 1
             return true
         }
     }
 
-    /// Lets nobody in from now on; false where somebody is in or waits, who is not to be stopped.
+    /// Rejects all further requests. Returns false and stays open if a request is running or queued.
     func closeIfIdle() -> Bool {
         state.withLock { state in
             guard state.running == 0, state.queue.isEmpty else { return false }
@@ -287,4 +290,92 @@ public final class Gate: Sendable {
     public var counts: (slots: Int, running: Int, waiting: Int) {
         state.withLock { ($0.slots, $0.running, $0.queue.count) }
     }
+}
+
+extension Gate {
+    public struct Settings: Sendable {
+        /// Whether the concurrency limit adapts to the time to first token.
+        public enum Feedback: Sendable {
+            case off
+            /// Only while neither the configuration nor the server gives a limit.
+            case whereUnknown
+            case on
+        }
+
+        /// Maximum number of queued requests, and maximum time in the queue.
+        public var queueLimit = 256
+        public var queueNanoseconds: UInt64 = 30_000_000_000
+        /// Share of all tokens that batch gets while interactive requests are queued, in 0..<1.
+        public var batchShare = 0.125
+        public var feedback = Feedback.off
+        /// Concurrency limit if none is given or measured: what a small vLLM handles comfortably.
+        public var assumedSlots = 32
+        /// Upper bound of the adaptive limit if no limit is given.
+        public var mostSlots: Int {
+            get { limit.most }
+            set { limit.most = newValue }
+        }
+        var limit = ConcurrencyLimit.Settings()
+        /// Whether to reject a request that is expected to time out in the queue.
+        var rejectsLate = true
+
+        public init() {}
+    }
+
+    /// Seconds after which a rejected request may find a slot: the time to drain the queue, clamped to 1...120, or 5 if unknown.
+    public var retryAfterSeconds: Int {
+        let now = mesh_monotonic_ns()
+        let seconds = state.withLock { $0.rate.seconds(for: $0.queue.count + 1, slots: $0.slots, now: now) }
+        guard let seconds else { return 5 }
+        return Int(min(max(seconds.rounded(.up), 1), 120))
+    }
+
+    /// The current state of the gate.
+    public var snapshot: AdmissionState {
+        let now = mesh_monotonic_ns()
+        return state.withLock { state in
+            let isFree = state.hasRoom && state.queue.isEmpty
+            let newcomer = AdmissionRequest(entry: 0, user: 0)
+            return AdmissionState(
+                configuredSlots: state.cap, slots: state.slots, running: state.running,
+                interactive: state.queue.count(.interactive), batch: state.queue.count(.batch),
+                expectedSeconds: isFree
+                    ? 0 : state.rate.seconds(for: state.queue.ahead(of: newcomer) + 1, slots: state.slots, now: now),
+                statistics: state.statistics)
+        }
+    }
+}
+
+/// Counters of a gate since it was created.
+public struct AdmissionStatistics: Sendable, Equatable {
+    /// Requests that got a slot immediately.
+    public internal(set) var enteredAtOnce = 0
+    /// Queue times, in seconds, of the requests that got a slot after waiting.
+    var waited = HistogramCounts(bounds: HistogramBounds.waits)
+    /// Rejected requests, by cause.
+    public internal(set) var refused: [Gate.Refusal: Int] = [:]
+
+    /// Requests that got a slot, immediately or after waiting.
+    public var entered: Int { enteredAtOnce + waited.counts.reduce(0, +) }
+
+    /// Queue times, in seconds, of all requests that got a slot.
+    public var waits: HistogramCounts {
+        var waits = waited
+        waits.add(0, times: enteredAtOnce)
+        return waits
+    }
+}
+
+/// A snapshot of a gate.
+public struct AdmissionState: Sendable, Equatable {
+    /// The concurrency limit as configured or reported by the server, and the effective limit, which measurement may lower.
+    public var configuredSlots: Int
+    public var slots: Int
+    public var running: Int
+    /// Queued requests, by priority.
+    public var interactive: Int
+    public var batch: Int
+    /// Expected queue time of a request from a new user, or nil if unknown.
+    public var expectedSeconds: Double?
+    public var statistics: AdmissionStatistics
 }

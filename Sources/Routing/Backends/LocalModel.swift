@@ -1,27 +1,27 @@
 import Base
 import CLinux
-public import Gossip
+import Gossip
 import Synchronization
-public import Transport
+import Transport
 
 /// An inference server that this node reaches directly: vLLM, llama.cpp, SGLang, the simulated one. Shared by its models.
 public final class InferenceServer: Sendable {
     public let upstream: Upstream
-    /// Put before `/v1/…` paths' own tail: the path of the configured base URL without its `/v1`.
+    /// The prefix for `/v1/…` paths: the path of the configured base URL without its `/v1`.
     public let basePath: String
     /// `openai`, `first` or `simulated`.
     public let kind: String
-    /// What it is shown; nil without a key.
+    /// The credential sent to the server; nil without a key.
     let credential: Credential?
     /// Set where the server is a FIRST gateway.
     let gateway: FirstGateway?
     var isGateway: Bool { if case .some = gateway { true } else { false } }
-    let spoken = SpokenRoutes()
+    let nativeRoutes = NativeRoutes()
     private let learned = Locked<[String: Abilities]>([:])
     private let hasSlept = Atomic<Bool>(false)
     private let log: @Sendable (String) -> Void
 
-    /// - Parameter log: takes what operators should know of the server, as often as it is found.
+    /// - Parameter log: Receives operator messages about the server, on every occurrence.
     public init(
         upstream: Upstream, basePath: String, kind: String, credential: Credential? = nil, gateway: FirstGateway? = nil,
         log: @escaping @Sendable (String) -> Void = { _ in }
@@ -34,28 +34,28 @@ public final class InferenceServer: Sendable {
         self.log = log
     }
 
-    /// `Authorization` towards the server; nil without a key.
+    /// The `Authorization` value for the server; nil without a key.
     var authorization: String? { credential?.authorization }
 
-    var rules: AnswerRules { isGateway ? .first : .openAI }
+    var rules: ResponseRules { isGateway ? .first : .openAI }
 
     func tell(_ message: String) { log(message) }
 
-    /// What it was found to be able to do with a model; nil: nobody has looked since it came up.
+    /// The detected capabilities for a model; nil if it has not been probed since the server came up.
     func abilities(of model: String) -> Abilities? { learned.withLock { $0[model] } }
 
     func learn(_ abilities: Abilities, of model: String) { learned.withLock { $0[model] = abilities } }
 
-    /// It is away: another one may come back in its place.
+    /// Clears what was learned when the server goes down, because a different one may replace it.
     func forget() {
-        spoken.forget()
+        nativeRoutes.forget()
         learned.withLock { $0.removeAll() }
     }
 
-    /// Whether llama.cpp takes its weights out of memory when nobody asks for anything. Its metrics are not asked for then: that would wake it, or keep it
-    /// awake.
+    /// Whether llama.cpp has ever been seen to unload its weights when idle. Its metrics are then not polled, because that would wake it or keep
+    /// it awake.
     ///
-    /// - Parameter isSleeping: just now.
+    /// - Parameter isSleeping: Whether it is sleeping now.
     func sleeps(_ isSleeping: Bool) -> Bool {
         if isSleeping { hasSlept.store(true, ordering: .relaxed) }
         return hasSlept.load(ordering: .relaxed)
@@ -64,12 +64,12 @@ public final class InferenceServer: Sendable {
 
 /// What runs a model.
 public enum Backend: Sendable {
-    /// A server that this node's loops dial.
+    /// A server that this node's event loops connect to.
     case server(InferenceServer)
     /// A function at a Globus Compute endpoint, beside a server there.
     case globus(GlobusBackend)
 
-    /// As catalogs name it: `openai`, `simulated`, `globusCompute`.
+    /// The backend's name in catalogs: `openai`, `simulated` or `globusCompute`.
     public var kind: String {
         switch self {
         case .server(let server): server.kind
@@ -81,7 +81,7 @@ public enum Backend: Sendable {
 /// One model that this node serves.
 public final class LocalModel: Sendable {
     public let id: String
-    /// What the server calls it.
+    /// The server's name for the model.
     public let upstreamModel: String
     public let backend: Backend
     public let gate: Gate
@@ -90,20 +90,20 @@ public final class LocalModel: Sendable {
     /// Slots set in the configuration: observation does not change them.
     public let declaredSlots: Int?
     private let configuredStarter: Starter?
-    /// For a server that loads it for its first request.
+    /// The starter for a server that loads the model on its first request.
     let loader = Starter(.loadedByServer)
     let refused = LearnedRefusals()
     private let lastSeen = Locked<Observation?>(nil)
-    private let attendance = Locked<Attendance?>(nil)
+    private let installedHooks = Locked<ModelHooks?>(nil)
 
-    /// What the node does for it.
-    struct Attendance: Sendable {
+    /// The node's services for a model.
+    struct ModelHooks: Sendable {
         let changed: @Sendable () -> Void
         let spawn: @Sendable (@escaping @Sendable (WorkerContext) async -> Void) -> Void
         let tells: @Sendable (String) -> Void
         let mayStart: @Sendable () -> Bool
-        let others: StartsForOthers
-        let keeps: @Sendable (StartMemory) -> Void
+        let others: RemoteStartLimiter
+        let keeps: @Sendable (PersistedStartState) -> Void
     }
     private let current: Locked<ServedVariant>
     private let seenLoad = Locked<(running: Int, waiting: Int)>((0, 0))
@@ -121,29 +121,29 @@ public final class LocalModel: Sendable {
         current = Locked(ServedVariant(declared))
     }
 
-    /// How it is started where it does not run; nil: it cannot be.
+    /// How the model is started when it is not running; nil if it cannot be.
     public var starter: Starter? {
         configuredStarter ?? (lastSeen.withLock { $0?.loadsOnRequest } == true ? loader : nil)
     }
 
-    /// Whether its requests run on when their clients leave: Globus Compute cannot stop a function that does not stop itself.
+    /// Whether requests keep running after their clients disconnect: Globus Compute cannot stop a function that does not stop itself.
     var outlivesClients: Bool {
         if case .globus(let backend) = backend { backend.settings.style == .first } else { false }
     }
 
-    /// Whether a server that this node dials has it.
+    /// Whether the model is served by this directly connected server.
     public func runs(on server: InferenceServer) -> Bool {
         if case .server(let own) = backend { own === server } else { false }
     }
 
     public var variant: Variant { served.variant }
-    /// Whether its date has passed. Nodes that know no dates still ask for it.
+    /// Whether the retirement date has passed. Nodes that do not support these dates still request the model.
     var isRetired: Bool { (served.variant.retirement?.at).map { $0 <= Router.nowSeconds } ?? false }
 
     /// `variant` as an object that records share.
     var served: ServedVariant { current.withLock { $0 } }
 
-    /// Takes what was seen of the server; true if anything changed.
+    /// Applies an observation of the server; returns true if anything changed.
     func observe(_ observation: Observation) -> Bool {
         lastSeen.withLock { $0 = observation }
         let seen = starter?.seen(observation, now: mesh_monotonic_ns()) ?? observation
@@ -154,7 +154,7 @@ public final class LocalModel: Sendable {
             walltimeEnds: Self.walltimeEnd(in: seen.walltimeRemainingSeconds), tokensPerSecond: gate.speed.tokensPerSecond)
         return current.withLock { current in
             let variant = current.variant
-            // Read in here: `declare` may come in between.
+            // Read under this lock, because `declare` may run concurrently.
             var next = declaration.withLock { $0 }
             next.start = starter?.offer
             next.state = seen.state
@@ -163,7 +163,7 @@ public final class LocalModel: Sendable {
             next.walltimeRemainingSeconds = seen.walltimeRemainingSeconds
             if next.contextTokens.value == nil { next.contextTokens = Fact(seen.contextTokens, .observed) }
             let declared = next.capabilities.value
-            // What was declared is taken for whole, but for what few servers have.
+            // Declared capabilities are treated as complete, except for those that few servers have.
             let found = declared == nil ? seen.abilities.has : seen.abilities.has.intersection(.rare)
             if !found.isEmpty {
                 next.capabilities = Fact(
@@ -176,10 +176,10 @@ public final class LocalModel: Sendable {
             if next.dtype.value == nil { next.dtype = Fact(seen.dtype, .observed) }
             if next.repository.value == nil { next.repository = Fact(seen.repository, .observed) }
             if case .globus(let backend) = backend, next.direct != nil {
-                // Of no use to others before there is a function to submit to.
+                // The direct offer is useless to others until there is a function to submit to.
                 if let function = backend.function { next.direct?.function = function } else { next.direct = nil }
             }
-            // What a server told once stays known while it is away.
+            // Keep what a server reported earlier while it is down.
             if seen.state != .running {
                 if next.contextTokens.value == nil { next.contextTokens = variant.contextTokens }
                 if next.capabilities.value == nil {
@@ -197,10 +197,10 @@ public final class LocalModel: Sendable {
         }
     }
 
-    /// Takes what a new configuration declares of it: who may use it, and what it is. What was seen of its server stays known.
+    /// Applies a new configuration's declaration: who may use the model, and its properties. Observations of its server are kept.
     public func declare(_ variant: Variant) {
         declaration.withLock {
-            // How others may submit to its endpoint belongs to the backend.
+            // The direct submission offer belongs to the backend, so keep it.
             let direct = $0.direct
             $0 = variant
             $0.direct = direct
@@ -216,58 +216,58 @@ public final class LocalModel: Sendable {
         seconds.map { mesh_monotonic_ns() &+ LiveLoad.nanoseconds($0) }
     }
 
-    /// Sets what the node does for it.
+    /// Connects the model to the node's services.
     ///
     /// - Parameters:
-    ///   - changed: called when something of it has changed between two looks.
-    ///   - spawn: runs something on one of the node's workers.
-    ///   - tells: takes what operators should know of it.
-    ///   - mayStart: whether it may be started by itself just now.
-    ///   - others: those that are started for other sites.
-    ///   - remembered: what was known of its starts before this process; nil: nothing.
-    ///   - keeps: writes that down.
-    public func attend(
+    ///   - changed: Called when the model changes between two polls.
+    ///   - spawn: Runs a task on one of the node's workers.
+    ///   - tells: Receives messages for operators.
+    ///   - mayStart: Whether the model may currently be started without a request.
+    ///   - others: The models being started for other sites.
+    ///   - remembered: The start state saved by a previous process, if any.
+    ///   - keeps: Persists the start state.
+    public func installHooks(
         changed: @escaping @Sendable () -> Void,
         spawn: @escaping @Sendable (@escaping @Sendable (WorkerContext) async -> Void) -> Void,
-        tells: @escaping @Sendable (String) -> Void, mayStart: @escaping @Sendable () -> Bool, others: StartsForOthers,
-        remembered: StartMemory?, keeps: @escaping @Sendable (StartMemory) -> Void
+        tells: @escaping @Sendable (String) -> Void, mayStart: @escaping @Sendable () -> Bool, others: RemoteStartLimiter,
+        remembered: PersistedStartState?, keeps: @escaping @Sendable (PersistedStartState) -> Void
     ) {
-        let own = Attendance(
+        let own = ModelHooks(
             changed: changed, spawn: spawn, tells: tells, mayStart: mayStart, others: others, keeps: keeps)
         if let remembered {
             starter?.remember(
                 remembered, now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000)
         }
-        attendance.withLock { $0 = own }
+        installedHooks.withLock { $0 = own }
     }
 
-    /// What the node does for it; nil before that was said.
-    var attended: Attendance? { attendance.withLock { $0 } }
+    /// The node's services for this model; nil until they are installed.
+    var hooks: ModelHooks? { installedHooks.withLock { $0 } }
 
-    /// What its server or scheduler last said of it, as it was said.
+    /// The unmodified state that the server or scheduler last reported.
     var lastState: ModelState? { lastSeen.withLock { $0?.state } }
 
-    /// Its server counts requests, which may have come to it by other ways.
+    /// Whether the server reports any requests, including those that bypassed this node.
     var serverIsBusy: Bool { seenLoad.withLock { $0.running + $0.waiting > 0 } }
 
-    func spawn(_ body: @escaping @Sendable (WorkerContext) async -> Void) { attendance.withLock { $0 }?.spawn(body) }
+    func spawn(_ body: @escaping @Sendable (WorkerContext) async -> Void) { installedHooks.withLock { $0 }?.spawn(body) }
 
-    /// A start has begun or failed: what is known of it is seen in another light.
-    func startHasChanged() {
+    /// Re-evaluates the last observation after a start has begun or failed.
+    func startStateDidChange() {
         guard let seen = lastSeen.withLock({ $0 }), observe(seen) else { return }
-        attendance.withLock { $0 }?.changed()
+        installedHooks.withLock { $0 }?.changed()
     }
 
-    /// Its server has just loaded it: those who wait for it need not wait for the next look.
+    /// Marks the model as running right after its server loaded it, so that waiting requests need not wait for the next poll.
     func hasLoaded(_ properties: ServerProperties) {
         guard var seen = lastSeen.withLock({ $0 }) else { return }
         seen.state = .running
         seen.reason = nil
         properties.add(to: &seen)
-        if observe(seen) { attendance.withLock { $0 }?.changed() }
+        if observe(seen) { installedHooks.withLock { $0 }?.changed() }
     }
 
-    /// Takes what the server counts, which includes requests that came to it by other ways.
+    /// Records the server's request counts, which include requests that bypassed this node.
     func observeLoad(_ load: ServerLoad) {
         seenLoad.withLock { $0 = (load.running ?? 0, load.waiting ?? 0) }
     }
@@ -294,11 +294,11 @@ struct Observation: Equatable {
     var slots: Int?
     var contextTokens: Int?
     var abilities = Abilities()
-    /// It does not run, or may stop, and its server loads it for a request.
+    /// Whether the server loads the model on demand; it may be unloaded now or later.
     var loadsOnRequest = false
     /// Any admitted user's request may start it, unless the site has configured `start`.
     var startsForAnyone = false
-    /// A start in progress cannot succeed any more.
+    /// Whether a start in progress can no longer succeed.
     var endsStart = false
     var engine: String?
     var engineVersion: String?
@@ -306,6 +306,33 @@ struct Observation: Equatable {
     var dtype: String?
     var etaSeconds: Double?
     var walltimeRemainingSeconds: Double?
-    /// Why it is in its state, in the scheduler's words.
+    /// The scheduler's explanation of the state.
     var reason: String?
+}
+
+/// An acquired slot of a gate; released on deinit.
+public struct Slot: ~Copyable, Sendable {
+    /// nil if the request needs no slot.
+    private let gate: Gate?
+
+    /// - Parameter gate: The gate that the caller has entered; nil if it needs none.
+    init(of gate: Gate?) { self.gate = gate }
+
+    deinit { gate?.leave() }
+}
+
+/// A slot that outlives its request, because an abandoned task keeps running.
+final class HeldSlot: Sendable {
+    private let slot: Slot
+    init(_ slot: consuming Slot) { self.slot = slot }
+}
+
+extension InferenceRoute {
+    /// Whether the route only counts or converts tokens. Servers do that regardless of load, so it neither takes nor waits for a slot.
+    var countsOnly: Bool {
+        switch self {
+        case .countTokens, .tokenize, .detokenize: true
+        default: false
+        }
+    }
 }

@@ -1,6 +1,10 @@
-public import Gossip
+import Base
+import CLinux
+import Gossip
+import Synchronization
+import Transport
 
-/// What an operator can block at their own node. It takes effect at once, and at no other node.
+/// What an operator can block at their own node. A block takes effect immediately and only at that node.
 public enum BlockKind: String, Codable, Sendable, CaseIterable {
     /// A site, or one node: `SITE` or `SITE/NODE`.
     case peer
@@ -9,10 +13,10 @@ public enum BlockKind: String, Codable, Sendable, CaseIterable {
     /// The id of an API key, or the name of a static token.
     case key
     case model
-    /// Everything that is not of this node's own users on its own models; has no subject.
+    /// All traffic except this node's own users on its own models. Has no subject.
     case isolation
 
-    /// The code of the errors that come of it.
+    /// The error code of blocked requests.
     public var failure: RoutingFailure.Kind {
         switch self {
         case .peer: .peerBlocked
@@ -24,25 +28,25 @@ public enum BlockKind: String, Codable, Sendable, CaseIterable {
     }
 }
 
-/// One block: what it is on, and why, by whom, since when and until when.
+/// An operator's block: its target, reason, author and validity period.
 public struct Block: Codable, Sendable, Hashable {
     public let id: String
     public let kind: BlockKind
     /// Empty for an isolation.
     public let subject: String
-    /// In the operator's words; for operators alone.
+    /// Free text from the operator, shown only to operators.
     public let reason: String
     /// Who set it.
     public let by: String
     /// Seconds since 1970.
     public let at: UInt64
-    /// Seconds since 1970, by the wall clock; nil: until it is lifted.
+    /// Expiry in wall-clock seconds since 1970, or nil if the block lasts until it is lifted.
     public let until: UInt64?
 
-    /// Bytes that a subject, a reason may have.
+    /// Maximum length of a subject and of a reason, in bytes.
     public static let subjectBytes = 256
     public static let reasonBytes = 512
-    /// Blocks that one node holds.
+    /// Maximum number of blocks per node.
     public static let allowed = 4096
 
     public init(
@@ -59,7 +63,7 @@ public struct Block: Codable, Sendable, Hashable {
 
     public func isInForce(nowSeconds: UInt64) -> Bool { until.map { nowSeconds < $0 } ?? true }
 
-    /// Why a candidate is none.
+    /// The reason given when this block excludes a candidate.
     var exclusion: String {
         switch kind {
         case .peer: "this node's operator has blocked \(subject)"
@@ -69,14 +73,186 @@ public struct Block: Codable, Sendable, Hashable {
         }
     }
 
-    /// For whoever it hits. The operator's reason is not theirs to read.
+    /// The error message for the blocked client. It omits the operator's reason, which is private.
     public func message(at me: NodeID) -> String {
         switch kind {
         case .peer: "\(subject) is blocked by the operator of \(me) (block \(id))"
         case .user: "you are blocked by the operator of \(me) (block \(id)): ask them"
         case .key: "this key is blocked by the operator of \(me) (block \(id)): ask them"
         case .model: "the model \(subject) is blocked by the operator of \(me) (block \(id))"
-        case .isolation: "\(me) is isolated by its operator (block \(id)): it serves its own users by its own models alone"
+        case .isolation: "\(me) is isolated by its operator (block \(id)): it serves only its own users, with its own models"
         }
+    }
+}
+
+/// A snapshot of a node's blocks. Blocks that have expired by the wall clock are ignored, even if they are not removed yet.
+public final class BlockSet: Sendable {
+    /// All blocks, oldest first.
+    public let all: [Block]
+    private let peers: [String: Block]
+    private let users: [String: Block]
+    private let keys: [String: Block]
+    private let models: [String: Block]
+    private let isolations: [Block]
+
+    /// - Parameter blocks: if several have the same kind and subject, the last one wins.
+    public init(_ blocks: [Block]) {
+        all = blocks
+        func table(_ kind: BlockKind, _ name: (String) -> String = { $0 }) -> [String: Block] {
+            Dictionary(blocks.filter { $0.kind == kind }.map { (name($0.subject), $0) }) { $1 }
+        }
+        peers = table(.peer)
+        users = table(.user) { $0.lowercased() }
+        keys = table(.key)
+        models = table(.model)
+        isolations = blocks.filter { $0.kind == .isolation }
+    }
+
+    /// The block on a node, its site or its whole linked federation, if any.
+    public func peer(_ node: NodeID, nowSeconds: UInt64) -> Block? {
+        if peers.isEmpty { return nil }
+        if let federation = node.federation, let block = Self.inForce(peers["\(federation):*"], nowSeconds) { return block }
+        return Self.inForce(peers[node.siteName], nowSeconds) ?? Self.inForce(peers["\(node)"], nowSeconds)
+    }
+
+    public func user(_ identity: UserIdentity?, nowSeconds: UInt64) -> Block? {
+        guard !users.isEmpty, let identity else { return nil }
+        return Self.inForce(users[identity.subject.lowercased()], nowSeconds)
+            ?? Self.inForce(users[identity.username.lowercased()], nowSeconds)
+    }
+
+    /// The block on an API key, or on the static token behind a local identity. Blocking a static token also blocks its keys.
+    ///
+    /// - Parameter id: the ID of the API key, or nil for another kind of token.
+    public func key(_ id: String?, of identity: UserIdentity?, nowSeconds: UInt64) -> Block? {
+        if keys.isEmpty { return nil }
+        if let id, let block = Self.inForce(keys[id], nowSeconds) { return block }
+        guard let subject = identity?.subject, subject.hasPrefix(UserIdentity.staticPrefix) else { return nil }
+        return Self.inForce(keys[String(subject.dropFirst(UserIdentity.staticPrefix.count))], nowSeconds)
+    }
+
+    public func model(_ id: String, nowSeconds: UInt64) -> Block? {
+        models.isEmpty ? nil : Self.inForce(models[id], nowSeconds)
+    }
+
+    public func isolation(nowSeconds: UInt64) -> Block? { isolations.first { $0.isInForce(nowSeconds: nowSeconds) } }
+
+    private static func inForce(_ block: Block?, _ nowSeconds: UInt64) -> Block? {
+        guard let block, block.isInForce(nowSeconds: nowSeconds) else { return nil }
+        return block
+    }
+
+    // MARK: Requests
+
+    /// The block that applies to a request wherever it would run, if any.
+    func against(
+        user: UserIdentity?, key: String?, model: String, from peer: NodeID?, nowSeconds: UInt64
+    ) -> Block? {
+        if let peer {
+            return self.peer(peer, nowSeconds: nowSeconds) ?? isolation(nowSeconds: nowSeconds)
+                ?? self.user(user, nowSeconds: nowSeconds) ?? self.model(model, nowSeconds: nowSeconds)
+        }
+        return self.user(user, nowSeconds: nowSeconds) ?? self.key(key, of: user, nowSeconds: nowSeconds)
+            ?? self.model(model, nowSeconds: nowSeconds)
+    }
+
+    /// The block that forbids sending to another node, if any.
+    func against(sendingTo node: NodeID, nowSeconds: UInt64) -> Block? {
+        peer(node, nowSeconds: nowSeconds) ?? isolation(nowSeconds: nowSeconds)
+    }
+
+    // MARK: Published catalog
+
+    /// The variant as this node's catalog publishes it. A model that other nodes cannot use is shown as in maintenance.
+    public func published(_ variant: Variant, nowSeconds: UInt64) -> Variant {
+        let isBlocked = model(variant.id, nowSeconds: nowSeconds) != nil
+        guard isBlocked || isolation(nowSeconds: nowSeconds) != nil else { return variant }
+        var shown = variant
+        shown.state = .maintenance
+        shown.stateReason = isBlocked ? "blocked by the site's operator" : "the node is isolated by its operator"
+        shown.direct = nil
+        return shown
+    }
+
+    /// A key over the inputs of `published`. The catalog changes when it does.
+    public func publishedKey(nowSeconds: UInt64) -> [String] {
+        (Array(models.values) + isolations).filter { $0.isInForce(nowSeconds: nowSeconds) }.map(\.id).sorted()
+    }
+}
+
+/// The active blocks of this node, shared by all its components. If there are none, a lookup costs one atomic load.
+public final class Blocks: Sendable {
+    private let isSet = Atomic<Bool>(false)
+    private let held = Locked<BlockSet?>(nil)
+
+    public init() {}
+
+    /// Nil if nothing is blocked.
+    public var current: BlockSet? {
+        @inline(__always) get { isSet.load(ordering: .acquiring) ? locked() : nil }
+    }
+
+    private func locked() -> BlockSet? { held.withLock { $0 } }
+
+    /// Applies to all later lookups. In-flight requests need `Router.enforceBlocks`.
+    public func set(_ blocks: [Block]) {
+        held.withLock { $0 = blocks.isEmpty ? nil : BlockSet(blocks) }
+        isSet.store(!blocks.isEmpty, ordering: .releasing)
+    }
+}
+
+extension Router {
+    /// Ends the blocked in-flight requests of a worker, each with its typed error. Returns when they have ended, or aborts the remaining ones
+    /// after 4 s. Call this on each worker after the blocks change.
+    public func enforceBlocks(on worker: WorkerContext) async {
+        guard let blocks = blocks.current else { return }
+        let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
+        var ended: [(request: InFlightRequest, serial: Int)] = []
+        for request in registry.requests where request.meet(blocks, me: me, nowSeconds: Self.nowSeconds) {
+            ended.append((request, request.serial))
+        }
+        guard !ended.isEmpty else { return }
+        counters.ended.add(ended.count, ordering: .relaxed)
+        let alarm = Alarm(loop: worker.loop)
+        let limit = worker.loop.now &+ Self.endingNanoseconds
+        while worker.loop.now < limit {
+            await alarm.sleep(nanoseconds: 20_000_000)
+            ended.removeAll { $0.request.place < 0 || $0.request.serial != $0.serial || $0.request.block == nil }
+            if ended.isEmpty { return }
+        }
+        // These clients do not read, or send very slowly, so they cannot receive an error.
+        for (request, _) in ended {
+            request.sink.abort(TransportError(.revoked, "the request was ended by the operator"))
+        }
+    }
+
+    /// Grace period for a request to end by itself. With the abort that follows, it stays below the 5 s that operators are promised.
+    private static let endingNanoseconds: UInt64 = 4_000_000_000
+
+    /// Seconds since 1970.
+    static var nowSeconds: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
+
+    /// The failure of an attempt that was ended by a block or a revocation, or nil for any other cause.
+    @inline(never)
+    func ended(_ error: TransportError?, _ inFlight: InFlightRequest, site: String) -> RoutingFailure? {
+        if let block = inFlight.block { return RoutingFailure(block, at: me) }
+        guard error?.code == .revoked else { return nil }
+        let failure = RoutingFailure(
+            .peerRevoked, status: 503, "the federation no longer trusts the node at site \(site)", retryAfterSeconds: 5)
+        return failure
+    }
+
+    /// The outcome of a cancelled attempt: the client disconnected, or a block ended the request.
+    @inline(never)
+    func lost(_ inFlight: InFlightRequest) -> Attempt {
+        if !inFlight.isAbandoned, let failure = ended(nil, inFlight, site: me.site) { return .failed(failure) }
+        return .clientGone
+    }
+}
+
+extension RoutingFailure {
+    /// The failure of a request that a block ends before its first response byte.
+    init(_ block: Block, at me: NodeID) {
+        self.init(block.kind.failure, status: block.kind == .peer ? 503 : 403, block.message(at: me))
     }
 }

@@ -1,7 +1,6 @@
-public import Gossip
+import Gossip
 
-/// One model at one node, as far as the choice must know it. An object, since the choice looks at many for each request and a view has
-/// them for many requests.
+/// One model at one node, as route selection sees it. It is a class because each request examines many candidates and many requests share a view.
 public final class Candidate: Sendable {
     public let node: NodeID
     public let isLocal: Bool
@@ -9,29 +8,29 @@ public final class Candidate: Sendable {
     public let isDraining: Bool
     public let variant: Variant
     public let capabilities: Capabilities?
-    /// What it may be asked for.
+    /// The capabilities that requests may rely on.
     public let able: Capabilities
     public let load: LiveLoad
-    /// Its node's name in 24 bits, for affinity.
+    /// A 24-bit hash of the node name, for affinity.
     public let tag: UInt32
-    /// What this node's word on users is worth there; nil for its own models, where it is not needed.
+    /// Which users the candidate's site lets this node vouch for. Nil for local models.
     public let vouching: Vouching?
-    /// Where its node's own API is, as far as is known.
+    /// The URL of the node's own API, if known.
     public let api: String?
-    /// Whether a request's data leaves its site for it.
+    /// Whether using this candidate sends request data to another site.
     public let isAway: Bool
-    /// Of this node's federation.
+    /// Whether the candidate belongs to this node's federation.
     let isOwn: Bool
-    /// It runs, can be reached and takes whoever asks: what a request needs may still stand against it.
+    /// Whether the model is running, reachable and open to all users. A request's own needs may still exclude it.
     let isOpen: Bool
-    /// More than any request has where it is not known.
-    public let mostContextTokens: Int
-    /// As it stands in `X-Mesh-Variant`.
+    /// The context length, or `Int.max` if unknown.
+    public let maxContextTokens: Int
+    /// The value of the `X-Mesh-Variant` header.
     let variantText: String
-    /// Two that have the same give the same answer on every user.
+    /// Candidates with the same hash accept the same users.
     let vouchingHash: Int
 
-    /// - Parameter vouching: of this node's site, at the candidate's; nil where nobody has to be told who a user is.
+    /// - Parameter vouching: the trust of the candidate's site in this node's site, or nil if no user needs to be vouched for.
     public init(
         node: NodeID, isLocal: Bool, nodeState: NodeState, isDraining: Bool, variant: Variant, load: LiveLoad,
         vouching: Vouching? = nil, api: String? = nil
@@ -45,7 +44,7 @@ public final class Candidate: Sendable {
         self.isDraining = isDraining
         self.variant = variant
         capabilities = variant.capabilities.value.map { Capabilities(names: $0) }
-        // A list that was declared is whole; what a server shows of itself are the rare ones.
+        // A declared list is complete. A probed list only adds the rare capabilities.
         let isWhole = variant.capabilities.provenance == .declared
         able =
             isWhole
@@ -57,12 +56,12 @@ public final class Candidate: Sendable {
         isOpen =
             (nodeState == .alive || nodeState == .suspect) && variant.state == .running && variant.access.isEmpty
             && (isLocal || !isDraining && !variant.highAssurance && variant.policy != "local")
-        mostContextTokens = variant.contextTokens.value ?? .max
+        maxContextTokens = variant.contextTokens.value ?? .max
         variantText = variant.text
         vouchingHash = vouching.hashValue
     }
 
-    /// The state that users are told: a node that cannot be reached serves nothing, whatever its last catalog said.
+    /// The state shown to users. An unreachable node serves nothing, whatever its last catalog said.
     public var state: ModelState {
         switch nodeState {
         case .alive, .suspect: variant.state
@@ -71,18 +70,18 @@ public final class Candidate: Sendable {
     }
 }
 
-/// Why a candidate cannot serve a request. What a user is told of it is in `description`.
+/// Why a candidate cannot serve a request. `description` is the text for users.
 public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
     case unreachable(NodeState)
     case draining
     case notRunning(ModelState)
     case siteNotAllowed
     case forbidden(AccessRefusal)
-    /// By this node's own operator.
+    /// Blocked by this node's operator.
     case blocked(Block)
-    /// The site does not take this node's word on who the user is.
+    /// The site does not let this node vouch for the user.
     case notVouched(VouchingRefusal)
-    /// It takes nobody's word; the URL of its own API, as far as is known.
+    /// The model accepts no vouched users. Carries the URL of its site's own API, if known.
     case highAssurance(api: String?)
     case data(DataRefusal)
     case localOnly
@@ -90,7 +89,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
     case contextTooShort(has: Int, needs: Int)
     case otherRevision(String?)
     case otherDtype(String?)
-    /// Than the one that embeddings keep to.
+    /// Not the variant that embeddings are pinned to.
     case otherVariant
     /// The job that runs it ends before the request would.
     case endsTooSoon(leftSeconds: Double, takesSeconds: Double)
@@ -116,26 +115,83 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .otherRevision(let found): "its revision is \(found ?? "unknown")"
         case .otherDtype(let found): "its dtype is \(found ?? "unknown")"
         case .otherVariant:
-            "it has another variant, whose embeddings are not to be mixed with the usual one's (Mesh-Require: variant=any allows it)"
+            "it has another variant, whose embeddings are not to be mixed with the default variant's (Mesh-Require: variant=any allows it)"
         case .endsTooSoon(let left, let takes):
             "its job ends in \(Int(min(left, 1e6))) s, the request would take about \(Int(min(takes, 1e6).rounded(.up))) s"
         case .notPinned: "the model's routing policy names other sites"
-        case .alreadyTried: "tried already for this request"
+        case .alreadyTried: "already tried for this request"
         case .failedLately: "it failed a moment ago"
         }
     }
 
-    /// Why a model of high assurance cannot be had by way of another node.
+    /// Explains why a high-assurance model cannot be used through another node.
     static func ownNodeOnly(_ api: String?) -> String {
-        "it takes no other node's word on who you are (highAssurance): "
+        "it does not accept users authenticated by another node (highAssurance): "
             + "use its site's own API\(api.map { " at \($0)" } ?? "")"
     }
 
-    /// Whether policy alone is why: nothing about the place or the request changes it.
+    /// Whether the cause is policy alone, independent of the candidate's state and the request.
     public var isPolicy: Bool {
         switch self {
         case .forbidden, .notVouched, .highAssurance, .data, .localOnly: true
         default: false
         }
     }
+}
+
+extension [Candidate] {
+    /// Accesses an element without retaining it. The array keeps it alive, and reference counting would take a third of the selection time.
+    @inline(__always)
+    func withUnretained<Result>(_ index: Int, _ body: (Candidate) -> Result) -> Result {
+        Unmanaged.passUnretained(self[index])._withUnsafeGuaranteedRef { body($0) }
+    }
+
+    @inline(__always)
+    func isLocal(_ index: Int) -> Bool { withUnretained(index) { $0.isLocal } }
+
+    /// Appends the current load sample of each candidate.
+    package func appendLoads(to samples: inout ContiguousArray<LiveLoad.Sample>) {
+        samples.reserveCapacity(samples.count + count)
+        for index in indices {
+            Unmanaged.passUnretained(self[index])._withUnsafeGuaranteedRef { samples.append($0.load.sample()) }
+        }
+    }
+
+    package var loads: ContiguousArray<LiveLoad.Sample> {
+        var samples: ContiguousArray<LiveLoad.Sample> = []
+        appendLoads(to: &samples)
+        return samples
+    }
+}
+
+/// Identifies a variant of a model, as far as it is known. Embeddings from different variants are not comparable and vector stores keep them for
+/// years, so a caller's embeddings stay on one variant.
+public struct VariantKey: Hashable, Sendable {
+    public let repository: String?
+    public let revision: String?
+    public let dtype: String?
+
+    public init(of variant: Variant) {
+        // Servers report the path that they were started with, which differs between sites.
+        repository = variant.repository.provenance == .declared ? variant.repository.value : nil
+        revision = variant.revision.value
+        dtype = variant.dtype.value
+    }
+
+    /// The default variant for embeddings, or nil if there is only one. It is the variant that most sites have, with ties broken by name. Node
+    /// state is ignored so that the result is stable, and sites are counted so that none can decide by running many nodes.
+    static func ofEmbeddings(among candidates: [Candidate]) -> VariantKey? {
+        guard let first = candidates.first.map({ VariantKey(of: $0.variant) }),
+            candidates.contains(where: { VariantKey(of: $0.variant) != first })
+        else { return nil }
+        var sites: [VariantKey: Set<String>] = [:]
+        for candidate in candidates where candidate.able.contains(.embeddings) {
+            sites[VariantKey(of: candidate.variant), default: []].insert(candidate.node.siteName)
+        }
+        guard sites.count > 1 else { return nil }
+        return sites.max { one, other in (one.value.count, other.key.order) < (other.value.count, one.key.order) }?.key
+    }
+
+    /// A sort key that puts known values before unknown ones.
+    private var order: String { [revision, dtype, repository].map { $0 ?? "\u{10ffff}" }.joined(separator: "\u{0}") }
 }

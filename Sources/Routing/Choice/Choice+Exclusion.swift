@@ -1,10 +1,10 @@
 import Gossip
 
 extension Choice {
-    /// The hard rules: nil when the candidate may serve the request.
+    /// Applies the hard constraints. Returns nil if the candidate may serve the request.
     ///
-    /// - Parameter now: monotonic nanoseconds: tells also what is passed over while there are others.
-    /// - Parameter asIfRunning: whatever state the model is in: what would stand against it if it were started.
+    /// - Parameter now: monotonic nanoseconds. If given, also reports why a candidate is skipped while others are available.
+    /// - Parameter asIfRunning: ignores the model's state, to find what would exclude it once started.
     public func exclusion(
         of candidate: Candidate, for needs: RequestNeeds, now: UInt64? = nil, asIfRunning: Bool = false
     ) -> Exclusion? {
@@ -30,24 +30,24 @@ extension Choice {
         if let variant = needs.variant, VariantKey(of: candidate.variant) != variant { return .otherVariant }
         if needs.policy == .pinned, let order = needs.order, !order.contains(candidate.node.siteName) { return .notPinned }
         guard let now else { return nil }
-        return passingOver(candidate.load.sample(), needs, now: now)
+        return skipReason(candidate.load.sample(), needs, now: now)
     }
 
-    /// Why a candidate that may serve is passed over while there are others.
-    func passingOver(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Exclusion? {
-        isResting(load, now: now) ? .failedLately : endsTooSoon(load, needs, now: now)
+    /// Why an eligible candidate is skipped while others are available.
+    func skipReason(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Exclusion? {
+        isInBackoff(load, now: now) ? .failedLately : endsTooSoon(load, needs, now: now)
     }
 
-    func isPassedOver(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
-        isResting(load, now: now) || isEndingTooSoon(load, needs, now: now)
+    func isSkipped(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
+        isInBackoff(load, now: now) || isEndingTooSoon(load, needs, now: now)
     }
 
     func isEndingTooSoon(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
-        // So it is with most, and then nothing has to be said.
+        // Most candidates have no walltime limit, so avoid building an exclusion.
         load.walltimeEnds != 0 && endsTooSoon(load, needs, now: now) != nil
     }
 
-    /// A job's end cuts every answer under way: what will not be done by then goes elsewhere.
+    /// The end of a job cuts off all in-flight responses, so a request that would not finish in time goes elsewhere.
     func endsTooSoon(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Exclusion? {
         guard load.walltimeEnds != 0 else { return nil }
         let left = secondsLeft(load, now: now)
@@ -55,8 +55,9 @@ extension Choice {
         return left < takes + settings.walltimeMarginSeconds ? .endsTooSoon(leftSeconds: left, takesSeconds: takes) : nil
     }
 
-    /// Most answers are much shorter than they may be: where all other places are full, a job that outlasts such a one is better than a queue.
-    func outlastsUsualAnswer(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
+    /// Whether the job outlasts a typical response. Most responses are far shorter than their limit, so such a job is better than a queue when
+    /// all other candidates are full.
+    func outlastsTypicalResponse(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
         guard let share = settings.usualAnswerShare else { return false }
         let takes = secondsTaken(load, needs, answerTokens: Double(needs.answerTokens) * share)
         return secondsLeft(load, now: now) >= takes + settings.walltimeMarginSeconds
@@ -71,10 +72,33 @@ extension Choice {
         return Double(needs.promptTokens) / settings.promptTokensPerSecond + answerTokens / speed
     }
 
-    /// What this node's operator has blocked of it.
+    /// The block by this node's operator that applies to the candidate, if any.
     public func block(on candidate: Candidate, for needs: RequestNeeds) -> Block? {
         guard let blocks = needs.blocks else { return nil }
         if let block = blocks.model(candidate.variant.id, nowSeconds: needs.nowSeconds) { return block }
         return candidate.isLocal ? nil : blocks.against(sendingTo: candidate.node, nowSeconds: needs.nowSeconds)
+    }
+
+    /// Applies policy alone, regardless of the candidate's state: data residency, vouching, and the site's access rules. The serving site makes
+    /// the final decision on all but residency.
+    public func policyExclusion(of candidate: Candidate, for needs: RequestNeeds) -> Exclusion? {
+        if !needs.data.isEmpty,
+            let refusal = needs.data.refusal(by: candidate.variant, at: candidate.node.siteName, isAway: candidate.isAway)
+        {
+            return .data(refusal)
+        }
+        if candidate.variant.highAssurance, !candidate.isLocal { return .highAssurance(api: candidate.api) }
+        if needs.ignoresAccess { return nil }
+        guard let vouching = candidate.vouching, let user = needs.user?.identity else {
+            return refused(candidate, needs.user?.identity, needs)
+        }
+        if let refusal = vouching.refusal(of: user) { return .notVouched(refusal) }
+        // The site's rules see the user as this node presents them.
+        return candidate.variant.access.isEmpty ? nil : refused(candidate, vouching.seen(user), needs)
+    }
+
+    private func refused(_ candidate: Candidate, _ user: UserIdentity?, _ needs: RequestNeeds) -> Exclusion? {
+        if candidate.variant.access.isEmpty { return nil }
+        return candidate.variant.access.refusal(of: user, nowSeconds: needs.nowSeconds).map { .forbidden($0) }
     }
 }

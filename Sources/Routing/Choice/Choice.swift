@@ -1,57 +1,56 @@
 import Gossip
 
-/// Why a site was chosen; the words of `X-Mesh-Route`.
+/// Why a site was chosen, as reported in `X-Mesh-Route`.
 public enum RouteReason: String, Sendable, Codable, CaseIterable {
     case home, affinity, spill, only, failover, bounce, direct, continued, pinned, hedged
 }
 
-/// Which of some candidates takes a request: a pure function of what is known and of a seeded generator.
+/// Selects the candidate for a request. It is a pure function of the known state and a seeded generator.
 ///
-/// In order: what cannot serve it is out (`exclusion`); what failed lately rests, and what may end before the request would is passed
-/// over, while there are others; home, if it has a free slot, unless the request's
-/// prompt lies in another site's cache and its way there is shorter than reading it anew; otherwise the one that is expected to answer
-/// the soonest, with what is known of it weighed by its age. The target's own gate has the last word, and refuses before it queues:
-/// so old news costs a round trip at most.
+/// Ineligible candidates are removed first (`exclusion`). Those that failed recently, or whose job may end before the request, are skipped while
+/// others remain. The local model wins if it has a free slot, unless another site has the prompt cached and reaching it is faster than processing
+/// the prompt again. Otherwise the candidate expected to respond first wins, with load reports weighted by age. The target's gate makes the final
+/// decision and rejects before it queues, so a stale report costs at most one round trip.
 public struct Choice: Sendable {
     public struct Settings: Sendable, Equatable, Codable {
-        /// A candidate that just failed is passed over for this long while there are others, and for twice as long after each failure
-        /// more without a success between them; nanoseconds.
+        /// How long a failed candidate is skipped while others are available, in nanoseconds. Doubles with each consecutive failure.
         public var failureRest: UInt64 = 2_000_000_000
-        /// At most this long; nanoseconds.
+        /// Maximum backoff, in nanoseconds.
         public var longestRest: UInt64 = 64_000_000_000
-        /// After such a rest, its share grows for this long from a tenth to the whole; nanoseconds.
+        /// After a backoff, the candidate's share of traffic grows from 10% to 100% over this time, in nanoseconds.
         public var slowStart: UInt64 = 30_000_000_000
-        /// Age at which a load report counts half; nanoseconds.
+        /// Age at which a load report has half its weight, in nanoseconds.
         public var loadHalfLife: UInt64 = 2_000_000_000
-        /// Seconds that a request takes in the mean, for how long a line is.
+        /// Mean duration of a request, used to estimate queue times.
         public var meanServiceSeconds = 8.0
-        /// The same in tokens, for places that report their speed. nil: their speed is not used, as in receipts without this number.
+        /// Mean response length, used instead for candidates that report their speed. If nil, as in receipts without this field, their speed is
+        /// ignored.
         public var meanAnswerTokens: Double? = 200
-        /// Seconds that a refusal costs beside its own round trip: another one elsewhere.
+        /// Cost of a rejection beyond its own round trip: one more round trip to another candidate.
         public var refusalSeconds = 0.05
-        /// What a candidate's round trip is taken for before one was measured; seconds.
+        /// Round-trip time assumed before the first measurement.
         public var unknownRoundTripSeconds = 0.05
-        /// Seconds within which round trips differ by chance: places that are as near as that share the requests.
+        /// Jitter added to round trips. Candidates whose round trips differ by less share the traffic.
         public var nearSeconds = 0.004
-        /// Seconds that a full place is worse than an empty one, where both have room: what runs there slows down what comes.
+        /// Penalty of a nearly full candidate over an empty one, because running requests slow down new ones.
         public var crowdedSeconds = 0.02
-        /// Seconds that it costs to take a place's last free slot, which sends its next own request away; with n free slots an nth of it.
-        /// nil: nothing, as in receipts without this number.
+        /// Penalty for taking a candidate's last free slot, which forces its next local request to spill. With n free slots it is divided by n.
+        /// If nil, as in receipts without this field, there is no penalty.
         public var lastSlotSeconds: Double? = 0.025
-        /// Seconds beyond reading the prompt that a first byte may take anywhere: what it took more of late makes a place worse by as much.
+        /// Normal time to first byte, excluding prompt processing. A candidate's recent excess over it is added to its cost.
         public var usualFirstByteSeconds = 1.0
-        /// Age at which such a first byte counts half; nanoseconds.
+        /// Age at which that excess has half its weight, in nanoseconds.
         public var firstByteHalfLife: UInt64 = 20_000_000_000
-        /// Below this chance of a free slot a request would rather wait in line than ask.
+        /// Below this probability of a free slot, a request queues instead of trying for one.
         public var leastChance = 0.09
-        /// Tokens a second at which prompts are read, for what a cached one saves and for whether a request ends in time.
+        /// Assumed prompt processing speed, used to estimate cache savings and whether a request finishes in time.
         public var promptTokensPerSecond = 8_000.0
-        /// Tokens a second of one answer where its site has told of none.
+        /// Generation speed assumed for a site that reports none.
         public var answerTokensPerSecond = 20.0
-        /// Seconds that a job's end must be off beyond what a request is expected to take.
+        /// Required margin between the expected end of a request and the end of the job.
         public var walltimeMarginSeconds = 5.0
-        /// The usual length of an answer as a part of its longest, for jobs that end soon while all other places are full. nil: such jobs
-        /// are passed over then too, as they were when receipts without this number were written.
+        /// Typical response length as a fraction of its maximum, used for jobs that end soon when all other candidates are full. If nil, as in
+        /// receipts without this field, such jobs are skipped even then.
         public var usualAnswerShare: Double? = 0.3
         public init() {}
     }
@@ -59,7 +58,7 @@ public struct Choice: Sendable {
     public struct Picked: Sendable, Equatable {
         public let index: Int
         public let reason: RouteReason
-        /// False: no candidate is believed to have a free slot; the request would have to wait there.
+        /// False if no candidate is believed to have a free slot, so the request would have to queue.
         public let hasRoom: Bool
     }
 
@@ -67,21 +66,21 @@ public struct Choice: Sendable {
 
     public init(settings: Settings = Settings()) { self.settings = settings }
 
-    /// Picks one.
+    /// Selects a candidate.
     ///
     /// - Parameters:
-    ///   - loads: what is known of each candidate just now.
-    ///   - tried: bit i set: candidate i was tried for this request already.
+    ///   - loads: the current load sample of each candidate.
+    ///   - tried: bit i is set if candidate i was already tried for this request.
     ///   - now: monotonic nanoseconds.
-    /// - Returns: nil when no candidate may serve it.
+    /// - Returns: nil if no candidate may serve the request.
     public func pick(
         _ candidates: [Candidate], _ loads: Span<LiveLoad.Sample>, for needs: RequestNeeds, tried: UInt64 = 0, now: UInt64,
         random: inout some RandomNumberGenerator
     ) -> Picked? {
-        precondition(candidates.count <= Field.mostCandidates, "a model has at most \(Field.mostCandidates) candidates")
+        precondition(candidates.count <= Field.maxCandidates, "a model has at most \(Field.maxCandidates) candidates")
         precondition(candidates.count == loads.count, "each candidate has its load")
         return loads.withUnsafeBufferPointer { loads in
-            if let home = homeAtOnce(candidates, loads, needs, tried: tried, now: now) { return home }
+            if let home = localFastPath(candidates, loads, needs, tried: tried, now: now) { return home }
             return withUnsafeTemporaryAllocation(of: Reading.self, capacity: candidates.count) { readings in
                 guard var field = field(candidates, loads, needs, tried: tried, readings, now: now) else { return nil }
                 let isOnly = field.count == 1 && tried == 0
@@ -93,8 +92,8 @@ public struct Choice: Sendable {
         }
     }
 
-    /// Home, where it has room and the prompt was read nowhere else: then the others need no looking at, however many there are.
-    private func homeAtOnce(
+    /// Fast path that examines no remote candidate: the local model has a free slot and the prompt is not cached elsewhere.
+    private func localFastPath(
         _ candidates: [Candidate], _ loads: UnsafeBufferPointer<LiveLoad.Sample>, _ needs: RequestNeeds, tried: UInt64,
         now: UInt64
     ) -> Picked? {
@@ -103,7 +102,7 @@ public struct Choice: Sendable {
             let candidate = candidates[index]
             guard exclusion(of: candidate, for: needs) == nil else { continue }
             let isHere = needs.servedBy == 0 || needs.servedBy == candidate.tag || needs.policy == .home
-            guard isHere, loads[index].free > 0, !isPassedOver(loads[index], needs, now: now) else { return nil }
+            guard isHere, loads[index].free > 0, !isSkipped(loads[index], needs, now: now) else { return nil }
             return Picked(index: index, reason: .home, hasRoom: true)
         }
         return nil
@@ -116,7 +115,7 @@ public struct Choice: Sendable {
         let affine = affine(&field, needs)
         if let home = field.home, needs.policy == .best || needs.policy == .home {
             let hasRoom = field.load(home).free > 0
-            // Its users wait here before they go elsewhere.
+            // With this policy, requests queue locally before they go elsewhere.
             if needs.policy == .home { return Picked(index: home, reason: .home, hasRoom: hasRoom) }
             if hasRoom {
                 guard let affine, affine.isKnown, affine.index != home,
@@ -125,7 +124,7 @@ public struct Choice: Sendable {
                 return Picked(index: affine.index, reason: .affinity, hasRoom: true)
             }
         }
-        // Other requests pay for it, and `latency` asks for the soonest beginning of this one.
+        // The last-slot penalty protects other requests, but `latency` optimizes only this one.
         let lastSlot = needs.policy == .latency ? 0 : settings.lastSlotSeconds ?? 0
         func drawn(from tier: UInt64) -> Picked? {
             guard tier != 0 else { return nil }
@@ -138,20 +137,20 @@ public struct Choice: Sendable {
                 return Picked(index: index, reason: reason, hasRoom: true)
             }
         }
-        // Linked federations help out where our own has no room.
+        // Use linked federations only if our own has no room.
         if let own = drawn(from: field.own) ?? drawn(from: field.all & ~field.own) { return own }
         if let brief = drawn(from: field.brief) {
             return candidates.isLocal(brief.index) ? Picked(index: brief.index, reason: .home, hasRoom: true) : brief
         }
         // All seem full.
-        let shortest = shortestLine(&field, field.own != 0 ? field.own : field.all)
+        let shortest = shortestQueue(&field, field.own != 0 ? field.own : field.all)
         return Picked(index: shortest, reason: shortest == field.home ? .home : .spill, hasRoom: false)
     }
 }
 
 /// SplitMix64 (Steele, Lea, Flood 2014): small, seeded, good enough to spread load.
 public struct SplitMix64: RandomNumberGenerator, Sendable {
-    /// A generator with this seed goes on as this one does.
+    /// The current state. A generator seeded with it continues the same sequence.
     public private(set) var state: UInt64
     public init(seed: UInt64) { state = seed }
 
@@ -162,4 +161,145 @@ public struct SplitMix64: RandomNumberGenerator, Sendable {
         mixed = (mixed ^ (mixed >> 27)) &* 0x94d0_49bb_1331_11eb
         return mixed ^ (mixed >> 31)
     }
+}
+
+/// Estimates for candidates, based on their load reports, the age of those, and the outcomes since.
+extension Choice {
+    /// Whether a candidate is in backoff after failures. After the backoff, one request at a time tests whether it has recovered.
+    func isInBackoff(_ load: LiveLoad.Sample, now: UInt64) -> Bool {
+        guard load.failed != 0 else { return false }
+        let rest = min(settings.failureRest << UInt64(min(max(load.failures - 1, 0), 16)), settings.longestRest)
+        if now &- load.failed < rest || load.failed > now { return load.failed <= now }
+        return load.failures > 1 && load.tried > load.failed && now &- load.tried < settings.failureRest
+    }
+
+    /// The probability that a candidate has a free slot. The last report, minus requests sent since, decays with age towards the long-term mean
+    /// and becomes less certain. Without any report it is 0.5.
+    func chance(_ load: LiveLoad.Sample, now: UInt64) -> Double { chance(load, trust(load, now: now), now: now) }
+
+    func chance(_ load: LiveLoad.Sample, _ trust: Double, now: UInt64) -> Double {
+        let share = slowStartShare(load, now: now)
+        guard load.heard > 0 else { return 0.5 * share }
+        let variance = max(load.freeVariance, 1) * (1 - trust * trust) + 0.01
+        let distance = expectedFree(load, trust) - 0.5
+        return (0.5 + 0.5 * distance / (variance + distance * distance).squareRoot()) * share
+    }
+
+    /// The share of traffic for a site that has just recovered (slow start). A cold cache and the backlog would overload it again.
+    private func slowStartShare(_ load: LiveLoad.Sample, now: UInt64) -> Double {
+        guard load.recovered != 0, now >= load.recovered, now - load.recovered < settings.slowStart else { return 1 }
+        return max(Double(now - load.recovered) / Double(settings.slowStart), 0.1)
+    }
+
+    func expectedFree(_ load: LiveLoad.Sample, _ trust: Double) -> Double {
+        Double(load.free) * trust + load.meanFree * (1 - trust)
+    }
+
+    /// The round-trip time to another node, in seconds.
+    func roundTrip(_ load: LiveLoad.Sample) -> Double {
+        load.roundTripSeconds > 0 ? load.roundTripSeconds : settings.unknownRoundTripSeconds
+    }
+
+    /// The recent excess of the time to first byte over the normal value. It decays with age, so that the candidate is tried again.
+    func late(_ load: LiveLoad.Sample, now: UInt64) -> Double {
+        guard load.lateSeconds > settings.usualFirstByteSeconds else { return 0 }
+        let age = now > load.lateAt ? Double(now - load.lateAt) : 0
+        return (load.lateSeconds - settings.usualFirstByteSeconds) * Double(settings.firstByteHalfLife)
+            / (Double(settings.firstByteHalfLife) + age)
+    }
+
+    /// The weight of the last load report, which falls with its age.
+    func trust(_ load: LiveLoad.Sample, now: UInt64) -> Double {
+        let age = now > load.heard ? Double(now - load.heard) : 0
+        return Double(settings.loadHalfLife) / (Double(settings.loadHalfLife) + age)
+    }
+
+    /// Expected seconds until a candidate starts a request: its round trip, its recent excess time to first byte, and the expected cost of a
+    /// rejection scaled by `share`. Infinite if a free slot is unlikely.
+    func cost(_ reading: Reading, of share: Double) -> Double {
+        guard reading.chance > settings.leastChance else { return .infinity }
+        let taken = 1 - reading.expectedFree / Double(max(reading.slots, 1))
+        return reading.roundTrip + reading.late + (1 - reading.chance) * settings.refusalSeconds * share
+            + min(max(taken, 0), 1) * settings.crowdedSeconds
+    }
+
+    /// The candidate that is expected to respond first, or nil if none is likely to have a free slot.
+    ///
+    /// The rejection cost is randomized per candidate by ±50%, and the round trip gets a little jitter. This keeps nodes with the same
+    /// information from choosing the same candidate (on the harm of greedy choices from stale data, see Mitzenmacher 2000).
+    func soonest(
+        _ field: inout Field, _ eligible: UInt64, _ affine: AffinityMatch?, lastSlotSeconds: Double,
+        random: inout some RandomNumberGenerator
+    ) -> Int? {
+        var best: Int?
+        var bestSeconds = Double.infinity
+        Field.forEach(in: eligible) { index in
+            let saved = if let affine, affine.index == index { affine.savedSeconds } else { 0.0 }
+            // Skip the common case in which the round trip alone exceeds the best total so far.
+            guard field.roundTrip(index) - saved < bestSeconds else { return }
+            let reading = field.reading(index)
+            let seconds =
+                cost(reading, of: 0.5 + unit(&random)) + unit(&random) * settings.nearSeconds - saved
+                + lastSlotSeconds / max(reading.expectedFree, 1)
+            if seconds < bestSeconds {
+                best = index
+                bestSeconds = seconds
+            }
+        }
+        return best
+    }
+
+    /// A random candidate, weighted by its estimated free slots.
+    func spread(_ field: inout Field, _ eligible: UInt64, random: inout some RandomNumberGenerator) -> Int? {
+        func share(_ reading: Reading) -> Double {
+            guard reading.chance > settings.leastChance else { return 0 }
+            return reading.wasHeard ? max(reading.expectedFree, 0.1) : 1
+        }
+        var total = 0.0
+        Field.forEach(in: eligible) { total += share(field.reading($0)) }
+        var point = unit(&random) * total
+        var last: Int?
+        Field.forEach(in: eligible) { index in
+            let share = share(field.reading(index))
+            guard share > 0, last == nil || point >= 0 else { return }
+            last = index
+            point -= share
+        }
+        return last
+    }
+
+    /// Among candidates that seem full, the one with the shortest estimated queue time, including the round trip.
+    func shortestQueue(_ field: inout Field, _ eligible: UInt64) -> Int {
+        var best = -1
+        var bestWait = Double.infinity
+        Field.forEach(in: eligible) { index in
+            let wait = queueSeconds(field.reading(index))
+            if wait < bestWait {
+                best = index
+                bestWait = wait
+            }
+        }
+        return best
+    }
+
+    /// The estimated queue time, including the round trip.
+    private func queueSeconds(_ reading: Reading) -> Double {
+        let line = max(1 - reading.expectedFree, 0.5) / Double(max(reading.slots, 1))
+        var service = settings.meanServiceSeconds
+        if let tokens = settings.meanAnswerTokens, reading.tokensPerSecond > 0 {
+            service = tokens / max(reading.tokensPerSecond, 1)
+        }
+        return line * service + reading.roundTrip + reading.late
+    }
+
+    /// Expected seconds until a request starts at a candidate, for display. It has no random terms, and is the queue time if a free slot is
+    /// unlikely.
+    func expectedSeconds(_ load: LiveLoad.Sample, isLocal: Bool, now: UInt64) -> Double {
+        var reading = Reading(tag: 0, roundTrip: isLocal ? 0 : roundTrip(load))
+        think(of: load, now: now, &reading)
+        let cost = cost(reading, of: 1)
+        return cost.isFinite ? cost : queueSeconds(reading)
+    }
+
+    private func unit(_ random: inout some RandomNumberGenerator) -> Double { Double(random.next() >> 11) * 0x1p-53 }
 }

@@ -1,24 +1,24 @@
 import Gossip
 
-/// What one choice works with: those that may take the request, and what is thought of each just now. It lives on the stack.
+/// The working set of one selection: the eligible candidates and their current estimates. It lives on the stack.
 struct Field {
-    /// A mask over candidates is one word.
-    static let mostCandidates = 64
+    /// The limit that lets a candidate mask fit in one word.
+    static let maxCandidates = 64
 
-    /// Those that may take a request, a bit for each candidate.
+    /// Bit mask of the eligible candidates.
     let all: UInt64
-    /// Of our own federation.
+    /// The eligible candidates in our own federation.
     let own: UInt64
-    /// Of our own federation and not in `all`: their jobs may end before the longest answer would, and outlast the usual one. For when `all`
+    /// Candidates in our own federation that are not in `all` because their jobs outlast a typical response but not the longest. Used when `all`
     /// are full.
     let brief: UInt64
     let home: Int?
     private let choice: Choice
     private let loads: UnsafeBufferPointer<LiveLoad.Sample>
     private let now: UInt64
-    /// Of each candidate in `all`; those of others are not to be read.
+    /// One estimate per candidate in `all`. The entries of other candidates must not be read.
     private let readings: UnsafeMutableBufferPointer<Reading>
-    /// Those that were thought about: most are out of the question by their distance alone.
+    /// Bit mask of the candidates whose estimate is computed. Most are ruled out by their round trip alone.
     private var known: UInt64 = 0
 
     fileprivate init(
@@ -38,9 +38,9 @@ struct Field {
     var count: Int { all.nonzeroBitCount }
 
     func load(_ index: Int) -> LiveLoad.Sample { loads[index] }
-    /// Of its node, for affinity.
+    /// The candidate's node tag, for affinity.
     func tag(_ index: Int) -> UInt32 { readings[index].tag }
-    /// Seconds.
+    /// The candidate's round-trip time, in seconds.
     func roundTrip(_ index: Int) -> Double { readings[index].roundTrip }
 
     mutating func reading(_ index: Int) -> Reading {
@@ -52,7 +52,7 @@ struct Field {
         return readings[index]
     }
 
-    /// Calls `body` with the index of each candidate in a part of the field.
+    /// Calls `body` with the index of each candidate in a bit mask.
     @inline(__always)
     static func forEach(in part: UInt64, _ body: (Int) -> Void) {
         var rest = part
@@ -63,24 +63,24 @@ struct Field {
     }
 }
 
-/// What is thought of one candidate, worked out once for a choice that looks at it several times.
+/// The estimates for one candidate, computed once per selection.
 struct Reading {
     var tag: UInt32
-    /// Seconds.
+    /// The round-trip time, in seconds.
     var roundTrip: Double
-    /// That it has a free slot.
+    /// Probability of a free slot.
     var chance = 0.0
     var expectedFree = 0.0
     var slots = 0
     var wasHeard = false
-    /// Seconds more that its first bytes take than is usual.
+    /// Seconds by which its time to first byte exceeds the normal value.
     var late = 0.0
-    /// The speed of one answer; 0: not known.
+    /// Generation speed of one response, or 0 if unknown.
     var tokensPerSecond = 0.0
 }
 
 extension Choice {
-    /// Those that may take a request; nil: none may.
+    /// The eligible candidates for a request, or nil if there are none.
     func field(
         _ candidates: [Candidate], _ loads: UnsafeBufferPointer<LiveLoad.Sample>, _ needs: RequestNeeds, tried: UInt64,
         _ readings: UnsafeMutableBufferPointer<Reading>, now: UInt64
@@ -91,16 +91,16 @@ extension Choice {
         var brief: UInt64 = 0
         var own: UInt64 = 0
         var home: Int?
-        var gate = Gatekeeper(needs)
+        var gate = EligibilityFilter(needs)
         for index in candidates.indices where tried & (1 << UInt64(index)) == 0 {
             candidates.withUnretained(index) { candidate in
                 guard gate.admits(candidate, needs, self) else { return }
                 let bit: UInt64 = 1 << UInt64(index)
                 able |= bit
-                if !isResting(loads[index], now: now) { rested |= bit }
+                if !isInBackoff(loads[index], now: now) { rested |= bit }
                 if !isEndingTooSoon(loads[index], needs, now: now) {
                     lasting |= bit
-                } else if outlastsUsualAnswer(loads[index], needs, now: now) {
+                } else if outlastsTypicalResponse(loads[index], needs, now: now) {
                     brief |= bit
                 }
                 if candidate.isOwn { own |= bit }
@@ -110,7 +110,7 @@ extension Choice {
             }
         }
         guard able != 0 else { return nil }
-        // A job that may end too soon is better than a place that failed a moment ago, and that is better than nothing.
+        // Prefer a job that may end too soon to a candidate that just failed, and that to nothing.
         let all = rested & lasting != 0 ? rested & lasting : rested != 0 ? rested : able
         if let index = home, all & (1 << UInt64(index)) == 0 { home = nil }
         return Field(
@@ -128,12 +128,12 @@ extension Choice {
     }
 }
 
-/// Lets through what the hard rules let through, without looking at them where nothing can stand against a candidate: which is so for
-/// almost all of them. What is not let through at once is judged by `exclusion`, which alone knows the rules.
-private struct Gatekeeper {
-    /// It asks nothing of a place but a context and capabilities.
+/// A fast path for the hard constraints. It admits a candidate directly if nothing can exclude it, which is the common case. All others go to
+/// `exclusion`, which alone defines the rules.
+private struct EligibilityFilter {
+    /// Whether the request constrains only context length and capabilities.
     private let isPlain: Bool
-    /// Somebody asks who must be vouched for.
+    /// Whether the request's user must be vouched for.
     private let isGuarded: Bool
     private var lastVouching: Int?
     private var lastIsTrusted = false
@@ -146,7 +146,7 @@ private struct Gatekeeper {
     }
 
     mutating func admits(_ candidate: Candidate, _ needs: RequestNeeds, _ choice: Choice) -> Bool {
-        if isPlain, candidate.isOpen, needs.contextTokens <= candidate.mostContextTokens,
+        if isPlain, candidate.isOpen, needs.contextTokens <= candidate.maxContextTokens,
             candidate.able.isSuperset(of: needs.capabilities), isTrusted(candidate, needs)
         {
             return true
@@ -154,7 +154,7 @@ private struct Gatekeeper {
         return choice.exclusion(of: candidate, for: needs) == nil
     }
 
-    /// Whether the candidate's site takes this node's word on the user. Most sites take the same, so that one answer serves them all.
+    /// Whether the candidate's site lets this node vouch for the user. Most sites have the same rule, so the last result is cached.
     private mutating func isTrusted(_ candidate: Candidate, _ needs: borrowing RequestNeeds) -> Bool {
         guard isGuarded else { return true }
         if lastVouching != candidate.vouchingHash {

@@ -1,14 +1,14 @@
 import Synchronization
 
-/// The newest that is known of one model at one node: its gossiped load, what its answers told since, and what this node itself
-/// has under way there. Shared by all workers and kept over changes of the view.
+/// The latest known load of one model at one node: the gossiped load, later reports from its responses, and this node's own in-flight requests
+/// there. Shared by all workers and preserved across view changes.
 public final class LiveLoad: Sendable {
     private let slotCount = Atomic<Int>(0)
     private let runningCount = Atomic<Int>(0)
     private let waitingCount = Atomic<Int>(0)
     private let heardNanoseconds = Atomic<UInt64>(0)
     private let sentSinceHeard = Atomic<Int>(0)
-    private let underWay = Atomic<Int>(0)
+    private let inFlight = Atomic<Int>(0)
     private let failedNanoseconds = Atomic<UInt64>(0)
     private let failureCount = Atomic<Int>(0)
     private let triedNanoseconds = Atomic<UInt64>(0)
@@ -19,47 +19,47 @@ public final class LiveLoad: Sendable {
     private let tokensPerSecondBits = Atomic<UInt64>(0)
     /// Seconds, as the bits of a double.
     private let roundTripBits = Atomic<UInt64>(0)
-    /// Of free slots over the last minutes: their mean and the mean of their squares, as bits of doubles.
+    /// Moving mean and mean square of the free slots over the last minutes, as the bits of doubles.
     private let meanFreeBits = Atomic<UInt64>(0)
     private let meanSquareBits = Atomic<UInt64>(0)
-    static let usualNanoseconds = 60e9
+    static let averagingNanoseconds = 60e9
 
-    /// What the first byte of a streamed answer takes there.
+    /// The time to first byte of streamed responses there.
     public let firstByte: FirstByteTime
 
     public init() { firstByte = FirstByteTime() }
 
-    /// Takes a report made at `now` (monotonic nanoseconds); an older one than is known changes nothing.
+    /// Applies a report made at `now` (monotonic nanoseconds). A report older than the current one is ignored.
     public func update(slots: Int, running: Int, waiting: Int, now: UInt64) {
         let before = heardNanoseconds.load(ordering: .relaxed)
         guard now >= before else { return }
         learn(
-            free: Double(Self.believable(slots) - Self.believable(running) - Self.believable(waiting)), since: before,
+            free: Double(Self.clamped(slots) - Self.clamped(running) - Self.clamped(waiting)), since: before,
             now: now)
-        slotCount.store(Self.believable(slots), ordering: .relaxed)
-        runningCount.store(Self.believable(running), ordering: .relaxed)
-        waitingCount.store(Self.believable(waiting), ordering: .relaxed)
+        slotCount.store(Self.clamped(slots), ordering: .relaxed)
+        runningCount.store(Self.clamped(running), ordering: .relaxed)
+        waitingCount.store(Self.clamped(waiting), ordering: .relaxed)
         heardNanoseconds.store(now, ordering: .relaxed)
         sentSinceHeard.store(0, ordering: .relaxed)
     }
 
-    /// Moves the means by as much as the time since the last report says.
+    /// Updates the moving means, weighted by the time since the last report.
     private func learn(free: Double, since before: UInt64, now: UInt64) {
         let passed = Double(now - before)
-        let weight = before == 0 ? 1 : passed / (passed + Self.usualNanoseconds)
+        let weight = before == 0 ? 1 : passed / (passed + Self.averagingNanoseconds)
         let mean = Double(bitPattern: meanFreeBits.load(ordering: .relaxed))
         let square = Double(bitPattern: meanSquareBits.load(ordering: .relaxed))
         meanFreeBits.store((mean + (free - mean) * weight).bitPattern, ordering: .relaxed)
         meanSquareBits.store((square + (free * free - square) * weight).bitPattern, ordering: .relaxed)
     }
 
-    /// What a peer says may be any number, or none.
+    /// Converts untrusted seconds from a peer, which may be any value including NaN.
     static func nanoseconds(_ seconds: Double) -> UInt64 { seconds > 0 ? UInt64(min(seconds, 1e8) * 1e9) : 0 }
 
-    /// What a peer says may be any number; sums of these never overflow.
-    private static func believable(_ count: Int) -> Int { min(max(count, 0), 999_999) }
+    /// Clamps an untrusted count from a peer, so that sums cannot overflow.
+    private static func clamped(_ count: Int) -> Int { min(max(count, 0), 999_999) }
 
-    /// Takes what this node's own gate counts: always exact, never old.
+    /// Sets the counts from this node's own gate, which are exact and never stale.
     package func set(slots: Int, running: Int, waiting: Int) {
         slotCount.store(slots, ordering: .relaxed)
         runningCount.store(running, ordering: .relaxed)
@@ -67,24 +67,24 @@ public final class LiveLoad: Sendable {
         heardNanoseconds.store(.max, ordering: .relaxed)
     }
 
-    /// A request of ours goes there.
+    /// Records that this node sent a request there.
     ///
     /// - Parameter now: monotonic nanoseconds.
     public func began(now: UInt64 = 0) {
         if failureCount.load(ordering: .relaxed) > 0 { triedNanoseconds.store(now, ordering: .relaxed) }
         sentSinceHeard.add(1, ordering: .relaxed)
-        underWay.add(1, ordering: .relaxed)
+        inFlight.add(1, ordering: .relaxed)
     }
 
-    /// It has ended.
+    /// Records that a request has ended.
     ///
-    /// - Parameter reported: its answer brought a report, which counted it as running; otherwise it was counted as sent.
+    /// - Parameter reported: whether its response carried a load report, which counted it as running. Otherwise it was counted as sent.
     public func ended(reported: Bool) {
-        underWay.subtract(1, ordering: .relaxed)
+        inFlight.subtract(1, ordering: .relaxed)
         if reported { Self.decrement(runningCount) } else { Self.decrement(sentSinceHeard) }
     }
 
-    /// Not below zero: a report that came in between has set the count anew.
+    /// Stops at zero, because a report may have reset the count in the meantime.
     private static func decrement(_ counter: borrowing Atomic<Int>) {
         var value = counter.load(ordering: .relaxed)
         while value > 0 {
@@ -94,12 +94,12 @@ public final class LiveLoad: Sendable {
         }
     }
 
-    /// It could not be reached, or broke before its first byte.
+    /// Records that the candidate was unreachable or failed before the first byte.
     ///
-    /// What was sent there before its last failure, and fails too, fails of the same cause: twenty requests that one death takes are one
-    /// failure, and no reason to leave it alone for a minute.
+    /// Attempts that began before the last failure share its cause and are not counted again. One crash that ends twenty requests is one failure,
+    /// and no reason for a minute of backoff.
     ///
-    /// - Parameter began: when the try was made, monotonic nanoseconds; nil: now.
+    /// - Parameter began: when the attempt started, in monotonic nanoseconds. Defaults to `now`.
     public func failed(now: UInt64, began: UInt64? = nil) {
         let began = began ?? now
         var last = failedNanoseconds.load(ordering: .relaxed)
@@ -114,30 +114,30 @@ public final class LiveLoad: Sendable {
         }
     }
 
-    /// It has answered.
+    /// Records a successful response.
     ///
     /// - Parameter now: monotonic nanoseconds.
     public func succeeded(now: UInt64) {
         contradictions.store(0, ordering: .relaxed)
-        // One that has failed but once is as good as before.
+        // A single failure does not trigger slow start.
         if failureCount.exchange(0, ordering: .relaxed) > 1 { recoveredNanoseconds.store(now, ordering: .relaxed) }
         failedNanoseconds.store(0, ordering: .relaxed)
     }
 
-    /// It has refused, and told its load with that. One that goes on refusing while it tells of free slots is a liar or ill: it has failed.
+    /// Records a rejection that carried a load report. Repeated rejections while reporting free slots count as a failure.
     public func refused(now: UInt64) {
         guard sample().free > 0 else { return contradictions.store(0, ordering: .relaxed) }
-        guard contradictions.add(1, ordering: .relaxed).newValue >= Self.mostContradictions else { return }
+        guard contradictions.add(1, ordering: .relaxed).newValue >= Self.maxContradictions else { return }
         failed(now: now)
     }
 
-    static let mostContradictions = 3
+    static let maxContradictions = 3
 
-    /// What it tells of its job's end and of its speed.
+    /// Stores the reported end of the job and the generation speed.
     ///
     /// - Parameters:
-    ///   - walltimeEnds: monotonic nanoseconds; nil: none is known.
-    ///   - tokensPerSecond: of one answer.
+    ///   - walltimeEnds: monotonic nanoseconds, or nil if unknown.
+    ///   - tokensPerSecond: the speed of one response.
     public func learn(walltimeEnds: UInt64?, tokensPerSecond: Double?) {
         walltimeEndNanoseconds.store(walltimeEnds.map { max($0, 1) } ?? 0, ordering: .relaxed)
         let speed = tokensPerSecond.map { $0.isFinite ? min(max($0, 0), 1e6) : 0 } ?? 0
@@ -154,7 +154,7 @@ public final class LiveLoad: Sendable {
         return now >= nextProbeNanoseconds.load(ordering: .relaxed) && now > heard && now - heard > Self.freshNanoseconds
     }
 
-    /// - Returns: false if another event loop has just begun one.
+    /// - Returns: false if another event loop has just started a probe.
     func beginProbe(now: UInt64) -> Bool {
         nextProbeNanoseconds.exchange(now &+ Self.probeBackoffNanoseconds, ordering: .relaxed) <= now
     }
@@ -164,7 +164,7 @@ public final class LiveLoad: Sendable {
         nextProbeNanoseconds.store(0, ordering: .relaxed)
     }
 
-    /// What a message there and its answer take.
+    /// Sets the round-trip time to the node.
     public func setRoundTrip(seconds: Double) {
         roundTripBits.store((seconds > 0 ? min(seconds, 60) : 0).bitPattern, ordering: .relaxed)
     }
@@ -185,35 +185,35 @@ public final class LiveLoad: Sendable {
             lateAt: late.at)
     }
 
-    /// One reading.
+    /// A snapshot of the load.
     public struct Sample: Sendable, Equatable, Codable {
         public var slots: Int
         public var running: Int
         public var waiting: Int
         /// Requests this node sent there since the report.
         public var sentSince: Int
-        /// Monotonic nanoseconds of the report; 0: never heard.
+        /// Time of the last report in monotonic nanoseconds, or 0 if there was none.
         public var heard: UInt64
-        /// Monotonic nanoseconds of the last failure; 0: none since the last success.
+        /// Time of the last failure in monotonic nanoseconds, or 0 if there was none since the last success.
         public var failed: UInt64
         /// 0: not measured.
         public var roundTripSeconds: Double
-        /// Of free slots over the last minutes, the mean and the mean square.
+        /// Mean and mean square of the free slots over the last minutes.
         public var meanFree: Double
         public var meanSquare: Double
-        /// Failures without a success between them.
+        /// Number of consecutive failures.
         public var failures: Int
-        /// Monotonic nanoseconds of the last request that was sent there in spite of failures.
+        /// When a request was last sent despite failures, in monotonic nanoseconds.
         public var tried: UInt64
-        /// Monotonic nanoseconds of the success that ended its failures; 0: none.
+        /// Time of the success that ended a series of failures, in monotonic nanoseconds, or 0.
         public var recovered: UInt64
-        /// Monotonic nanoseconds of its job's end; 0: not known.
+        /// End of the job in monotonic nanoseconds, or 0 if unknown.
         public var walltimeEnds: UInt64
-        /// Of one answer; 0: not known.
+        /// Generation speed of one response, or 0 if unknown.
         public var tokensPerSecond: Double
-        /// What its first bytes took of late, beyond what reading the prompts takes.
+        /// Recent time to first byte, excluding prompt processing.
         public var lateSeconds: Double
-        /// Monotonic nanoseconds of when that was measured; 0: never.
+        /// When `lateSeconds` was measured, in monotonic nanoseconds, or 0 if never.
         public var lateAt: UInt64
         public var freeVariance: Double { meanSquare - meanFree * meanFree }
 
@@ -241,7 +241,7 @@ public final class LiveLoad: Sendable {
             self.lateAt = lateAt
         }
 
-        /// Slots believed free; below zero by the length of the queue.
+        /// Estimated free slots. A negative value is the length of the queue.
         public var free: Int { slots - running - waiting - sentSince }
     }
 }

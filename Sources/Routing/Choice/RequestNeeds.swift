@@ -1,32 +1,32 @@
-public import Gossip
+import Gossip
 
-/// What a request needs of the place that runs it; everything the choice may depend on.
+/// The requirements of a request: everything that route selection may depend on.
 public struct RequestNeeds: Sendable {
     /// Model id or alias as the client wrote it, without `@site`.
     public var model: String
     public var capabilities: Capabilities
-    /// At least this many tokens of context: a cautious estimate of the prompt, plus the tokens asked for.
+    /// Minimum context length: a conservative estimate of the prompt plus the requested output tokens.
     public var contextTokens: Int
     /// Tokens of the prompt, as estimated.
     public var promptTokens = 0
     /// Tokens that the answer is expected to have.
     public var answerTokens = 0
-    /// What requests that begin alike share (`AffinityKey`); 0: nothing is known of it.
+    /// The request's `AffinityKey`, or 0 if it has none.
     public var affinity: UInt64 = 0
-    /// The `Candidate.tag` of the place that last served such a one; 0: not known.
+    /// The `Candidate.tag` of the node that last served this affinity key, or 0 if unknown.
     public var servedBy: UInt32 = 0
     public var policy = RoutingPolicy.best
-    /// Its caller allows embeddings of whichever variant.
+    /// Whether the caller accepts embeddings from any variant.
     public var mayChangeVariant = false
-    /// Who asks; nil: nobody that is known, whom only what is open to all may serve.
+    /// The requesting user. If nil, only models that are open to everyone are eligible.
     public var user: RequestUser?
     /// Seconds since 1970, for rules about the age of a login.
     public var nowSeconds: UInt64 = 0
-    /// What this node's operator has blocked; nil: nothing.
+    /// The blocks of this node's operator, if any.
     public var blocks: BlockSet?
-    /// For an operator who asks how the mesh would choose: rules are left out.
+    /// Skips access rules, for an operator who asks how the mesh would route.
     public var ignoresAccess = false
-    /// What few requests ask for. Of the others a copy carries nothing of it.
+    /// Rarely used constraints, stored out of line so that most requests are cheap to copy.
     private var pins: Pins?
 
     public init(
@@ -52,7 +52,7 @@ extension RequestNeeds {
             var revision: String?
             var dtype: String?
             var variant: VariantKey?
-            var data = DataDemands.none
+            var data = DataRestrictions.none
         }
 
         static let none = Values()
@@ -65,13 +65,13 @@ extension RequestNeeds {
         set { pins = newValue == Pins.none ? nil : Pins(newValue) }
     }
 
-    /// Sites in their order, where the policy is `pinned`.
+    /// The sites in order of preference, if the policy is `pinned`.
     public var order: [String]? {
         get { pins?.values.order }
         set { if pins != nil || newValue != nil { pinned.order = newValue } }
     }
 
-    /// Sites it may run at; nil: any.
+    /// The sites where the request may run, or nil for any.
     public var sites: [String]? {
         get { pins?.values.sites }
         set { pinned.sites = newValue }
@@ -88,14 +88,14 @@ extension RequestNeeds {
         set { pinned.dtype = newValue }
     }
 
-    /// The variant that it keeps to, whole; nil: any.
+    /// The exact variant that is required, or nil for any.
     public var variant: VariantKey? {
         get { pins?.values.variant }
         set { pinned.variant = newValue }
     }
 
-    /// What its data asks of the place.
-    public var data: DataDemands {
+    /// The requirements that the request's data places on the serving site.
+    public var data: DataRestrictions {
         get { pins?.values.data ?? .none }
         set { if newValue != data { pinned.data = newValue } }
     }
@@ -121,10 +121,10 @@ public struct Capabilities: OptionSet, Sendable, Hashable {
     public static let transcription = Capabilities(rawValue: 4096)
     public static let speech = Capabilities(rawValue: 8192)
     public static let imageGeneration = Capabilities(rawValue: 16384)
-    /// What vLLM has for models that give classes, or vectors of each token.
+    /// vLLM's API for models that return classes or per-token vectors.
     public static let pooling = Capabilities(rawValue: 32768)
 
-    /// What few servers can: it has to be told of one. The rest is held against no server that does not tell.
+    /// Capabilities that few servers have and that must be reported. All others are assumed unless a server says otherwise.
     static let rare: Capabilities = [
         .rerank, .score, .tokenization, .transcription, .speech, .imageGeneration, .pooling,
     ]
@@ -144,4 +144,61 @@ public struct Capabilities: OptionSet, Sendable, Hashable {
     }
 
     public var names: [String] { Self.names.filter { contains($0.1) }.map(\.0) }
+}
+
+/// How a federation or a model's operator wants requests to be placed.
+public enum RoutingPolicy: String, Sendable, Codable, CaseIterable {
+    /// Local while a slot is free, or where the prompt is cached, or else where the response is expected first.
+    case best
+    /// Local, even if that means queueing. Elsewhere only if the local model cannot serve the request.
+    case home
+    /// Where the response is expected first, local or not.
+    case latency
+    /// Across all candidates in proportion to their free slots, local or not.
+    case spread
+    /// At the listed sites, in order.
+    case pinned
+}
+
+/// The routing policy of each model at this node.
+public struct RoutingPolicies: Sendable, Equatable {
+    /// A policy and, if it is `pinned`, its sites in order of preference.
+    public struct Rule: Sendable, Equatable {
+        public var policy: RoutingPolicy
+        public var sites: [String]
+
+        public init(_ policy: RoutingPolicy = .best, sites: [String] = []) {
+            self.policy = policy
+            self.sites = sites
+        }
+    }
+
+    /// The default rule, for models without their own.
+    public var usual: Rule
+    /// Rules by model ID.
+    public var models: [String: Rule]
+    /// If nil, requests are never hedged.
+    public var hedge: HedgeRule?
+    /// Model aliases for this node's users. Each maps to a model ID or alias, optionally with `@SITE`.
+    public var aliases: [String: String]
+    /// Which client headers are forwarded.
+    public var headers: HeaderForwarding
+
+    public init(
+        usual: Rule = Rule(), models: [String: Rule] = [:], hedge: HedgeRule? = nil, aliases: [String: String] = [:],
+        headers: HeaderForwarding = HeaderForwarding()
+    ) {
+        self.usual = usual
+        self.models = models
+        self.hedge = hedge
+        self.aliases = aliases
+        self.headers = headers
+    }
+
+    /// Sets a model's policy in a request's needs.
+    public func apply(to needs: inout RequestNeeds, model: String) {
+        let rule = models.isEmpty ? usual : models[model] ?? usual
+        needs.policy = rule.policy
+        needs.order = rule.policy == .pinned ? rule.sites : nil
+    }
 }

@@ -1,18 +1,18 @@
 import Base
 
-/// In whose words a client is told what went wrong.
+/// The API format in which errors are reported to a client.
 public enum Dialect: Sendable {
     case openAI, anthropic
-    /// OpenAI's responses, whose streams end with an event of their own.
+    /// OpenAI's Responses API, whose streams end with a dedicated event.
     case responses
-    /// Of the gateway that facilities have had before.
+    /// The FIRST gateway, which facilities already use.
     case first
 
-    /// An error that ends an answer without a stream.
+    /// The error body of a non-streamed response.
     ///
     /// - Parameters:
-    ///   - status: HTTP's.
-    ///   - more: members after the others, each with a comma before it.
+    ///   - status: The HTTP status.
+    ///   - more: Extra JSON members to append, each preceded by a comma.
     public func error(
         status: Int, type: String, code: String?, parameter: String?, message: String, more: String = ""
     ) -> String {
@@ -22,7 +22,7 @@ public enum Dialect: Sendable {
                 #"{"error":{"message":\#(jsonQuoted(message)),"type":\#(jsonQuoted(type)),"param":\#(jsonQuoted(parameter)),"#
                 + #""code":\#(jsonQuoted(code))\#(more)}}"#
         case .anthropic:
-            // Their SDKs look for the code in the details, nodes where all have it.
+            // Anthropic's SDKs read the code from `details`; nodes read it from `code`, as in every dialect.
             let details = code == nil ? "" : #","details":{"error_code":\#(jsonQuoted(code))}"#
             return #"{"type":"error","error":{"type":"\#(Self.anthropicType(status))","message":\#(jsonQuoted(message)),"#
                 + #""code":\#(jsonQuoted(code))\#(details)\#(more)}}"#
@@ -31,7 +31,7 @@ public enum Dialect: Sendable {
         }
     }
 
-    /// The type that Anthropic's API gives an error of a status; their SDKs go by the status.
+    /// Anthropic's error type for an HTTP status; their SDKs rely on the status.
     static func anthropicType(_ status: Int) -> String {
         switch status {
         case 401: "authentication_error"
@@ -54,34 +54,36 @@ public enum Dialect: Sendable {
         }
     }
 
-    /// A server's or another node's own error in this dialect; what has the shape already stays as it is.
+    /// Converts a server's or another node's error to this dialect. A body already in this format is unchanged.
     public func reshaped(_ body: [UInt8], status: Int) -> [UInt8] {
         let root = try? WireJSON.parse(body)
-        var told = FirstError(status: status, body: body, otherwise: "the inference server answered \(status)")
+        var parsed = FirstError(status: status, body: body, otherwise: "the inference server answered \(status)")
         switch self {
-        // SGLang, TGI and FastAPI have shapes of their own, of which OpenAI's SDKs show no more than the status.
+        // SGLang, TGI and FastAPI have their own formats, for which OpenAI's SDKs show only the status.
         case .openAI, .responses:
             if root?["error"]?["message"]?.text != nil { return body }
             let type = root?["error_type"]?.text ?? root?["type"]?.text ?? Self.openAIType(status)
             return Array(
-                error(status: status, type: type, code: told.code, parameter: told.parameter, message: told.message).utf8)
+                error(status: status, type: type, code: parsed.code, parameter: parsed.parameter, message: parsed.message)
+                    .utf8)
         case .anthropic where root?["type"]?.text == "error": return body
         case .first where root?["error"]?["info"] != nil: return body
-        // vLLM's code is the status again; this is FIRST's for whatever a server says.
-        case .first where told.code.flatMap({ Int($0) }) != nil || told.code == nil: told.code = "internal_endpoint_error"
+        // vLLM's code only repeats the status; FIRST uses this code for any error from a server.
+        case .first where parsed.code.flatMap({ Int($0) }) != nil || parsed.code == nil:
+            parsed.code = "internal_endpoint_error"
         default: break
         }
-        // llama.cpp's code is the status once more: what went wrong is in its type.
-        let code = told.code.flatMap { Int($0) == nil ? $0 : nil } ?? root?["error"]?["type"]?.text
+        // llama.cpp's code only repeats the status; the cause is in its type.
+        let code = parsed.code.flatMap { Int($0) == nil ? $0 : nil } ?? root?["error"]?["type"]?.text
         return Array(
-            error(status: status, type: "", code: code, parameter: told.parameter, message: told.message).utf8)
+            error(status: status, type: "", code: code, parameter: parsed.parameter, message: parsed.message).utf8)
     }
 
-    /// The event that ends a stream which cannot go on: never a silent cut, never a false end.
+    /// The final event of a stream that cannot continue, so that it is neither cut silently nor looks complete.
     ///
     /// - Parameters:
-    ///   - error: the members of the error object, in OpenAI's order, without its braces.
-    ///   - stream: what the client has of it.
+    ///   - error: The members of the error object, in OpenAI's order, without the braces.
+    ///   - stream: What the client has received so far.
     func lastEvent(_ error: String, of stream: BrokenStream = BrokenStream()) -> String {
         switch self {
         case .openAI, .first: "data: {\"error\":{\(error)}}\n\n"
@@ -91,14 +93,14 @@ public enum Dialect: Sendable {
     }
 }
 
-/// What the event must name that says that a response has failed.
+/// The context needed for a `response.failed` event.
 struct BrokenStream {
     var requestID = ""
     var model = ""
-    /// Events that the client has.
+    /// The number of events already sent to the client.
     var events = 0
 
-    /// OpenAI's codes for a failed response. Clients such as Codex try again after any that they do not know.
+    /// OpenAI's codes for a failed response. Clients such as Codex retry after any unknown code.
     private static let codes: Set<String> = [
         "server_error", "rate_limit_exceeded", "invalid_prompt", "context_length_exceeded", "insufficient_quota",
     ]

@@ -1,11 +1,14 @@
-/// A route on which a request names a model and wants it run.
+import Base
+import Transport
+
+/// An API route whose requests name a model to run.
 public enum InferenceRoute: UInt8, CaseIterable, Sendable {
     case chat, completions, embeddings, responses, messages, countTokens
     case rerank, score, tokenize, detokenize
     case transcriptions, translations, speech, images, imageEdits, imageVariations
     case classify, pooling
 
-    /// As inference servers have it, and nodes among themselves.
+    /// The path on inference servers and between nodes.
     public var path: StaticString {
         switch self {
         case .chat: "/v1/chat/completions"
@@ -31,10 +34,10 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
 
     private static let names = allCases.map { "\($0)" }
 
-    /// As accounts, log lines and metrics name it.
+    /// The name used in accounting, log lines and metrics.
     public var name: String { Self.names[Int(rawValue)] }
 
-    /// What a variant must be able to do for it.
+    /// The capability that a variant needs for this route.
     public var capability: Capabilities {
         switch self {
         case .chat, .responses, .messages, .countTokens: .chat
@@ -46,12 +49,12 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
         case .transcriptions, .translations: .transcription
         case .speech: .speech
         case .images, .imageEdits, .imageVariations: .imageGeneration
-        // Nodes of release 0.1.0 have not these routes, and tell of no model that it can do this.
+        // Nodes of release 0.1.0 lack these routes and never advertise this capability.
         case .classify, .pooling: .pooling
         }
     }
 
-    /// Whose shapes its errors have.
+    /// The format of the route's errors.
     public var dialect: Dialect {
         switch self {
         case .messages, .countTokens: .anthropic
@@ -60,7 +63,7 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
         }
     }
 
-    /// Where a server has it not, it is put to the server's chat completions.
+    /// Whether the route is translated to chat completions when a server does not support it.
     var isTranslated: Bool {
         switch self {
         case .responses, .messages, .countTokens: true
@@ -68,7 +71,7 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
         }
     }
 
-    /// Of one event of its streams, at the most.
+    /// Maximum size of one stream event, in bytes.
     var eventBytes: Int {
         switch self {
         case .images, .imageEdits, .imageVariations: RelayLimits.heldImageEventBytes
@@ -76,11 +79,119 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
         }
     }
 
-    /// Its body is a form (RFC 7578) with a file in it, not JSON.
+    /// Whether the body is a form (RFC 7578) with a file, rather than JSON.
     public var isForm: Bool {
         switch self {
         case .transcriptions, .translations, .imageEdits, .imageVariations: true
         default: false
         }
+    }
+}
+
+/// A requirement on a request body apart from its model: at least one of several fields, each with its allowed JSON types.
+public struct BodyRequirement: Sendable {
+    public struct Field: Sendable {
+        public let field: InferenceBody.Field
+        public let kinds: [JSONKind]
+    }
+
+    /// Any one of these satisfies the requirement; the first is named in errors.
+    public let fields: [Field]
+
+    init(_ fields: (InferenceBody.Field, [JSONKind])...) {
+        self.fields = fields.map { Field(field: $0.0, kinds: $0.1) }
+    }
+}
+
+/// A requirement that a request body does not meet.
+public struct UnmetRequirement: Error, Equatable {
+    public let field: String
+    public let message: String
+    /// Whether the field is missing; otherwise it has the wrong type.
+    public let isMissing: Bool
+}
+
+extension InferenceRoute {
+    /// The fields that every server requires. They are checked at the entry node, because some servers respond with 500 without them and would be
+    /// considered broken.
+    public var demands: [BodyRequirement] { Self.requirementsByRoute[Int(rawValue)] }
+
+    private static let requirementsByRoute = allCases.map(\.requiredFields)
+
+    private var requiredFields: [BodyRequirement] {
+        switch self {
+        case .chat: [BodyRequirement((.messages, [.array]))]
+        case .completions: [BodyRequirement((.prompt, [.string, .array, .object]), (.promptEmbeddings, [.string, .array]))]
+        case .embeddings: [BodyRequirement((.input, [.string, .array]), (.messages, [.array]))]
+        case .responses: [BodyRequirement((.input, [.string, .array]), (.prompt, [.object]))]
+        case .speech: [BodyRequirement((.input, [.string]))]
+        case .images: [BodyRequirement((.prompt, [.string]))]
+        case .messages, .countTokens, .rerank, .score, .tokenize, .detokenize, .classify, .pooling: []
+        // Forms: validating their files is left to the server.
+        case .transcriptions, .translations, .imageEdits, .imageVariations: []
+        }
+    }
+
+    /// Checks a body against the route's requirements.
+    public func check(_ body: InferenceBody) throws(UnmetRequirement) {
+        for demand in demands {
+            var isMet = false
+            for entry in demand.fields {
+                guard let kind = body.kind(of: entry.field) else { continue }
+                guard entry.kinds.contains(kind) else {
+                    throw UnmetRequirement(
+                        field: "\(entry.field.name)",
+                        message:
+                            "the field `\(entry.field.name)` must be \(entry.kinds.map(\.words).joined(separator: " or "))",
+                        isMissing: false)
+                }
+                isMet = true
+            }
+            guard !isMet, let primary = demand.fields.first else { continue }
+            throw UnmetRequirement(
+                field: "\(primary.field.name)", message: "\(path) needs the field `\(primary.field.name)`", isMissing: true)
+        }
+    }
+}
+
+extension JSONKind {
+    fileprivate var words: String {
+        switch self {
+        case .object: "an object"
+        case .array: "an array"
+        case .string: "a string"
+        case .number: "a number"
+        case .bool: "true or false"
+        case .null: "null"
+        }
+    }
+}
+
+extension InferenceRoute {
+    /// Whether all images in a request come from tools. A model without image support gets a line of text in their place.
+    public func hasToolImagesOnly(_ body: UnsafeRawBufferPointer) -> Bool {
+        var limits = ParseLimits()
+        limits.bytes = max(limits.bytes, body.count)
+        limits.expandedBytes = max(limits.expandedBytes, body.count)
+        guard isTranslated, let root = try? WireJSON.parse(Array(body), limits: limits) else { return false }
+        let turns = (root["messages"] ?? root["input"])?.items ?? []
+        return turns.allSatisfy { turn in
+            (turn["content"]?.items ?? []).allSatisfy { !["image", "input_image"].contains($0["type"]?.text) }
+        }
+    }
+
+    /// Extracts from a body what routing needs.
+    ///
+    /// - Parameter contentTypes: The request's content types; a form must have exactly one.
+    /// - Throws: If the body is invalid for this route.
+    public func scan(
+        _ bytes: UnsafeRawBufferPointer, contentTypes: @autoclosure () -> [String]
+    ) throws(JSONSyntaxError) -> InferenceBody {
+        guard isForm else { return try InferenceBody.scan(bytes) }
+        let types = contentTypes()
+        guard types.count == 1, let boundary = InferenceBody.boundary(of: types[0]) else {
+            throw JSONSyntaxError(offset: 0, reason: "this route takes multipart/form-data with a boundary")
+        }
+        return try InferenceBody.scanForm(bytes, boundary: boundary)
     }
 }

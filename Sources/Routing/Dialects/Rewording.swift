@@ -3,25 +3,25 @@ import CLinux
 import Gossip
 import Transport
 
-/// A request as its client has worded it, kept while its server is asked in other words.
-final class OriginalWording {
-    let wording: InferenceRequest.Wording
+/// A request as the client sent it, saved while a translated form is sent to the server.
+final class OriginalRequest {
+    let wording: InferenceRequest.UpstreamForm
     let usageSplice: BodySplice?
-    /// What could be said otherwise, should the server refuse it.
+    /// The parts that have a fallback translation if the server rejects the request.
     var alternatives: LearnedRefusals.Kinds = []
-    /// What was said otherwise already.
+    /// The fallbacks already applied.
     var tried: LearnedRefusals.Kinds = []
-    /// Learned once the server answers: only then was that the reason for its refusal.
+    /// Fallbacks that are learned only once the server accepts the request, which proves that they caused the rejection.
     var trial: LearnedRefusals.Kinds = []
 
-    init(_ wording: InferenceRequest.Wording, _ usageSplice: BodySplice?) {
+    init(_ wording: InferenceRequest.UpstreamForm, _ usageSplice: BodySplice?) {
         self.wording = wording
         self.usageSplice = usageSplice
     }
 }
 
 extension InferenceRequest {
-    /// Puts it into words that the server of a model takes, until `restoreWording`.
+    /// Adapts the request to what the model's server accepts, until `restoreWording`.
     @inline(never)
     func adapt(to model: LocalModel) throws(RoutingFailure) {
         self.model = model
@@ -41,12 +41,12 @@ extension InferenceRequest {
         self.original = nil
     }
 
-    /// Puts it into chat completions, unless the server's own route takes it as it is.
+    /// Translates the request to chat completions, unless the server's native route accepts it as is.
     private func translate(for model: LocalModel) throws(RoutingFailure) {
-        let original = original ?? OriginalWording(wording, usageSplice)
+        let original = original ?? OriginalRequest(wording, usageSplice)
         wording = original.wording
         let root = try parsedBody()
-        if model.speaks(route), NativeSchema.takes(root, route) { return }
+        if model.supportsNatively(route), NativeSchema.takes(root, route) { return }
         var traits = model.traits
         traits.choosesTokenLimit = original.tried.contains(.tokenLimit)
         let translation = try Translation.of(root, route, requestID: requestID, traits)
@@ -57,17 +57,17 @@ extension InferenceRequest {
         wording.route = .chat
     }
 
-    /// Gives the messages of a chat roles and an order that strict servers take.
+    /// Normalizes the roles and order of chat messages for strict servers.
     ///
-    /// - Returns: false: they have them, or the chat continues an answer, for which it was changed already.
+    /// - Returns: false if they are already normalized, or the body was already edited to continue a response.
     @discardableResult
     fileprivate func orderMessages() -> Bool {
         guard wording.splices.isEmpty, let root = try? parsedBody(), let messages = root["messages"]?.items else {
             return false
         }
-        let ordered = ChatOrder.strict(messages)
+        let ordered = ChatNormalizer.strict(messages)
         guard ordered != messages else { return false }
-        let original = OriginalWording(wording, usageSplice)
+        let original = OriginalRequest(wording, usageSplice)
         do throws(RoutingFailure) { try replaceBody(root.with("messages", .list(ordered)).json) } catch { return false }
         if usageSplice != nil, let scan = try? InferenceBody.scan(bodyBytes) {
             usageSplice = Self.usageSplice(scan, bodyBytes)
@@ -78,7 +78,7 @@ extension InferenceRequest {
     }
 
     private func parsedBody() throws(RoutingFailure) -> WireValue {
-        // It was taken with the limits of this node's own.
+        // The body already passed this node's own size limits.
         var limits = ParseLimits()
         limits.bytes = max(limits.bytes, bodyBytes.count)
         limits.expandedBytes = max(limits.expandedBytes, bodyBytes.count)
@@ -92,16 +92,16 @@ extension InferenceRequest {
         return memmem(bodyBytes.baseAddress, bodyBytes.count, mark.utf8Start, mark.utf8CodeUnitCount) != nil
     }
 
-    /// Whether a refusal may be for words that could be others: only then it is read here.
+    /// Whether a rejection might be fixed by a fallback. Only then is the error body read here.
     fileprivate var mayBeReworded: Bool {
         guard route == .chat else { return false }
         return original.map { !$0.alternatives.isEmpty } ?? false || hasImages
     }
 
-    /// Changes what a server has refused.
+    /// Applies the fallback for what a server rejected.
     ///
-    /// - Returns: false: it would be asked the same.
-    /// - Throws: no other words would do.
+    /// - Returns: false if no fallback matches the error.
+    /// - Throws: If the request cannot be adapted.
     fileprivate func reword(after status: Int, _ refusal: [UInt8], by model: LocalModel) throws(RoutingFailure) -> Bool {
         let text = String(decoding: refusal, as: UTF8.self).lowercased()
         let alternatives = original?.alternatives ?? []
@@ -126,25 +126,25 @@ extension InferenceRequest {
         return true
     }
 
-    /// How llama.cpp, vLLM and SGLang say that a model takes text alone.
+    /// Error texts with which llama.cpp, vLLM and SGLang report a text-only model.
     private static let imageRefusals = [
         "image input is not supported", "not a multimodal model", "at most 0 image", "does not support image",
         "does not support multimodal", "multimodal inputs are not supported", "images are not supported",
     ]
 
-    /// How vLLM, SGLang and TGI say that prompt and answer together are too long.
+    /// Error texts with which vLLM, SGLang and TGI report that prompt and response together are too long.
     private static let limitRefusals = ["max_tokens", "max_completion_tokens", "max_new_tokens", "maximum context length"]
 }
 
 extension Router {
-    /// Has a server of this node's own asked once more, in other words, where it has refused a request for its words.
+    /// Adapts a request that a local server rejected because of its form, so that it can be retried.
     ///
-    /// - Returns: nil: its answer stands, and was not read.
+    /// - Returns: nil if the server's response stands; its body has then not been read.
     @inline(never)
     func reword(
         after status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
         fields: (any ResponseSink) -> Void
-    ) async -> OwnAnswer? {
+    ) async -> LocalErrorAction? {
         guard [400, 422, 500, 501].contains(status), server.gateway == nil, let model = request.model else { return nil }
         if request.original == nil, request.route == .chat, request.orderMessages() {
             request.original?.trial = .messageOrder
@@ -166,11 +166,40 @@ extension Router {
                         status: status, contentType: contentType ?? "application/json", body: refusal,
                         retryAfterSeconds: nil, site: me.site)))
         }
-        if request.mayGoLonger, refusal.withUnsafeBytes({ ContextRefusal.isOne(status: status, $0) }) {
-            let failure = refusal.withUnsafeBytes { ContextRefusal.failure(status: status, $0, site: me.site) }
+        if request.canRetryWithLongerContext, refusal.withUnsafeBytes({ ContextLengthError.isOne(status: status, $0) }) {
+            let failure = refusal.withUnsafeBytes { ContextLengthError.failure(status: status, $0, site: me.site) }
             return .settled(.failed(failure))
         }
         let answer = FirstVerdict.answer(status: status, body: String(decoding: refusal, as: UTF8.self))
         return .settled(await answer.carryOut(server, request, site: me.site, fields: fields))
+    }
+}
+
+/// A request body that this node generated to replace the client's. Its bytes have a stable address, because sends may suspend.
+public final class GeneratedBody {
+    public let bytes: UnsafeRawBufferPointer
+
+    public init(_ made: [UInt8]) {
+        let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: made.count, alignment: 1)
+        copy.copyBytes(from: made)
+        bytes = UnsafeRawBufferPointer(copy)
+    }
+
+    deinit { bytes.deallocate() }
+}
+
+extension InferenceRequest {
+    /// Replaces the client's body.
+    ///
+    /// - Parameter body: JSON with a `model`.
+    /// - Throws: `.unsupported` if it is not, which is this node's fault.
+    func replaceBody(_ body: [UInt8]) throws(RoutingFailure) {
+        let made = GeneratedBody(body)
+        guard let scan = try? InferenceBody.scan(made.bytes), let model = scan.model else {
+            throw RoutingFailure(.unsupported, status: 500, "the request could not be translated")
+        }
+        wording.made = made
+        wording.modelRange = model
+        wording.splices = []
     }
 }

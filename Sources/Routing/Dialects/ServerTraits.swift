@@ -1,7 +1,8 @@
 import Gossip
 import Synchronization
+import Transport
 
-/// What a model's server was found to refuse, though it could be said otherwise. Learned once a model, from its own refusals.
+/// What a model's server is known to reject although a fallback exists. Learned once per model, from the server's errors.
 final class LearnedRefusals: Sendable {
     struct Kinds: OptionSet {
         let rawValue: UInt8
@@ -10,7 +11,7 @@ final class LearnedRefusals: Sendable {
         static let images = Kinds(rawValue: 2)
         /// A `reasoning_effort` above `high`.
         static let highEfforts = Kinds(rawValue: 4)
-        /// `max_tokens` above what the context has left. It is another number for each prompt, so that it is not learned.
+        /// `max_tokens` above the remaining context. It differs for each prompt, so it is never learned.
         static let tokenLimit = Kinds(rawValue: 8)
     }
 
@@ -23,14 +24,14 @@ final class LearnedRefusals: Sendable {
     }
 }
 
-/// What is known of a model's server, for the words in which it is asked.
+/// What is known about a model's server, for translating requests to it.
 struct ServerTraits {
-    /// How it is asked to continue an assistant's last message.
+    /// How to make the server continue a final assistant message.
     var prefix = PrefixStyle.fields
     var takesImages = true
     var takesHighEfforts = true
     var contextTokens: Int?
-    /// It chooses the limit of an answer itself, having refused the client's.
+    /// Whether the server chooses the token limit itself, after rejecting the client's.
     var choosesTokenLimit = false
 }
 
@@ -43,15 +44,66 @@ extension LocalModel {
             prefix: variant.prefixStyle ?? .fields,
             takesImages: !refused.contains(.images) && !variant.lacks.contains("images")
                 && (!isListWhole || variant.capabilities.value?.contains("images") == true),
-            // From behind a gateway or a function no refusal is learned.
+            // Rejections cannot be learned from behind a gateway or a function.
             takesHighEfforts: isDirect && !refused.contains(.highEfforts), contextTokens: variant.contextTokens.value)
     }
 
-    /// Whether its server has a route itself.
-    func speaks(_ route: InferenceRoute) -> Bool {
+    /// Whether the model's server supports a route natively.
+    func supportsNatively(_ route: InferenceRoute) -> Bool {
         guard route.isTranslated else { return true }
-        // What is behind Globus Compute or a FIRST gateway is not told: chat completions are what all have.
+        // Servers behind Globus Compute or a FIRST gateway cannot be probed, and all of them support chat completions.
         guard case .server(let server) = backend, server.gateway == nil else { return false }
-        return server.speaks(route)
+        return server.supportsNatively(route)
+    }
+}
+
+/// Which of the translatable routes a server supports natively.
+final class NativeRoutes: Sendable {
+    /// Bit i is the route with raw value i; the highest bit is set once the routes are known.
+    private let bits = Atomic<UInt32>(0)
+    private static let known: UInt32 = 1 << 31
+
+    var areKnown: Bool { bits.load(ordering: .relaxed) & Self.known != 0 }
+
+    func contains(_ route: InferenceRoute) -> Bool { bits.load(ordering: .relaxed) & 1 << UInt32(route.rawValue) != 0 }
+
+    func learn(_ routes: [InferenceRoute]) {
+        bits.store(routes.reduce(Self.known) { $0 | 1 << UInt32($1.rawValue) }, ordering: .relaxed)
+    }
+
+    /// Clears the routes when the server goes down, because a different one may replace it.
+    func forget() { bits.store(0, ordering: .relaxed) }
+}
+
+extension InferenceServer {
+    func supportsNatively(_ route: InferenceRoute) -> Bool { nativeRoutes.contains(route) }
+}
+
+extension ServerPoll {
+    /// Detects a server's routes, once per server lifetime: an empty request gets a validation error if the route exists, and 404 if not.
+    ///
+    /// - Parameter engine: The engine name that the server reports.
+    func learnRoutes(engine: String?) async throws(TransportError) {
+        guard !server.nativeRoutes.areKnown else { return }
+        var found: [InferenceRoute] = []
+        for route in InferenceRoute.allCases where route.isTranslated {
+            // llama.cpp's response events lack the indices that clients need to assemble a response, and its final events lack a reason.
+            if route == .responses, engine == "llama.cpp" { continue }
+            var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
+            if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
+            let answer: BufferedHTTPResponse
+            do throws(TransportError) {
+                answer = try await pool.request(
+                    server.upstream, method: "POST", target: server.basePath + route.path.description, fields: fields,
+                    body: Array("{}".utf8), limit: 1 << 20, deadline: deadline)
+            } catch {
+                // The server has just answered other requests, so a closed connection means that it lacks the route.
+                guard error.code == .endOfStream || error.code == .connectionLost else { throw error }
+                continue
+            }
+            // Some servers respond with 200 to unknown routes.
+            if ![200, 401, 403, 404, 405, 501].contains(answer.status) { found.append(route) }
+        }
+        server.nativeRoutes.learn(found)
     }
 }

@@ -1,21 +1,22 @@
-public import Gossip
+import FoundationEssentials
+import Gossip
 
-/// What this node agreed with another federation: what of ours its users may use, and what of theirs ours may. The two are never
-/// merged: nothing of gossip, and nothing that an operator says, crosses a link.
+/// This node's agreement with another federation: which of our models its users may use, and which of its models ours may use. The federations
+/// are never merged: no gossip and no operator statement crosses a link.
 public struct LinkedFederation: Sendable, Equatable {
-    /// Its name, which its nodes' certificates carry.
+    /// The federation's name, as in its nodes' certificates.
     public var federation: String
-    /// Our models that are offered to it, by id; `*`: all of this node's.
+    /// IDs of our models that are offered to it. `*` means all models of this node.
     public var offers: [String]
-    /// Which of its users they are offered to, beside what the models' own rules say; an empty rule: all.
+    /// Which of its users may use them, in addition to the models' own rules. An empty rule allows all.
     public var users: AccessRule
-    /// Domains of users for whom its sites may vouch here; `*`: any.
+    /// User domains that its sites may vouch for here. `*` means any.
     public var vouches: [String]
-    /// Its models that our users may use, by id; `*`: all that it offers.
+    /// IDs of its models that our users may use. `*` means all that it offers.
     public var takes: [String]
 
     public static let any = "*"
-    /// Federations that a node may be linked with, and models in one list.
+    /// Maximum number of linked federations per node, and of models in one list.
     public static let allowed = 16
     public static let modelsAllowed = 256
 
@@ -30,21 +31,21 @@ public struct LinkedFederation: Sendable, Equatable {
         self.takes = takes
     }
 
-    /// Whether a model of ours is offered to it. What stays at its site, or takes nobody's word, never is.
+    /// Whether one of our models is offered to it. Local-only and high-assurance models never are.
     public func offers(_ variant: Variant) -> Bool {
         variant.policy != "local" && !variant.highAssurance && (offers.contains(variant.id) || offers.contains(Self.any))
     }
 
     public func takes(_ model: String) -> Bool { takes.contains(model) || takes.contains(Self.any) }
 
-    /// The rule that stands on our models for its users, if there is one.
+    /// The additional access rule for its users on our models, if any.
     public var rule: NamedRule? {
         users.isEmpty ? nil : NamedRule(name: "the link with \(federation)", rule: users)
     }
 }
 
 extension [LinkedFederation] {
-    /// What a node's catalog says that it offers, by federation; nil: nothing.
+    /// The IDs of the offered models by federation, for a node's catalog. Nil if there are none.
     public func offered(of models: [Variant]) -> [String: [String]]? {
         var offered: [String: [String]] = [:]
         for link in self {
@@ -52,5 +53,125 @@ extension [LinkedFederation] {
             if !ids.isEmpty { offered[link.federation] = ids }
         }
         return offered.isEmpty ? nil : offered
+    }
+}
+
+/// What a node sends to a node of a linked federation: the nodes that offer models to it, and the users it may vouch for. The list travels over
+/// the mutually authenticated link and is never forwarded.
+public struct LinkList: Codable, Sendable, Equatable {
+    public struct Node: Codable, Sendable, Equatable {
+        public var site: String
+        public var node: String
+        /// URL of its mesh port.
+        public var mesh: String
+        public var models: [Variant]
+        public var load: [ModelLoad]
+
+        public init(site: String, node: String, mesh: String, models: [Variant], load: [ModelLoad]) {
+            self.site = site
+            self.node = node
+            self.mesh = mesh
+            self.models = models
+            self.load = load
+        }
+    }
+
+    /// The sending federation.
+    public var federation: String
+    /// User domains that the requesting federation may vouch for.
+    public var vouches: [String]
+    public var nodes: [Node]
+
+    /// Limits on the size of a list, the number of its nodes, and the length of an address.
+    public static let bytesAllowed = 1 << 20
+    public static let nodesAllowed = 256
+    static let addressBytes = 512
+
+    /// The path of the list on the mesh port.
+    public static let path: StaticString = "/meshnode/v1/link"
+
+    public init(federation: String, vouches: [String], nodes: [Node]) {
+        self.federation = federation
+        self.vouches = vouches
+        self.nodes = nodes
+    }
+
+    public func encode() -> [UInt8] { (try? JSONEncoder().encode(self)).map { Array($0) } ?? [] }
+
+    /// Returns nil if the bytes are not a list of this federation or exceed the limits.
+    public static func decode(_ bytes: [UInt8], of federation: String) -> LinkList? {
+        guard bytes.count <= bytesAllowed, let list = try? JSONDecoder().decode(LinkList.self, from: Data(bytes)),
+            list.federation == federation, list.nodes.count <= nodesAllowed,
+            list.vouches.count <= Vouching.domainsAllowed,
+            list.nodes.allSatisfy({ node in
+                NodeID(site: node.site, node: node.node).isValid && node.mesh.utf8.count <= addressBytes
+                    && node.models.count <= LinkedFederation.modelsAllowed
+            })
+        else { return nil }
+        return list
+    }
+}
+
+/// A node of a linked federation, as far as it is known here.
+public struct LinkedNode: Sendable, Equatable {
+    public var id: NodeID
+    /// URL of its mesh port.
+    public var mesh: String
+    /// The offered models that this node accepts.
+    public var models: [Variant]
+    public var load: [ModelLoad]
+    /// User domains that we may vouch for there.
+    public var vouches: [String]
+    /// When the node was last listed, in monotonic nanoseconds.
+    public var heardAt: UInt64
+
+    public init(id: NodeID, mesh: String, models: [Variant], load: [ModelLoad], vouches: [String], heardAt: UInt64) {
+        self.id = id
+        self.mesh = mesh
+        self.models = models
+        self.load = load
+        self.vouches = vouches
+        self.heardAt = heardAt
+    }
+}
+
+extension LinkedFederation {
+    /// The list for the linked federation: our reachable nodes that offer it a model.
+    public func list(of mesh: MeshView, as federation: String) -> LinkList {
+        let nodes = mesh.nodes.compactMap { node -> LinkList.Node? in
+            guard node.state == .alive, let identity = node.identity, !identity.draining, identity.via == nil,
+                let catalog = node.catalog, let offered = catalog.linked?[self.federation]
+            else { return nil }
+            let models = catalog.models.filter { offered.contains($0.id) }.map { variant in
+                var told = variant
+                // Our endpoints are for our own federation.
+                told.direct = nil
+                told.access += rule.map { [$0] } ?? []
+                return told
+            }
+            guard !models.isEmpty else { return nil }
+            let load = node.load?.models.filter { offered.contains($0.id) } ?? []
+            return LinkList.Node(
+                site: node.id.site, node: node.id.node, mesh: identity.mesh, models: models, load: load)
+        }
+        return LinkList(
+            federation: federation, vouches: vouches, nodes: Array(nodes.prefix(LinkList.nodesAllowed)))
+    }
+
+    /// The nodes and models of a list that this node accepts.
+    public func taken(_ list: LinkList, now: UInt64) -> [LinkedNode] {
+        list.nodes.compactMap { node in
+            let models = node.models.filter { takes($0.id) }.map { variant in
+                var taken = variant
+                // An alias that was not agreed on could attract requests meant for another model.
+                taken.aliases = variant.aliases.filter(takes)
+                if let successor = variant.retirement?.successor, !takes(successor) { taken.retirement?.successor = nil }
+                return taken
+            }
+            guard !models.isEmpty else { return nil }
+            return LinkedNode(
+                id: NodeID(federation: federation, site: node.site, node: node.node), mesh: node.mesh, models: models,
+                load: node.load, vouches: list.vouches, heardAt: now)
+        }
     }
 }

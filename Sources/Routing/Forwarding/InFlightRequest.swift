@@ -1,46 +1,46 @@
 import CLinux
 import Gossip
-public import Transport
+import Transport
 
-/// One request that is being served: who waits for its response, where that goes, and what is known of it so far. One object a connection, used
-/// again for each of its requests, so that the request path allocates nothing for it. Never leaves its worker.
+/// The state of one in-flight request: its client, the sink for its response, and its progress. There is one instance per connection, reused so
+/// that the request path does not allocate. Confined to its worker.
 public final class InFlightRequest {
     public let worker: WorkerContext
     /// The request as its client wrote it.
     public let client: RequestBytes
-    /// Takes the response.
+    /// Receives the response.
     public let sink: any ResponseSink
-    /// Ends what is done for whoever waits.
+    /// Cancels the work done for this request.
     public let cancellation: RequestCancellation
     private let registry: RequestRegistry
 
-    /// Monotonic nanoseconds when it came.
+    /// Arrival time, in monotonic nanoseconds.
     public private(set) var startedAt: UInt64 = 0
-    /// Its place in the registry; -1: it is over.
+    /// The index in the registry, or -1 if the request has ended.
     fileprivate(set) var place = -1
-    /// Tells one request on a connection from the next.
+    /// Distinguishes successive requests on a connection.
     private(set) var serial = 0
 
     private(set) var user: RequestUser?
     private(set) var key: String?
     private(set) var model = ""
-    /// The node that it came from; nil: a user of this node.
+    /// The node that forwarded the request, or nil for a user of this node.
     private(set) var peer: NodeID?
-    /// The node that has it just now; nil: this one.
+    /// The node of the current attempt, or nil for this node.
     private(set) var target: NodeID?
 
-    /// What ended it as a whole, or only its stay at the node that has it.
+    /// The block that ended the whole request, and the one that ended only the current attempt.
     private(set) var ending: Block?
     private(set) var attemptEnding: Block?
 
-    /// What is noted of its answer while that passes.
-    let notes = AnswerNotes()
-    /// The parts that nodes had in its answer, in their order.
+    /// Captures token counts and the finish reason from the response.
+    let notes = ResponseTap()
+    /// The parts of the response that each node produced, in order.
     private(set) var parts: ContiguousArray<AnswerPart> = []
-    /// Room for whoever relays the response.
+    /// A buffer for relaying the response.
     var scratch = ByteBuffer()
 
-    /// Of the model of this node that runs it.
+    /// The slot of the local model that runs the request.
     private var slot: Slot?
 
     public init(
@@ -53,10 +53,10 @@ public final class InFlightRequest {
         registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
     }
 
-    /// Nobody is left to answer.
+    /// Whether the client is gone.
     public var isAbandoned: Bool { cancellation.receiverIsGone }
 
-    /// - Parameter startedAt: monotonic nanoseconds when it came.
+    /// - Parameter startedAt: the arrival time, in monotonic nanoseconds.
     func begin(user: RequestUser?, key: String? = nil, model: String, from peer: NodeID? = nil, startedAt: UInt64) {
         self.user = user
         self.key = key
@@ -68,7 +68,7 @@ public final class InFlightRequest {
         registry.add(self)
     }
 
-    /// Nothing waits for it any more.
+    /// Unregisters the request and clears its state.
     func end() {
         registry.remove(self)
         user = nil
@@ -79,25 +79,25 @@ public final class InFlightRequest {
         attemptEnding = nil
     }
 
-    /// Who the user is has become known.
+    /// Sets the user once it is known.
     func isOf(_ user: RequestUser?) { self.user = user }
 
-    /// Runs with a slot until that is given back.
+    /// Holds a slot until `releaseSlot` is called.
     func runs(with slot: consuming Slot) { self.slot = consume slot }
 
-    /// Its server has nothing more to say: whoever is next need not wait until the client has read it all.
-    func givesSlotBack() { slot = nil }
+    /// Releases the slot once the server has finished, so that the next request need not wait for this client to read the response.
+    func releaseSlot() { slot = nil }
 
-    /// A node gave its answer, or some of it.
+    /// Records that a node produced all or part of the response.
     func took(_ part: AnswerPart) { parts.append(part) }
 
-    /// This node ran it: of the part that it gave last, what a record of it tells.
-    func ranHere(_ run: RequestRun) {
+    /// Attaches the details of a local run to the last part of the response.
+    func attachRun(_ run: RequestRun) {
         guard let last = parts.indices.last, parts[last].run == nil else { return }
         parts[last].run = run
     }
 
-    /// It goes to a node, or to none.
+    /// Sets the node of the next attempt, or clears it.
     func goes(to node: NodeID?) {
         target = node
         guard case .some = attemptEnding, case .none = ending else { return }
@@ -105,12 +105,12 @@ public final class InFlightRequest {
         cancellation.clearInterruption()
     }
 
-    /// The block that ended it or its present attempt.
+    /// The block that ended the request or its current attempt.
     var block: Block? { ending ?? attemptEnding }
 
-    /// Ends it where a block stands against it.
+    /// Interrupts the request if a block applies to it.
     ///
-    /// - Returns: whether one does.
+    /// - Returns: whether one applies.
     @discardableResult
     func meet(_ blocks: BlockSet, me: NodeID, nowSeconds: UInt64) -> Bool {
         if ending == nil,
@@ -125,14 +125,14 @@ public final class InFlightRequest {
         return block != nil
     }
 
-    // MARK: What it took
+    // MARK: Token usage
 
-    /// Whole once `Router.run` has returned.
+    /// The tokens of all parts. Complete once `Router.run` has returned.
     public var tokenCount: TokenCount {
         guard var sum = parts.first?.tokens else { return TokenCount() }
         for part in parts.dropFirst() {
             var tokens = part.tokens
-            // What it was given to go on with is none of the user's prompt.
+            // The input of a continuation is not the user's prompt.
             tokens.input = 0
             tokens.cached = 0
             sum.add(tokens)
@@ -140,11 +140,11 @@ public final class InFlightRequest {
         return sum
     }
 
-    /// Tokens for which quotas count it once it is over; nil: nothing of it ran.
+    /// The tokens that the finished request counts against quotas, or nil if it did not run.
     ///
-    /// - Parameter prompt: an estimate.
+    /// - Parameter prompt: the estimated prompt tokens.
     public func tokensUsed(prompt: Int) -> Int? {
-        // Whoever does not wait for an answer has had the prompt read all the same.
+        // The prompt was processed even if the client disconnected before the response.
         if parts.isEmpty { return isAbandoned ? prompt : nil }
         let tokens = tokenCount
         return tokens.input + tokens.output
@@ -158,7 +158,7 @@ final class RequestRegistry {
     init() { requests.reserveCapacity(64) }
 
     fileprivate func add(_ request: InFlightRequest) {
-        precondition(request.place < 0, "a receiver has one request at a time")
+        precondition(request.place < 0, "the request is already registered")
         request.place = requests.count
         requests.append(request)
     }
@@ -176,7 +176,7 @@ final class RequestRegistry {
 }
 
 extension HTTPExchange {
-    /// Its inference requests, as they are served one after the other.
+    /// The reusable state of this connection's successive inference requests.
     public var inFlight: InFlightRequest {
         if let known = attachment as? InFlightRequest { return known }
         let made = InFlightRequest(request, to: self, cancellation, on: worker)

@@ -1,84 +1,86 @@
+import Base
 import Transport
 
-/// One inference request on its way: what is asked, by whom and until when, and who waits for the response. Never leaves its worker.
+/// One inference request as it is routed: its content, user, deadline and client. Confined to its worker.
 public final class InferenceRequest {
-    /// What a server is asked, which changes where one has to be asked in other words.
-    struct Wording {
-        /// What it asks of a server.
+    /// The request as it is sent upstream. It differs from the client's if it has to be translated for a server.
+    struct UpstreamForm {
+        /// The upstream API route.
         var route: InferenceRoute
-        /// Stands in place of the client's body; nil: that is sent on.
-        var made: MadeBody?
+        /// A replacement for the client's body, or nil to forward that.
+        var made: GeneratedBody?
         /// The model's name inside its quotes, relative to the body's start.
         var modelRange: Range<Int>
-        /// What is changed in the body beside the model's name, in order, so that a site goes on with an answer.
+        /// Edits to the body other than the model name, in order, that make a site continue a response.
         var splices: [BodySplice] = []
-        /// What is done to its answer on the way, in this order.
-        var rewriters: [any AnswerRewriter] = []
+        /// Transformations applied to the response, in order.
+        var rewriters: [any ResponseRewriter] = []
     }
 
     public let inFlight: InFlightRequest
     public let requestID: String
     public let user: String
-    /// Monotonic nanoseconds after which nobody waits for the answer.
+    /// When the client stops waiting for a response, in monotonic nanoseconds.
     public let deadline: UInt64
-    /// When it came, likewise.
+    /// Arrival time, in monotonic nanoseconds.
     public let startedAt: UInt64
-    /// In whose words its client is told of errors.
+    /// The API dialect of errors sent to the client.
     public var dialect: Dialect
     public var needs: RequestNeeds
-    /// The body in the client's bytes.
+    /// The range of the body in the client's request bytes.
     public var body: Range<Int>
-    var wording: Wording
-    /// The model of this node's own that runs it; nil: none does.
+    var wording: UpstreamForm
+    /// The local model that runs the request, if any.
     var model: LocalModel?
-    /// As its client has worded it, where the model's server is asked in other words; nil: it is not.
-    var original: OriginalWording?
-    /// The whole value that holds its prompt, relative to the body's start; nil: not known.
+    /// The client's original form of the request if it was translated for the server, otherwise nil.
+    var original: OriginalRequest?
+    /// The range of the JSON value that holds the prompt, relative to the start of the body. Nil if unknown.
     public var promptRange: Range<Int>?
-    /// Id of the API key that it came with; nil: another token.
+    /// ID of the request's API key, or nil for another kind of token.
     public var key: String?
-    /// That it is booked to; nil: none.
+    /// The project that the request is charged to, if any.
     public var project: String?
     public var isStream = false
     public var priority = Priority.interactive
-    /// It may stand in line where no slot is free. Otherwise it is refused there, and comes again by itself: as lines of batches do, which are
-    /// spread over the slots that are free, home or not.
+    /// Whether the request may queue for a slot. If not, it is rejected and retried by its sender. Batch lines work this way and are spread over
+    /// all free slots, local or not.
     public var mayWait = true
     /// Whether this node sends it again after a failure, which its user then does not see. Set for batch lines.
     public var isRetried: ((RoutingFailure) -> Bool)?
-    /// It runs with one of its model's slots, not beside them.
+    /// Whether the request occupies one of its model's slots.
     var hasSlot = true
-    /// It found a slot free, and gives it back where people wait. What has stood in line for its slot keeps it: that is its share.
+    /// Whether the request found a free slot and can be preempted by interactive requests. A request that queued for its slot keeps it, as its
+    /// fair share.
     var yields = false
-    /// `Mesh-Resume: continue`: should its stream break, another site is to go on with it.
+    /// Set by `Mesh-Resume: continue`: if the stream breaks, another site continues it.
     public var resumes = false
-    /// Its answer is for all who send it again to this node.
+    /// Whether the response is shared with repeats of this request at this node.
     public var isShared = false
-    /// That its answer may have at the most, however long it is expected to be.
-    public var mostAnswerTokens = 0
-    /// It is where there is another place to go to, should this one be slow.
-    var hasElsewhere = false
-    /// It is where its prompt may turn out too long, and another place holds more.
-    var mayGoLonger = false
-    /// Of the user's answers by this model, for how long they are; 0: nobody keeps that.
+    /// Maximum number of output tokens, regardless of the expected length.
+    public var maxOutputTokens = 0
+    /// Whether another candidate is available if the current one is slow.
+    var hasAlternative = false
+    /// Whether another candidate has a longer context, in case the prompt is too long for the current one.
+    var canRetryWithLongerContext = false
+    /// The key of the response length statistics for this user and model, or 0 if none are kept.
     public var lengths: UInt64 = 0
-    /// What this try may become; nil: it stays alone.
+    /// The hedge of the current attempt, or nil if it is not hedged.
     var hedge: Hedge?
-    /// What the client has of its answer, where that may go on elsewhere; nil otherwise.
-    var answer: AnswerSoFar?
-    /// What the client is told, in a comment, of the place that it goes to, where the head of its answer is out already; nil otherwise.
+    /// The response that the client has received so far, if it can be continued elsewhere.
+    var answer: PartialResponse?
+    /// An SSE comment that names the serving site, if the response head was already sent.
     var place: String?
-    /// How it stands in its trace; nil: nothing is traced here.
+    /// The request's trace context, or nil if tracing is off.
     public var trace: RequestTrace?
-    /// Its parameters, for the record of its run here; nil: there is none to be, or they cannot be told.
+    /// The parameters for the record of a local run. Nil if there is no record or they cannot be recorded.
     var parameters: ParameterText?
-    /// The site whose endpoint runs it in the absence of its nodes; nil: a node runs it.
+    /// The site whose endpoint runs the request while its nodes are down, or nil if a node runs it.
     var endpointSite: String?
-    /// It has text that another site wrote, to be gone on with.
+    /// Whether the request continues text that another site generated.
     var isContinuation = false
-    /// Has its stream end with what it took; nil: the client asked for that itself, or it is no stream that could.
+    /// The edit that makes the stream end with a usage event. Nil if the client asked for one or the request does not support it.
     var usageSplice: BodySplice?
-    /// Monotonic nanoseconds until which the client waits for a model that is being started.
+    /// How long the client waits for a starting model, as a deadline in monotonic nanoseconds.
     public var patience: UInt64
 
     public init(
@@ -89,7 +91,7 @@ public final class InferenceRequest {
         self.inFlight = inFlight
         dialect = route.dialect
         self.body = body
-        wording = Wording(route: route, modelRange: modelRange)
+        wording = UpstreamForm(route: route, modelRange: modelRange)
         self.needs = needs
         self.requestID = requestID
         self.user = user
@@ -104,51 +106,89 @@ public final class InferenceRequest {
     var cancellation: RequestCancellation { inFlight.cancellation }
     var isAbandoned: Bool { inFlight.isAbandoned }
 
-    /// The body as it is sent on, before any splice.
+    /// The body to forward, before any splice.
     var bodyBytes: UnsafeRawBufferPointer {
         wording.made?.bytes ?? UnsafeRawBufferPointer(rebasing: inFlight.client.bytes[body])
     }
 
-    /// Has another body sent than the client's, and its answer changed on the way.
-    public func replace(body: MadeBody?, rewriters: [any AnswerRewriter]) {
+    /// Replaces the client's body and sets the transformations of the response.
+    public func replace(body: GeneratedBody?, rewriters: [any ResponseRewriter]) {
         wording.made = body
         wording.rewriters = rewriters
     }
 }
 
-/// Nanoseconds that the parts of a forwarded request may take.
+/// Timeouts for the phases of a forwarded request, in nanoseconds.
 public struct ForwardTimeouts: Sendable {
-    /// From the request's last byte to the answer's first.
+    /// From the last request byte to the first response byte.
     public var firstByte: UInt64 = 300_000_000_000
-    /// Between two pieces of an answer.
+    /// Between two chunks of a response.
     public var stall: UInt64 = 300_000_000_000
-    /// What standing in line at another site may take, for how long its first byte is waited for.
+    /// Extra time allowed for the first byte if the request may queue at another site.
     public var queue: UInt64 = 30_000_000_000
-    /// Waiting for a model that is being started, where the client names no deadline.
+    /// Waiting for a starting model, if the client sets no deadline.
     public var start: UInt64 = 60_000_000_000
-    /// Without a byte to a client that waits for a stream of such a model, before it is sent a comment.
+    /// Interval of keep-alive comments to a streaming client that waits for a starting model.
     public var streamKeepAlive: UInt64 = 15_000_000_000
     public init() {}
 }
 
-/// How one attempt at one candidate ended. Kept small: it is carried through many functions that wait.
+/// The outcome of one attempt at one candidate. It is kept small because it passes through many async functions.
 enum Attempt {
-    /// The answer went to the client, whole.
+    /// The client received the complete response.
     case answered
-    /// The target refused before queueing, with its load, and said when to come again.
+    /// The target rejected the request without queueing it, and reported its load and a retry delay.
     case refused(retryAfterSeconds: Int)
-    /// Nothing has gone to the client: another candidate may be tried.
+    /// Nothing was sent to the client, so another candidate may be tried.
     case failed(RoutingFailure)
-    /// The answer broke after its first byte; the client was told so.
+    /// The response broke after its first byte, and the client was notified.
     case interrupted(String)
-    /// It broke likewise, and the client was not told yet: another site may go on with it.
+    /// The response broke after its first byte, and the client was not notified yet, so another site may continue it.
     indirect case broken(StreamBreak)
     case clientGone
 }
 
-/// Why a stream that has begun does not go on.
+/// Why a stream broke after it started.
 struct StreamBreak: Sendable {
     var code: String
     var message: String
     var site: String
+}
+
+/// Where a response comes from and how the site was selected, as reported in the `X-Mesh-…` headers.
+public struct ResponseOrigin: Sendable {
+    public let site: String
+    /// `revision=…; dtype=…`.
+    public let variant: String
+    public let reason: RouteReason
+    public let tries: Int
+    public let candidates: Int
+    /// Age of the load report that was used, or nil if there was none.
+    public let ageSeconds: Double?
+
+    /// The value of the `X-Mesh-Route` header.
+    public var route: ShortText {
+        var text = ShortText()
+        text.append("reason=")
+        text.append(reason.rawValue)
+        text.append("; tries=")
+        text.append(tries)
+        text.append("; candidates=")
+        text.append(candidates)
+        text.append("; age=")
+        if let ageSeconds {
+            let tenths = Int(min(ageSeconds * 10, 1e9))
+            text.append(tenths / 10)
+            text.append(".")
+            text.append(tenths % 10)
+        } else {
+            text.append("unknown")
+        }
+        return text
+    }
+
+    /// The same information as an SSE comment, for a response whose head was already sent.
+    var comment: String {
+        EventComment.of(["X-Mesh-Site: \(site)", "X-Mesh-Variant: \(variant)", "X-Mesh-Route: \(route)"])
+    }
 }

@@ -4,24 +4,24 @@ import Glibc
 import Gossip
 import Transport
 
-/// Carries one upstream's answer to the client.
-struct Relay<Source: AnswerSource> {
+/// Relays one upstream response to the client.
+struct Relay<Source: ResponseSource> {
     let request: InferenceRequest
     let source: Source
     /// Site that runs the request, for the error event.
     let site: String
-    /// Knows why an attempt was ended where a block did it.
+    /// Provides the failure of an attempt that a block ended.
     let router: Router
-    /// Set where it is one of this node's own.
+    /// Set if the upstream is one of this node's own servers.
     let server: InferenceServer?
-    /// For the first byte of a stream; nil: no other than for the next.
+    /// The timeout for the first byte of a stream, or nil to use the stall timeout.
     let wait: FirstByteWait?
 
-    /// Nanoseconds between two pieces of the answer.
+    /// Maximum time between two chunks of the response, in nanoseconds.
     var stall: UInt64 { router.timeouts.stall }
     var deadline: UInt64 { request.deadline }
     var dialect: Dialect { request.dialect }
-    /// The client did not ask for what its stream took, and does not get it.
+    /// Whether the usage event is dropped because the client did not ask for it.
     var dropsUsage: Bool { request.usageSplice != nil }
     var loop: Loop { request.loop }
     var nextDeadline: UInt64 { min(loop.now &+ stall, deadline) }
@@ -32,10 +32,10 @@ struct Relay<Source: AnswerSource> {
     func run(decorate: (any ResponseSink) -> Void) async -> Attempt {
         let isStream = source.status == 200 && source.isEventStream
         if let answer = request.answer, answer.hasBegun { return await relayRest(of: answer, isStream: isStream) }
-        if request.sink.headIsOut {
-            guard isStream else { return await tellRefusal() }
+        if request.sink.isHeadCommitted {
+            guard isStream else { return await relayErrorAsEvent() }
         } else {
-            request.sink.startAnswer(source.status)
+            request.sink.startResponse(source.status)
             source.copyFields(to: request.sink, from: server?.party ?? .otherSite)
             decorate(request.sink)
             guard isStream else { return await relayBody() }
@@ -46,9 +46,9 @@ struct Relay<Source: AnswerSource> {
         return await relayEvents(decorate)
     }
 
-    // MARK: One piece
+    // MARK: Non-streamed responses
 
-    /// Gathers a small answer and sends it with its head in one go; a large one is passed on as it comes.
+    /// Buffers a small response and sends it with its head in one write. A large one is forwarded as it arrives.
     @inline(never)
     private func relayBody() async -> Attempt {
         let announced = source.announcedLength
@@ -63,26 +63,29 @@ struct Relay<Source: AnswerSource> {
                 request.inFlight.scratch.append(part)
             }
         } catch {
-            request.sink.retractAnswer()
+            request.sink.retractResponse()
             return failed(error)
         }
         if isWhole {
-            // Without its length told, one that was cut ends like a whole one.
+            // Without a declared length, a truncated response ends like a complete one.
             if announced == nil, source.status == 200, !isWholeAnswer(request.inFlight.scratch.readable) {
                 request.inFlight.scratch.removeAll()
-                request.sink.retractAnswer()
-                return failed(TransportError(.endOfStream, "it ended too early"))
+                request.sink.retractResponse()
+                return failed(TransportError(.endOfStream, "the response was truncated"))
             }
-            source.lastHasCome()
-            if request.mayGoLonger, ContextRefusal.isOne(status: source.status, request.inFlight.scratch.readable) {
-                let failure = ContextRefusal.failure(status: source.status, request.inFlight.scratch.readable, site: site)
+            source.didReceiveLastChunk()
+            if request.canRetryWithLongerContext,
+                ContextLengthError.isOne(status: source.status, request.inFlight.scratch.readable)
+            {
+                let failure = ContextLengthError.failure(
+                    status: source.status, request.inFlight.scratch.readable, site: site)
                 request.inFlight.scratch.removeAll()
-                request.sink.retractAnswer()
+                request.sink.retractResponse()
                 return .failed(failure)
             }
             if request.lengths != 0, source.status == 200, let tokens = request.inFlight.notes.told.outputTokens {
                 router.lengths.add(
-                    min(tokens, AnswerNotes.mostTokens(in: request.inFlight.scratch.count)), to: request.lengths)
+                    min(tokens, ResponseTap.mostTokens(in: request.inFlight.scratch.count)), to: request.lengths)
             }
             request.sink.endFields(.length(request.inFlight.scratch.count))
         } else {
@@ -96,7 +99,7 @@ struct Relay<Source: AnswerSource> {
         return isWhole ? await finish() : await relayRest()
     }
 
-    /// Anything but half an object, or nothing.
+    /// False if the body is empty or an incomplete JSON object.
     private func isWholeAnswer(_ body: UnsafeRawBufferPointer) -> Bool {
         guard let first = body.first(where: { $0 != 32 && $0 != 10 && $0 != 13 && $0 != 9 }) else { return false }
         guard first == UInt8(ascii: "{") else { return true }
@@ -114,7 +117,7 @@ struct Relay<Source: AnswerSource> {
             do throws(TransportError) {
                 part = try await source.nextBodyPart(deadline: nextDeadline)
             } catch {
-                // Not ended: the connection is closed, which shows the cut.
+                // The response is left unfinished, so closing the connection signals the truncation.
                 return request.isAbandoned ? .clientGone : .interrupted(error.message)
             }
             guard let part else { return await finish() }
@@ -122,14 +125,14 @@ struct Relay<Source: AnswerSource> {
         }
     }
 
-    /// A stream has come whole.
+    /// Records the token count of a completed stream.
     func wrote(_ tokens: Int) {
         source.ended(tokens: tokens)
         if request.lengths != 0, tokens > 0 { router.lengths.add(tokens, to: request.lengths) }
     }
 
     func finish() async -> Attempt {
-        do throws(TransportError) { try await request.sink.finishAnswer() } catch { return .clientGone }
+        do throws(TransportError) { try await request.sink.finishResponse() } catch { return .clientGone }
         return .answered
     }
 
@@ -144,11 +147,11 @@ struct Relay<Source: AnswerSource> {
 
     // MARK: Events
 
-    /// Passes on whole events, each as soon as it is whole; says in an event of its own when the stream breaks.
+    /// Forwards each event as soon as it is complete. Sends an error event if the stream breaks.
     @inline(never)
     private func relayEvents(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
         request.inFlight.scratch.removeAll()
-        var watch = StreamWatch(server?.rules ?? .openAI)
+        var watch = StreamValidator(server?.rules ?? .openAI)
         if let first = watch {
             if let early = await holdFirstEvent(first, decorate) { return early }
         } else if let early = await holdFirstPart() {
@@ -180,7 +183,7 @@ struct Relay<Source: AnswerSource> {
                 return await interrupt(error.message, code: code(of: error), observer)
             }
             guard let part else {
-                // Whoever saw a break first, the server or another node, has said so in the stream.
+                // The server or another node may already have reported an error in the stream.
                 let saidError =
                     switch dialect {
                     case .anthropic: observer.hadErrorEvent
@@ -201,14 +204,14 @@ struct Relay<Source: AnswerSource> {
                     let good = UnsafeRawBufferPointer(rebasing: part[..<(watch?.look(part) ?? part.count)])
                     let others = observer.otherData
                     observer.observe(good)
-                    if observer.finished { source.lastHasCome() }
+                    if observer.finished { source.didReceiveLastChunk() }
                     try await write(events: good, haveText: observer.otherData == others)
                     if let fault = watch?.fault { return await interrupt(fault.message, code: fault.code, observer) }
                     sentAny = true
                     continue
                 }
             } catch { return .clientGone }
-            // `wholeEvents` remembers how far it looked at the tail: the tail alone is kept.
+            // `wholeEvents` remembers how much of the tail it has scanned, and only the tail is kept.
             if isHeld || request.inFlight.scratch.isEmpty { boundaries = EventBoundaryScanner() }
             isHeld = false
             request.inFlight.scratch.append(part)
@@ -217,7 +220,7 @@ struct Relay<Source: AnswerSource> {
                 var events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole])
                 if let good = watch?.look(events) { events = UnsafeRawBufferPointer(rebasing: events[..<good]) }
                 observer.observe(events)
-                if observer.finished { source.lastHasCome() }
+                if observer.finished { source.didReceiveLastChunk() }
                 do throws(TransportError) { try await write(events: events) } catch { return .clientGone }
                 if let fault = watch?.fault { return await interrupt(fault.message, code: fault.code, observer) }
                 request.inFlight.scratch.consume(whole)
@@ -225,7 +228,7 @@ struct Relay<Source: AnswerSource> {
                 boundaries.consumed(whole)
                 sentAny = true
             } else if !sentAny {
-                // The head at least, so that the client sees that an answer has begun.
+                // Flush the head, so that the client sees that the response has started.
                 do throws(TransportError) { try await request.sink.flush() } catch { return .clientGone }
             }
             let mostBytes = request.route.eventBytes
@@ -237,17 +240,17 @@ struct Relay<Source: AnswerSource> {
         }
     }
 
-    /// nil unless the client has a connection of its own, and gets the events as they come.
+    /// Returns nil unless the client has its own connection and receives the events unchanged.
     @inline(never)
     private func makeForwarder() -> EventForwarder? {
         guard request.wording.rewriters.isEmpty, let client = request.sink as? HTTPExchange else { return nil }
-        // The request stays there until the stream ends, and nothing points into it now.
+        // The request stays in this buffer until the stream ends, and nothing points into it now.
         client.stream.input.shrinkToFit()
         return EventForwarder(
             to: client, notes: request.inFlight.notes, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
     }
 
-    /// What a broken stream's event says of why.
+    /// The error code for the last event of a broken stream.
     func code(of error: TransportError) -> String {
         switch error.code {
         case .timedOut: loop.now >= deadline ? "deadline_exceeded" : "upstream_stalled"
@@ -263,7 +266,7 @@ struct Relay<Source: AnswerSource> {
         do throws(TransportError) {
             let stream = BrokenStream(
                 requestID: request.requestID, model: request.needs.model, events: observer.responseEvents)
-            try await request.sink.sayInterrupted(
+            try await request.sink.writeInterruption(
                 StreamBreak(code: code, message: reason, site: site), tokens: observer.tokens, dialect, of: stream)
         } catch { return .clientGone }
         return .interrupted(reason)
@@ -271,10 +274,10 @@ struct Relay<Source: AnswerSource> {
 }
 
 extension ResponseSink {
-    /// Ends a broken stream as the contract has it: a typed error event and no `[DONE]`.
+    /// Ends a broken stream as the API contract specifies: a typed error event and no `[DONE]`.
     ///
-    /// - Parameter tokens: that the client has.
-    func sayInterrupted(
+    /// - Parameter tokens: the number of tokens that the client has received.
+    func writeInterruption(
         _ broken: StreamBreak, tokens: Int, _ dialect: Dialect, of stream: BrokenStream = BrokenStream()
     ) async throws(TransportError) {
         let message = jsonEscaped("The answer broke off at site \(broken.site): \(broken.message).")
@@ -282,15 +285,131 @@ extension ResponseSink {
             #""message":"\#(message)","type":"mesh_stream_interrupted","param":null,"code":"\#(jsonEscaped(broken.code))","#
             + #""site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#
         try await write(dialect.lastEvent(error, of: stream))
-        try await finishAnswer()
+        try await finishResponse()
     }
 }
 
 enum RelayLimits {
-    /// A tail of an event larger than this is no event.
+    /// Maximum size of a buffered incomplete event.
     static let heldEventBytes = 1 << 20
-    /// Events of images hold whole ones.
+    /// The same limit for image events, which contain whole images.
     static let heldImageEventBytes = 64 << 20
-    /// Answers up to this are sent whole, so that one cut short can still be made good elsewhere.
+    /// Responses up to this size are buffered, so that a truncated one can be retried elsewhere.
     static let heldAnswerBytes = 65_536
+}
+
+extension Relay {
+    /// Holds back the head until the first bytes of the stream are in `scratch`. Until then, another site can be tried.
+    ///
+    /// - Returns: nil once they have arrived.
+    @inline(never)
+    func holdFirstPart() async -> Attempt? {
+        do throws(TransportError) {
+            if let part = try await firstPart() {
+                request.inFlight.scratch.append(part)
+                return nil
+            }
+            retract()
+            return failed(TransportError(.endOfStream, "the stream ended before its first event"))
+        } catch {
+            retract()
+            return failedWaiting(error)
+        }
+    }
+
+    /// The first chunk of a stream.
+    func firstPart() async throws(TransportError) -> UnsafeRawBufferPointer? {
+        guard let wait else { return try await source.nextBodyPart(deadline: nextDeadline) }
+        var part: UnsafeRawBufferPointer?
+        do throws(TransportError) { part = try await source.nextBodyPart(deadline: wait.deadline) } catch {
+            if router.shouldGiveUp(error, wait, now: loop.now) { throw error }
+            part = try await source.nextBodyPart(deadline: wait.last)
+        }
+        wait.ended(now: loop.now)
+        return part
+    }
+
+    /// The outcome of a stream that fails before its first chunk.
+    func failedWaiting(_ error: TransportError) -> Attempt {
+        guard error.code == .timedOut, let wait, !request.isAbandoned, loop.now < deadline else { return failed(error) }
+        return .failed(router.givenUp(wait, site: site, now: loop.now))
+    }
+
+    /// Holds back the head until the first event shows that the request succeeded. An error event then becomes a normal error response, and
+    /// another site can be tried.
+    ///
+    /// - Returns: nil if the stream is valid so far. The bytes read are in `scratch`.
+    @inline(never)
+    func holdFirstEvent(_ watch: StreamValidator, _ decorate: (any ResponseSink) -> Void) async -> Attempt? {
+        var boundaries = EventBoundaryScanner()
+        while true {
+            do throws(TransportError) {
+                guard let part = try await source.nextBodyPart(deadline: nextDeadline) else {
+                    retract()
+                    return failed(TransportError(.endOfStream, "the stream ended before its first event"))
+                }
+                request.inFlight.scratch.append(part)
+            } catch {
+                retract()
+                return failed(error)
+            }
+            let whole = boundaries.wholeEvents(request.inFlight.scratch.readable)
+            if whole == 0, request.inFlight.scratch.count <= RelayLimits.heldEventBytes { continue }
+            var first = watch
+            _ = first.look(UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole]))
+            // Events without data, such as comments, are no reason to keep the client waiting.
+            guard !first.sawData, let fault = first.fault else { return nil }
+            request.inFlight.scratch.removeAll()
+            retract()
+            guard let error = fault.error, let server else {
+                return failed(TransportError(.endOfStream, fault.message))
+            }
+            return await FirstVerdict(error, retryAfterSeconds: nil, site: site)
+                .carryOut(server, request, site: site, fields: decorate)
+        }
+    }
+
+    // MARK: Streams whose head was sent before a site was selected, while a model was starting
+
+    /// Prepares to send events: ends the head or, if the client already has one, sends the routing headers as a comment.
+    func beginEvents() async throws(TransportError) {
+        guard request.sink.isHeadCommitted else {
+            request.sink.endFields(.streamed)
+            request.sink.respondsWithEvents = true
+            return
+        }
+        if let place = request.place { try await request.sink.write(place) }
+    }
+
+    /// Discards the response head if it was not sent yet.
+    func retract() {
+        if !request.sink.isHeadCommitted { request.sink.retractResponse() }
+    }
+
+    /// Handles a non-streamed response after a stream's head was sent. A client error is reported as an event, unless another site has a longer
+    /// context. Any other response is a failure that may be retried at another site.
+    @inline(never)
+    func relayErrorAsEvent() async -> Attempt {
+        var body: [UInt8] = []
+        do throws(TransportError) {
+            while body.count <= RelayLimits.heldAnswerBytes, let part = try await source.nextBodyPart(deadline: nextDeadline)
+            {
+                body.append(contentsOf: part)
+            }
+        } catch { return failed(error) }
+        let goesLonger = body.withUnsafeBytes {
+            request.canRetryWithLongerContext && ContextLengthError.isOne(status: source.status, $0)
+        }
+        if goesLonger {
+            return .failed(body.withUnsafeBytes { ContextLengthError.failure(status: source.status, $0, site: site) })
+        }
+        guard (400..<500).contains(source.status) else {
+            return .failed(
+                RoutingFailure(.unreachable, status: 502, "site \(site) answered \(source.status) without a stream"))
+        }
+        do throws(TransportError) {
+            try await request.sink.say(LateFailure(status: source.status, body: body, site: site), dialect)
+        } catch { return .clientGone }
+        return .answered
+    }
 }

@@ -1,26 +1,27 @@
+import Base
 import Gossip
 import Transport
 
-/// Writes a request to an upstream: head made anew from the parsed fields, body as slices with the model's name replaced.
+/// Writes a request to an upstream. The head is rebuilt from the parsed headers, and the body is sent in slices with the model name replaced.
 enum RequestWriter {
-    /// Larger bodies are not sent until the peer says that it takes them.
+    /// Larger bodies are sent to a peer only after its `100 Continue`.
     static let expectAbove = 65_536
 
     enum Destination {
-        /// An inference server, and what it calls the model.
+        /// An inference server and its name for the model.
         case server(InferenceServer, model: String)
-        /// The mesh port of a node; `isOwnSite`: of this node's site; `queues`: it may wait there for a slot; `identity`: our signed word on
-        /// who the user is.
+        /// A node's mesh port. `isOwnSite`: the node is at this site. `queues`: the request may queue there. `identity`: our signed assertion of
+        /// the user's identity.
         case peer(model: String, isOwnSite: Bool, queues: Bool, identity: [UInt8]?)
 
-        /// Puts in who the user is, where that is to be said.
+        /// Sets the identity assertion if the destination is a peer.
         mutating func say(_ word: [UInt8]?) {
             if case .peer(let model, let isOwnSite, let queues, _) = self {
                 self = .peer(model: model, isOwnSite: isOwnSite, queues: queues, identity: word)
             }
         }
 
-        /// Who reads the client's header fields there.
+        /// The kind of upstream that receives the client's headers.
         var receiver: HeaderForwarding.Party {
             switch self {
             case .server(let server, _): server.party
@@ -29,9 +30,9 @@ enum RequestWriter {
         }
     }
 
-    /// Sends head and body, or the head alone when it asks for `100 Continue`.
+    /// Sends the head and body, or only the head if it asks for `100 Continue`.
     ///
-    /// - Returns: true if the body still waits for the peer's word.
+    /// - Returns: true if the body is still waiting for `100 Continue`.
     @inline(never)
     static func send(
         _ request: InferenceRequest, to connection: HTTPClientConnection,
@@ -134,7 +135,7 @@ enum RequestWriter {
         }
     }
 
-    /// The client's fields that concern the receiver. Never its token, its cookies, or anything that speaks between nodes.
+    /// Copies the client headers that concern the receiver. Never copies the token, cookies or node-to-node headers.
     @inline(never)
     private static func copyFields(
         of client: RequestBytes, to connection: HTTPClientConnection, _ trace: RequestTrace?, _ headers: HeaderForwarding,
@@ -158,4 +159,114 @@ enum RequestWriter {
         }
         trace?.context.withValue { connection.field("traceparent", $0) }
     }
+}
+
+/// Decides which client request headers are forwarded, besides those that this program handles by name.
+///
+/// This site's own servers get all but credentials and headers added by login proxies, since a server may understand more than this program.
+/// Other sites get only an allowlist, since a client or proxy may add anything to a request.
+public struct HeaderForwarding: Sendable, Equatable {
+    /// The kind of upstream.
+    enum Party {
+        case ownServer, otherSite
+    }
+
+    /// Additional headers for other sites, in lower case.
+    public var sites: [String]
+    /// Additional headers for this site's own servers, in lower case.
+    public var servers: [String]
+
+    public init(sites: [String] = [], servers: [String] = []) {
+        self.sites = sites
+        self.servers = servers
+    }
+
+    func passes(_ name: UnsafeRawBufferPointer, to receiver: Party) -> Bool {
+        // The response must stay uncompressed so that this node can inspect it.
+        if equalsFolded(name, "accept-encoding") { return false }
+        switch receiver {
+        case .ownServer:
+            return !(Self.isFromLoginProxy(name) || Self.isKey(name)) || Self.isListed(name, in: servers)
+        case .otherSite:
+            return Self.isForAnySite(name) && !Self.isKey(name) || Self.isListed(name, in: sites)
+        }
+    }
+
+    /// Whether a response header from another site is passed to the client. Only content and API headers are. Others, such as `Clear-Site-Data`
+    /// and `Alt-Svc`, would apply to this node's whole origin in a browser.
+    static func isReturnedToClient(_ name: UnsafeRawBufferPointer) -> Bool {
+        answerPrefixes.contains { beginsFolded(name, $0) }
+            && !steeringPrefixes.contains { beginsFolded(name, $0) }
+    }
+
+    private static let answerPrefixes: [StaticString] = ["x-", "openai-", "anthropic-", "mesh-", "content-", "retry-after-"]
+    private static let steeringPrefixes: [StaticString] = ["content-security-policy", "x-frame-options", "x-xss-protection"]
+
+    private static func isListed(_ name: UnsafeRawBufferPointer, in names: [String]) -> Bool {
+        names.contains { listed in
+            listed.utf8.count == name.count
+                && zip(listed.utf8, name).allSatisfy { $0 == ($1 >= 65 && $1 <= 90 ? $1 | 0x20 : $1) }
+        }
+    }
+
+    // MARK: Other sites
+
+    private static func isForAnySite(_ name: UnsafeRawBufferPointer) -> Bool {
+        siteFields.contains { equalsFolded(name, $0) } || sitePrefixes.contains { beginsFolded(name, $0) }
+    }
+
+    /// Headers for content metadata (RFC 9110 §8), response preferences (§12, RFC 7240, RFC 9218), tracing and idempotency.
+    private static let siteFields: [StaticString] = [
+        "accept-language", "content-encoding", "content-language", "cache-control", "prefer", "priority", "x-priority",
+        "tracestate", "b3", "x-correlation-id", "x-idempotency-key",
+    ]
+    /// Header prefixes of the two APIs (such as `OpenAI-Beta` and `anthropic-version`), of later versions of this program, and of Zipkin.
+    private static let sitePrefixes: [StaticString] = ["openai-", "anthropic-", "mesh-", "x-b3-"]
+
+    // MARK: Own servers
+
+    private static func isFromLoginProxy(_ name: UnsafeRawBufferPointer) -> Bool {
+        guard beginsFolded(name, "x-") else { return proxyPrefixes.contains { beginsFolded(name, $0) } }
+        let rest = UnsafeRawBufferPointer(rebasing: name[2...])
+        return proxyPrefixesAfterX.contains { beginsFolded(rest, $0) }
+    }
+
+    /// Prefixes of the headers in which proxies pass on a user's identity, address and tokens: oauth2-proxy, Authelia, Authentik, Pomerium, Kong,
+    /// Apache and nginx modules, and the load balancers of Amazon, Azure, Cloudflare and Google.
+    private static let proxyPrefixes: [StaticString] = [
+        "forwarded", "remote-", "cf-access-", "cf-connecting-ip", "true-client-ip", "oidc", "shib-", "mellon-", "ssl-client",
+        "tailscale-user-",
+    ]
+    private static let proxyPrefixesAfterX: [StaticString] = [
+        "forwarded-", "real-ip", "client-ip", "client-cert", "cluster-client-ip", "auth-", "remote-", "amzn-oidc-",
+        "amzn-mtls-", "ms-token-", "ms-client-principal", "goog-iap-", "goog-authenticated-user-", "authentik-", "pomerium-",
+        "vouch-", "webauth-", "consumer-", "credential-", "userinfo", "ssl-client",
+    ]
+
+    private static func isKey(_ name: UnsafeRawBufferPointer) -> Bool {
+        keyEndings.contains { ending in
+            let length = ending.utf8CodeUnitCount
+            return name.count >= length
+                && equalsFolded(UnsafeRawBufferPointer(rebasing: name[(name.count - length)...]), ending)
+        }
+    }
+
+    /// Suffixes of headers that carry credentials. `Idempotency-Key` and similar headers do not.
+    private static let keyEndings: [StaticString] = [
+        "api-key", "apikey", "access-key", "subscription-key", "functions-key", "auth-key", "-token", "-jwt", "secret",
+        "password", "authorization",
+    ]
+}
+
+extension InferenceServer {
+    /// A FIRST gateway belongs to another facility.
+    var party: HeaderForwarding.Party { isGateway ? .otherSite : .ownServer }
+}
+
+extension ResponseSink {
+    public func field(_ name: StaticString, _ value: ShortText) { value.withBytes { field(name, $0) } }
+}
+
+extension HTTPClientConnection {
+    func field(_ name: StaticString, _ value: ShortText) { value.withBytes { field(name, $0) } }
 }

@@ -4,10 +4,10 @@ import Gossip
 import Transport
 
 extension Router {
-    /// Runs a request on a server of this node's own, once a slot is free.
+    /// Runs a request on a local server once a slot is free.
     ///
-    /// - Parameter queues: wait for a slot; otherwise a full gate refuses.
-    func runHere(
+    /// - Parameter queues: whether to queue for a slot. Otherwise a full gate rejects the request.
+    func runLocally(
         _ request: InferenceRequest, _ model: LocalModel, queues: Bool,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
@@ -19,16 +19,15 @@ extension Router {
         return await run(request, model, Slot(of: request.hasSlot ? model.gate : nil), queues: queues, fields: fields)
     }
 
-    /// Lets a request run at a model if it need not wait. Where it has a slot then (`hasSlot`), that is to be given back: make a `Slot` of it
-    /// at once.
+    /// Admits a request if it need not wait. If it then holds a slot (`hasSlot`), wrap that in a `Slot` immediately so that it is released.
     func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
         request.hasSlot = !request.route.countsOnly
-        return !request.hasSlot || model.gate.tryEnter(request.priority, orRefuses: !queues)
+        return !request.hasSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues)
     }
 
-    /// After `enterNow` has failed: waits for a slot, or refuses. nil: the request has one.
+    /// Queues for a slot after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
     ///
-    /// - Parameter entry: the site that it came to.
+    /// - Parameter entry: the entry site.
     @inline(never)
     func queue(_ request: InferenceRequest, at model: LocalModel, _ queues: Bool, from entry: String) async -> Attempt? {
         let gate = model.gate
@@ -46,16 +45,16 @@ extension Router {
                 if request.loop.now >= request.deadline { return .failed(.deadline) }
                 return .failed(
                     RoutingFailure(
-                        .overloaded, status: 503, "no slot for \(model.id) came free at site \(me.site) in time",
+                        .overloaded, status: 503, "no slot for \(model.id) became free at site \(me.site) in time",
                         retryAfterSeconds: gate.retryAfterSeconds))
             case .clientGone: return lost(inFlight)
             }
         }
     }
 
-    /// Runs a request that has its slot.
+    /// Runs a request that holds its slot.
     ///
-    /// - Parameter queues: it would have stood in line for that.
+    /// - Parameter queues: whether the request was allowed to queue for it.
     func run(
         _ request: InferenceRequest, _ model: LocalModel, _ slot: consuming Slot, queues: Bool,
         fields: (any ResponseSink) -> Void
@@ -64,7 +63,7 @@ extension Router {
         request.yields = request.priority == .batch && !queues
         request.trace?.runs(now: request.loop.now)
         let attempt = await serve(request, model, slot, fields: fields)
-        noteRun(of: request, by: model)
+        recordRun(of: request, by: model)
         request.trace?.recorder?.ran(request, by: model, attempt)
         return attempt
     }
@@ -76,14 +75,14 @@ extension Router {
         defer { request.restoreWording() }
         do throws(RoutingFailure) { try request.adapt(to: model) } catch { return .failed(error) }
         guard !request.hasSlot, request.original != nil else { return await ask(model, slot, request, fields: fields) }
-        // The server has no such route for this: it has to begin an answer for the count.
-        guard model.gate.tryEnter(request.priority, orRefuses: false) else {
+        // The server has no route to count tokens, so it has to start a generation, which needs a slot.
+        guard model.gate.tryEnter(request.priority, rejectWhenFull: false) else {
             return await answerEstimate(request, fields: fields)
         }
         return await ask(model, Slot(of: model.gate), request, fields: fields)
     }
 
-    /// Tells about how many tokens a prompt has, where its server could count them only by an answer and is busy with others.
+    /// Responds with an estimated token count when the server is busy and could count only by generating.
     @inline(never)
     private func answerEstimate(_ request: InferenceRequest, fields: (any ResponseSink) -> Void) async -> Attempt {
         await request.sink.respond(
@@ -98,19 +97,19 @@ extension Router {
         switch model.backend {
         case .server(let server):
             request.inFlight.runs(with: slot)
-            let yielding = Yielding.of(request, at: model.gate)
+            let yielding = BatchPreemption.of(request, at: model.gate)
             var reported = false
             let attempt = await attempt(
                 request, server.upstream, .server(server, model: model.upstreamModel), site: me.site, peer: nil,
                 load: nil, time: model.gate.load.firstByte, queues: false, reported: &reported,
                 clock: clock(request, model), fields: fields)
-            request.inFlight.givesSlotBack()
+            request.inFlight.releaseSlot()
             return yielding?.end(attempt) ?? attempt
         case .globus(let backend): return await runTask(request, model, backend, slot, fields: fields)
         }
     }
 
-    /// Measures how long a stream's first token takes, and how fast the others come. An answer that comes whole says nothing of that.
+    /// Measures the time to first token and the generation speed of a stream. A non-streamed response reveals neither.
     @inline(never)
     private func clock(_ request: InferenceRequest, _ model: LocalModel) -> FirstTokenClock? {
         guard request.isStream else { return nil }
@@ -138,7 +137,7 @@ extension Router {
 
     func isOwnSite(_ candidate: Candidate) -> Bool { candidate.node.siteName == me.siteName }
 
-    /// One request on one connection, and again on a fresh one if the kept one turned out closed.
+    /// Sends the request on one connection, and retries on a fresh one if a pooled connection turns out to be closed.
     @inline(never)
     private func attempt(
         _ request: InferenceRequest, _ upstream: Upstream, _ destination: RequestWriter.Destination,
@@ -149,8 +148,8 @@ extension Router {
         let worker = request.worker
         var fresh = false
         var repeated = false
-        // A carrier may be lost while the site behind it lives: what had no answer yet goes over another.
-        var carriersLeft = upstream.isCarried ? 2 : 0
+        // A relay node may fail while the site behind it is up, so a request without a response is retried over another relay.
+        var carriersLeft = upstream.isRelayed ? 2 : 0
         let own: InferenceServer? = if case .server(let server, _) = destination { server } else { nil }
         while true {
             if let credential = own?.credential, let failure = await prepare(credential, request) { return failure }
@@ -160,7 +159,7 @@ extension Router {
                     upstream, fresh: fresh, for: request.cancellation, deadline: request.deadline)
             } catch {
                 request.cancellation.attempts.0 = nil
-                // It went, or was not who it should be, in the middle of the handshake: that may have been the carrier.
+                // The handshake was cut off or showed the wrong peer, which may be the relay node's fault.
                 if carriersLeft > 0, error.code == .handshakeCut || error.code == .tls, !request.isAbandoned {
                     carriersLeft -= 1
                     counters.staleRetries.increment()
@@ -183,7 +182,7 @@ extension Router {
                     case .second(let flight): return await goOn(with: flight, request, fields: fields)
                     }
                 } else {
-                    status = try await converse(request, connection, destination, wait)
+                    status = try await sendAndReadHead(request, connection, destination, wait)
                 }
                 if let own, status >= 400 {
                     let answer = await settle(
@@ -223,7 +222,7 @@ extension Router {
         }
     }
 
-    /// What comes of an answer whose head is there: it is relayed, or tells why another place should be tried.
+    /// Handles a response whose head has arrived: relays it, or returns why another candidate should be tried.
     func take(
         _ status: Int, _ connection: HTTPClientConnection, _ request: InferenceRequest, site: String,
         own: InferenceServer?, load: LiveLoad?, reported: inout Bool, clock: FirstTokenClock?, wait: FirstByteWait,
@@ -231,15 +230,15 @@ extension Router {
     ) async -> Attempt {
         let worker = request.worker
         if let load, note(connection, load, now: worker.loop.now) { reported = status < 300 }
-        if status >= 400, let early = await judge(status, connection, site: site) {
+        if status >= 400, let early = await interceptError(status, connection, site: site) {
             worker.pool.release(connection, for: request.cancellation)
             return early
         }
-        if status == 200 { wait.wholeCame(now: worker.loop.now) }
-        // A stream may go on for minutes: what the request was sent from is not needed meanwhile.
+        if status == 200 { wait.recordWholeResponse(now: worker.loop.now) }
+        // A stream may last for minutes, so free the request's send buffer.
         if connection.isEventStream { connection.stream.output.shrinkToFit() }
         let attempt = await relay(
-            TimedAnswer(source: connection, loop: worker.loop, clock: clock, inFlight: request.inFlight),
+            TimedResponse(source: connection, loop: worker.loop, clock: clock, inFlight: request.inFlight),
             request, site: site, own: own, wait: wait, fields: fields)
         if case .answered = attempt {
             load?.succeeded(now: worker.loop.now)
@@ -251,21 +250,21 @@ extension Router {
         return attempt
     }
 
-    /// Carries an answer to the client, in the words of the route that the client's request came by.
+    /// Relays a response to the client, translated to the dialect of the client's route.
     func relay(
-        _ source: some AnswerSource, _ request: InferenceRequest, site: String,
+        _ source: some ResponseSource, _ request: InferenceRequest, site: String,
         own: InferenceServer?, wait: FirstByteWait?, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        func run(_ source: some AnswerSource) async -> Attempt {
+        func run(_ source: some ResponseSource) async -> Attempt {
             await Relay(request: request, source: source, site: site, router: self, server: own, wait: wait).run(
                 decorate: fields)
         }
         request.inFlight.notes.begin()
         let delivered = request.answer?.tokensDelivered ?? 0
         let rewriters = source.status >= 400 ? [ErrorRewriter(request.dialect)] : request.wording.rewriters
-        let attempt = rewriters.isEmpty ? await run(source) : await run(RewrittenAnswer(source, rewriters))
+        let attempt = rewriters.isEmpty ? await run(source) : await run(RewrittenResponse(source, rewriters))
         if let answer = request.answer { request.inFlight.notes.pieces = answer.tokensDelivered - delivered }
-        if source.status < 300 { tookPart(in: request, attempt) }
+        if source.status < 300 { recordPart(in: request, attempt) }
         return attempt
     }
 
@@ -280,8 +279,8 @@ extension Router {
         return .failed(failure)
     }
 
-    /// Sends the request and reads the answer's head.
-    private func converse(
+    /// Sends the request and reads the response head.
+    private func sendAndReadHead(
         _ request: InferenceRequest, _ connection: HTTPClientConnection,
         _ destination: RequestWriter.Destination, _ wait: FirstByteWait
     ) async throws(TransportError) -> Int {
@@ -301,12 +300,12 @@ extension Router {
         do throws(TransportError) {
             return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: wait.deadline)
         } catch {
-            if givesUp(error, wait, now: connection.stream.now) { throw error }
+            if shouldGiveUp(error, wait, now: connection.stream.now) { throw error }
             return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: wait.last)
         }
     }
 
-    /// The certificate at the other end must be the node that was meant.
+    /// Checks that the peer's certificate is that of the expected node.
     @inline(never)
     func checkPeer(_ stream: Stream, is expected: NodeID) throws(TransportError) {
         guard let found = stream.peerIdentity as? NodeID, found == expected else {
@@ -314,7 +313,7 @@ extension Router {
         }
     }
 
-    /// Takes the load that a peer's answer carries; false if it carries none.
+    /// Applies the load report in a peer's response. Returns false if there is none.
     @inline(never)
     func note(_ connection: HTTPClientConnection, _ load: LiveLoad, now: UInt64) -> Bool {
         guard let range = connection.head.first(named: "meshnode-load", in: connection.headBytes),
@@ -324,9 +323,9 @@ extension Router {
         return true
     }
 
-    /// Answers that are not for the client yet: refusals, and failures that another site may make good.
+    /// Intercepts responses that are not passed to the client yet: rejections, and failures that another site may recover from.
     @inline(never)
-    private func judge(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {
+    private func interceptError(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {
         if status == 503, let why = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[why])
             if equalsFolded(reason, MeshPort.overQuota) { return .failed(await overQuota(connection, site: site)) }
@@ -353,7 +352,7 @@ extension Router {
                 site: site))
     }
 
-    /// When a place that is full would have us come again: an hour at most, whatever it says.
+    /// The `Retry-After` of a full upstream, clamped to 1...`most` seconds. Defaults to 5.
     func retryAfterSeconds(_ connection: HTTPClientConnection, most: Int = 3600) -> Int {
         guard let range = connection.head.first(.retryAfter),
             let seconds = Int(String(decoding: connection.headBytes[range].prefix(16), as: UTF8.self))
@@ -361,7 +360,7 @@ extension Router {
         return min(max(seconds, 1), most)
     }
 
-    /// Reads the rest of an answer, up to 64 KiB.
+    /// Reads the rest of a response, up to 64 KiB.
     @discardableResult
     func discard(_ connection: HTTPClientConnection) async -> [UInt8] {
         var body: [UInt8] = []
@@ -375,7 +374,7 @@ extension Router {
     }
 }
 
-/// `slots=4; running=3; waiting=0`: a model's load at the moment of an answer, sent over the link that its origin authenticated.
+/// A model's load at the time of a response (`slots=4; running=3; waiting=0`), sent over the authenticated link.
 struct LoadReport: Equatable {
     var slots: Int
     var running: Int
@@ -387,7 +386,7 @@ struct LoadReport: Equatable {
         self.waiting = waiting
     }
 
-    /// nil unless it is exactly that, with numbers below a million.
+    /// Returns nil unless the text has exactly this format, with numbers below one million.
     init?(_ bytes: UnsafeRawBufferPointer) {
         var values = (0, 0, 0)
         var position = 0
@@ -419,5 +418,109 @@ struct LoadReport: Equatable {
         text.append("; waiting=")
         text.append(waiting)
         return text
+    }
+}
+
+extension Router {
+    /// How to handle an error response from a local server.
+    enum LocalErrorAction {
+        /// Relay it to the client unchanged.
+        case passOn
+        /// The server rejected the token. Retry with the renewed one.
+        case again
+        case settled(Attempt)
+    }
+
+    /// Obtains a token for a server that requires one.
+    @inline(never)
+    func prepare(_ credential: Credential, _ request: InferenceRequest) async -> Attempt? {
+        await credential.prepare()
+        if request.isAbandoned { return .clientGone }
+        guard credential.authorization == nil else { return nil }
+        return .failed(
+            RoutingFailure(.unreachable, status: 502, "site \(me.site) has no token for its server just now"))
+    }
+
+    /// Inspects a local server's error before any of it is sent to the client.
+    ///
+    /// - Parameters:
+    ///   - shown: the `Authorization` value that was sent.
+    ///   - mayRepeat: whether the request has not been retried yet.
+    @inline(never)
+    func settle(
+        _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
+        shown: String?,
+        mayRepeat: Bool, fields: (any ResponseSink) -> Void
+    ) async -> LocalErrorAction {
+        if let answer = await reword(after: status, connection, server, request, fields: fields) { return answer }
+        guard server.credential != nil || server.isGateway else { return .passOn }
+        if status == 401, let credential = server.credential {
+            let body = await readError(connection)
+            if mayRepeat, await credential.renew(refused: shown) { return .again }
+            if !server.isGateway {
+                let why = "the server of site \(me.site) refuses the site's own key"
+                server.tell("\(why): \(FirstError(status: 401, body: body).message.prefix(300))")
+                return .settled(.failed(RoutingFailure(.unreachable, status: 502, why)))
+            }
+            return await settle(FirstError(status: status, body: body), nil, server, request, fields: fields)
+        }
+        guard server.isGateway else { return .passOn }
+        let seconds = connection.head.first(.retryAfter).flatMap {
+            Int(String(decoding: connection.headBytes[$0], as: UTF8.self))
+        }
+        let body = await readError(connection)
+        return await settle(FirstError(status: status, body: body), seconds, server, request, fields: fields)
+    }
+
+    private func settle(
+        _ error: FirstError, _ retryAfterSeconds: Int?, _ server: InferenceServer, _ request: InferenceRequest,
+        fields: (any ResponseSink) -> Void
+    ) async -> LocalErrorAction {
+        let verdict = FirstVerdict(error, retryAfterSeconds: retryAfterSeconds, site: me.site)
+        return .settled(await verdict.carryOut(server, request, site: me.site, fields: fields))
+    }
+
+    /// Maximum size of an error body that is read. A longer one is truncated and usually cannot be parsed.
+    private static let errorBytes = 256 << 10
+
+    func readError(_ connection: HTTPClientConnection) async -> [UInt8] {
+        var body: [UInt8] = []
+        do throws(TransportError) {
+            let deadline = connection.stream.now &+ 5_000_000_000
+            while body.count < Self.errorBytes, let part = try await connection.nextBodyPart(deadline: deadline) {
+                body.append(contentsOf: part)
+            }
+        } catch {}
+        return body
+    }
+}
+
+extension FirstVerdict {
+    /// Sends the final error to the client, or returns why another site should be tried.
+    ///
+    /// - Parameter site: this node's site.
+    func carryOut(
+        _ server: InferenceServer, _ request: InferenceRequest, site: String,
+        fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        switch self {
+        case .failure(let failure, let operatorMessage):
+            if let operatorMessage { server.tell(operatorMessage) }
+            return .failed(failure)
+        case .answer(let status, let body):
+            if request.isAbandoned { return .clientGone }
+            if request.sink.isHeadCommitted {
+                let refusal = LateFailure(status: status, body: Array(body.utf8), site: site)
+                do throws(TransportError) { try await request.sink.say(refusal, request.dialect) } catch {
+                    return .clientGone
+                }
+                return .answered
+            }
+            await request.sink.respond(
+                status: status, contentType: "application/json",
+                body: request.dialect.reshaped(Array(body.utf8), status: status),
+                fields: fields)
+            return .answered
+        }
     }
 }

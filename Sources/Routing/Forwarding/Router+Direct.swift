@@ -5,15 +5,15 @@ import Gossip
 import Transport
 
 extension Router {
-    /// The endpoint of a site that has no reachable node, where this node may submit a request itself.
+    /// The endpoint of a site without a reachable node, to which this node may submit the request itself.
     ///
     /// - Parameters:
-    ///   - unreached: bit i: candidate i could not be reached for this request.
+    ///   - unreached: bit i is set if candidate i was unreachable for this request.
     ///   - now: monotonic nanoseconds.
     func directRoute(_ routes: ModelRoutes, _ needs: RequestNeeds, unreached: UInt64, now: UInt64) -> DirectRoute? {
         routes.directs.first { direct in
             guard direct.isFresh(now: now), choice.exclusion(of: direct.candidate, for: needs) == nil else { return false }
-            // As long as one node of the site may answer, the site decides for itself.
+            // While any node of the site may still respond, the site makes its own decisions.
             return routes.candidates.indices.allSatisfy { index in
                 let candidate = routes.candidates[index]
                 guard candidate.node.siteName == direct.node.site else { return true }
@@ -26,14 +26,14 @@ extension Router {
         }
     }
 
-    /// Submits a request to another site's endpoint, and keeps a note for that site once it was taken there.
+    /// Submits a request to another site's endpoint and, unless it is rejected, records the use for that site.
     func runDirect(
         _ request: InferenceRequest, _ direct: DirectRoute, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.goes(to: direct.node)
         request.endpointSite = direct.node.site
         defer { request.endpointSite = nil }
-        let attempt = await runHere(request, direct.model, queues: true, fields: fields)
+        let attempt = await runLocally(request, direct.model, queues: true, fields: fields)
         if case .refused = attempt { return attempt }
         directUses.note(
             DirectUse(
@@ -60,22 +60,22 @@ public struct DirectUse: Codable, Sendable, Equatable {
 }
 
 extension DirectUse {
-    /// nil only if JSON cannot say it.
+    /// Returns nil only if JSON encoding fails.
     public static func encode(_ uses: [DirectUse]) -> [UInt8]? { (try? JSONEncoder().encode(uses)).map { Array($0) } }
 
-    /// nil unless it is a list of at most as many as are kept, each text of a sensible length.
+    /// Returns nil unless the bytes are a list of at most `maxPerSite` uses whose strings have at most 512 bytes.
     public static func decode(_ bytes: [UInt8]) -> [DirectUse]? {
         guard let uses = try? JSONDecoder().decode([DirectUse].self, from: Data(bytes)),
-            uses.count <= DirectUses.keptPerSite,
+            uses.count <= DirectUses.maxPerSite,
             uses.allSatisfy({ [$0.requestID, $0.user, $0.model].allSatisfy { $0.utf8.count <= 512 } })
         else { return nil }
         return uses
     }
 }
 
-/// What sites are to be told when their nodes are back: each direct use, the latest thousand a site.
+/// Direct uses to report to each site when its nodes are back. Keeps the latest thousand per site.
 public final class DirectUses: Sendable {
-    public static let keptPerSite = 1000
+    public static let maxPerSite = 1000
     private let pending = Locked<[String: [DirectUse]]>([:])
     private let action: @Sendable (DirectUse, String) -> Void
 
@@ -85,21 +85,21 @@ public final class DirectUses: Sendable {
     func note(_ use: DirectUse, of site: String) {
         pending.withLock { pending in
             pending[site, default: []].append(use)
-            if let count = pending[site]?.count, count > Self.keptPerSite {
-                pending[site]?.removeFirst(count - Self.keptPerSite)
+            if let count = pending[site]?.count, count > Self.maxPerSite {
+                pending[site]?.removeFirst(count - Self.maxPerSite)
             }
         }
         action(use, site)
     }
 
-    /// Those that were not told all yet.
+    /// The sites that have unreported uses.
     public var sites: [String] { pending.withLock { Array($0.keys) } }
 
-    /// Takes what a site was not told yet; to be put back where it could not be delivered.
+    /// Removes and returns a site's unreported uses. Call `putBack` if they cannot be delivered.
     public func take(of site: String) -> [DirectUse] { pending.withLock { $0.removeValue(forKey: site) ?? [] } }
 
     public func putBack(_ uses: [DirectUse], of site: String) {
         guard !uses.isEmpty else { return }
-        pending.withLock { $0[site] = Array((uses + ($0[site] ?? [])).suffix(Self.keptPerSite)) }
+        pending.withLock { $0[site] = Array((uses + ($0[site] ?? [])).suffix(Self.maxPerSite)) }
     }
 }

@@ -1,19 +1,19 @@
 import CLinux
 import Gossip
-public import Transport
+import Transport
 
-// A task keeps the frames of its async functions for as long as a stream lasts, and every temporary of inlined code is part of them. So
-// what does not wait, or runs seldom, stands in functions that are `@inline(never)`.
+// A task keeps the frames of its async functions for as long as a stream lasts, and they include every temporary of inlined code. Code that does
+// not suspend, or runs rarely, is therefore in `@inline(never)` functions.
 
 extension Router {
-    /// Runs a request at the best place, and answers the client.
+    /// Runs a request at the best candidate and responds to the client.
     ///
-    /// - Parameter fields: writes the entry's own fields into an answer's head, given the place and the way it was found; nil: the head
-    ///   goes out before there is a place.
-    /// - Returns: nil when the client was answered (or has gone); otherwise why not, and nothing was sent.
+    /// - Parameter fields: writes the entry node's headers into the response head. Its origin is nil if the head is sent before a site is
+    ///   selected.
+    /// - Returns: nil if the client got a response or disconnected. Otherwise the failure, and nothing was sent.
     public func run(
         _ request: InferenceRequest, at routes: ModelRoutes,
-        fields: (any ResponseSink, AnswerOrigin?) -> Void
+        fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         var progress = begin(request, at: routes)
         defer { request.inFlight.end() }
@@ -25,7 +25,7 @@ extension Router {
         record(request, routes, failure, &progress)
         trails(request.worker).put(&progress.receipt)
         guard let failure, failure.kind != .clientGone else { return nil }
-        guard request.sink.headIsOut else { return failure }
+        guard request.sink.isHeadCommitted else { return failure }
         do throws(TransportError) { try await request.sink.say(LateFailure(failure, site: site), request.dialect) } catch {}
         return nil
     }
@@ -40,70 +40,70 @@ extension Router {
             at: mesh_realtime_ns(), now: request.loop.now)
         progress.receipt.isShared = request.isShared
         request.inFlight.begin(user: request.needs.user, key: request.key, model: routes.id, startedAt: request.startedAt)
-        request.answer = answerSoFar(of: request)
+        request.answer = partialResponse(of: request)
         retries.began()
         return progress
     }
 
     private func trails(_ worker: WorkerContext) -> TrailPool { worker.attachment(TrailPool.self) { TrailPool() } }
 
-    /// What one request has been through.
+    /// The state of one request across its attempts.
     struct Progress {
         var receipt: ReceiptTrail
-        var journey = Journey()
-        /// Bit i: candidate i could not be reached at all.
+        var journey = AttemptPlan()
+        /// Bit i is set if candidate i was unreachable.
         var unreached: UInt64 = 0
         var lastFailure: RoutingFailure?
-        /// Tries that failed, whatever came of them.
+        /// Number of failed attempts, of any kind.
         var failures = 0
-        /// Places that will not have it, though nothing is amiss with them.
-        var turnedAway: [NodeID] = []
+        /// Healthy nodes that rejected this request.
+        var rejectedBy: [NodeID] = []
         var triedDirectly = false
-        /// A server has said that the prompt is too long for its variant.
-        var wentLonger = false
-        /// The soonest that one of those who refused would have the client come again.
+        /// Whether a server has rejected the prompt as too long for its variant.
+        var retriedWithLongerContext = false
+        /// The shortest retry delay among the rejections.
         var retryAfterSeconds: Int?
-        /// The client went away from a task that nobody can stop.
+        /// Whether the client disconnected from a task that cannot be cancelled.
         var runsOn = false
 
         init(_ receipt: ReceiptTrail) { self.receipt = receipt }
     }
 
-    /// The choice of one attempt.
+    /// The candidate and options of one attempt.
     private struct Plan {
         let index: Int
-        /// The choice would have the request wait for a slot there.
+        /// Whether route selection wants the request to queue there.
         let choiceQueues: Bool
-        /// It does: batch lines may not.
+        /// Whether it actually queues. Batch lines may not.
         let queues: Bool
-        let origin: AnswerOrigin
+        let origin: ResponseOrigin
         let hedge: Hedge?
-        /// Monotonic nanoseconds.
+        /// Start of the attempt, in monotonic nanoseconds.
         let began: UInt64
 
-        func origin(now: UInt64) -> AnswerOrigin { hedge?.origin(origin, now: now) ?? origin }
+        func origin(now: UInt64) -> ResponseOrigin { hedge?.origin(origin, now: now) ?? origin }
     }
 
     /// What follows an attempt.
     private enum Next {
-        /// nil: the client was answered.
+        /// The failure, or nil if the client got a response.
         case end(RoutingFailure?)
         case tryAnother
-        /// The stream broke at this candidate, and another may go on with it.
+        /// The stream broke at this candidate, and another may continue it.
         indirect case resume(Candidate, StreamBreak)
     }
 
     @inline(never)
     func tryCandidates(
         _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress,
-        _ fields: (any ResponseSink, AnswerOrigin?) -> Void
+        _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         var routes = routes
         let loop = request.loop
         while true {
-            if let failure = obstacle(to: request, progress) { return failure }
+            if let failure = reasonToStop(to: request, progress) { return failure }
             guard let plan = plan(request, routes, &progress) else {
-                if let now = placesNow(after: routes, request, &progress, now: loop.now) {
+                if let now = refreshedRoutes(after: routes, request, &progress, now: loop.now) {
                     routes = now
                     continue
                 }
@@ -113,7 +113,7 @@ extension Router {
             let attempt: Attempt
             switch routes.targets[plan.index] {
             case .local(let model):
-                attempt = await runHere(request, model, queues: plan.queues) { fields($0, plan.origin(now: loop.now)) }
+                attempt = await runLocally(request, model, queues: plan.queues) { fields($0, plan.origin(now: loop.now)) }
             case .peer(let upstream):
                 let candidate = routes.candidates[plan.index]
                 attempt = await send(request, model: routes.id, to: upstream, candidate, queues: plan.queues) {
@@ -124,20 +124,20 @@ extension Router {
             case .end(let failure): return failure
             case .tryAnother: continue
             case .resume(let candidate, let broken):
-                return await carryOn(request, routes, from: candidate, broken, &progress)
+                return await resumeStream(request, routes, from: candidate, broken, &progress)
             }
         }
     }
 
-    /// Why no further attempt is made; nil: one may be.
+    /// The reason to make no further attempt, or nil if one is allowed.
     @inline(never)
-    private func obstacle(to request: InferenceRequest, _ progress: borrowing Progress) -> RoutingFailure? {
+    private func reasonToStop(to request: InferenceRequest, _ progress: borrowing Progress) -> RoutingFailure? {
         if request.isAbandoned { return RoutingFailure(.clientGone, status: 499, "the client went away") }
-        if let failure = meetBlocks(request) { return failure }
+        if let failure = checkBlocks(request) { return failure }
         return request.loop.now >= request.deadline ? progress.lastFailure ?? .deadline : nil
     }
 
-    /// Chooses the next candidate, and prepares the request for it; nil: none is left.
+    /// Selects the next candidate and prepares the request for it. Returns nil if none is left.
     @inline(never)
     private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress) -> Plan? {
         let (now, random) = (request.loop.now, random(request.worker))
@@ -154,13 +154,14 @@ extension Router {
         progress.receipt.tries += 1
         progress.receipt.site = site
         progress.receipt.reason = step.reason
-        let origin = AnswerOrigin(
+        let origin = ResponseOrigin(
             site: site, variant: candidate.variantText, reason: step.reason, tries: progress.receipt.tries,
             candidates: candidates.count, ageSeconds: candidate.load.sample().ageSeconds(now: now))
-        request.hasElsewhere = hasElsewhere(request, than: step.index, candidates, progress.journey, now: now)
-        request.mayGoLonger = !progress.wentLonger && routes.mayHoldMore(than: candidate)
-        if request.sink.headIsOut { request.place = origin.comment }
-        let hedge = request.sink.headIsOut ? nil : hedge(request, step, routes, progress.journey)
+        request.hasAlternative = hasAlternative(request, than: step.index, candidates, progress.journey, now: now)
+        request.canRetryWithLongerContext =
+            !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
+        if request.sink.isHeadCommitted { request.place = origin.comment }
+        let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.journey)
         hedge?.exchange(&progress.receipt)
         request.hedge = hedge
         if case .local = routes.targets[step.index] { request.inFlight.goes(to: nil) }
@@ -185,11 +186,11 @@ extension Router {
             progress.receipt.outcome = "answered"
             affinities.served(request.needs.affinity, by: candidate.tag)
             counters.answered.increment()
-            if candidate.isLocal { counters.ranHere.increment() } else { counters.ranElsewhere.increment() }
+            if candidate.isLocal { counters.attachRun.increment() } else { counters.ranElsewhere.increment() }
             return .end(nil)
         case .interrupted(let why):
             progress.receipt.outcome = "interrupted: \(why)"
-            // What our own operator ended says nothing against the place.
+            // A block by our own operator is not the candidate's fault.
             if request.inFlight.block == nil { blame(candidate, why, now: now, began: plan.began) }
             counters.interrupted.increment()
             return .end(nil)
@@ -202,16 +203,16 @@ extension Router {
         case .refused(let seconds):
             progress.retryAfterSeconds = min(progress.retryAfterSeconds ?? seconds, seconds)
             if plan.choiceQueues {
-                // Even its queue is full, or it does not wait in any: there is nothing better.
+                // Its queue is full too, or the request may not queue, and no better candidate exists.
                 progress.journey.failed(index)
-                progress.turnedAway.append(candidate.node)
+                progress.rejectedBy.append(candidate.node)
                 progress.lastFailure = RoutingFailure(
                     .overloaded, status: 503, "every site that serves \(routes.id) is full just now",
                     retryAfterSeconds: progress.retryAfterSeconds)
                 return request.mayWait ? .tryAnother : .end(progress.lastFailure)
             }
             progress.journey.refused(index)
-            // Batches are refused where a slot is left free for others: that is no contradiction.
+            // Batch requests are rejected while slots are reserved for others, so that does not contradict the load report.
             if request.priority == .interactive { candidate.load.refused(now: now) }
             progress.receipt.bounces += 1
             counters.bounces.increment()
@@ -220,7 +221,7 @@ extension Router {
         }
     }
 
-    /// Decides what follows a failure of which the client has seen nothing.
+    /// Decides what follows a failure before any response reached the client.
     private func next(
         after failure: RoutingFailure, at index: Int, _ candidate: Candidate, _ plan: Plan, _ request: InferenceRequest,
         _ progress: inout Progress
@@ -232,47 +233,47 @@ extension Router {
             }
             return .end(.deadline)
         }
-        // It was queued for as long as anyone may be: another queue would not be shorter.
+        // The request has reached the queue timeout, and another queue would not be shorter.
         if plan.queues, failure.kind == .overloaded, failure.answer == nil { return .end(failure) }
         progress.journey.failed(index, isUnreached: failure.isUnreached)
         if failure.isUnreached { progress.unreached |= 1 << UInt64(index) }
         if failure.isStale {
             progress.lastFailure = progress.lastFailure ?? failure
-            progress.turnedAway.append(candidate.node)
+            progress.rejectedBy.append(candidate.node)
             candidate.load.refused(now: now)
             return .tryAnother
         }
         progress.failed(failure)
         if failure.kind == .contextTooShort, failure.answer != nil {
-            // Nothing is wrong with the place: the request goes, once, where more fits in.
-            progress.wentLonger = true
-            progress.turnedAway.append(candidate.node)
+            // The candidate is healthy. Retry once at one with a longer context.
+            progress.retriedWithLongerContext = true
+            progress.rejectedBy.append(candidate.node)
             request.needs.isTooLong(for: candidate)
             return .tryAnother
         }
-        // It would fail likewise everywhere.
+        // The request would fail the same way everywhere.
         if failure.kind == .unsupported, failure.answer != nil { return .end(failure) }
-        // A server whose queue is full is well: the request goes elsewhere, and the next one may find room.
+        // A server with a full queue is healthy. This request goes elsewhere, and the next may find room.
         if failure.kind == .overloaded {
-            progress.turnedAway.append(candidate.node)
+            progress.rejectedBy.append(candidate.node)
             counters.failovers.increment()
             return .tryAnother
         }
-        // A site that refuses one user serves others well, and what our own operator ended says nothing against it.
+        // A site that rejects one user still serves others, and a block by our own operator is not its fault.
         if failure.kind.isPolicy || failure.kind == .userBlocked || failure.kind == .unsupported || failure.kind.isQuota
             || request.inFlight.block != nil
         {
-            progress.turnedAway.append(candidate.node)
+            progress.rejectedBy.append(candidate.node)
             return .tryAnother
         }
         blame(candidate, failure.isUnreached ? nil : failure.message, now: now, began: plan.began)
         counters.failovers.increment()
-        // Where nothing was reached, going elsewhere is no more work for anyone.
+        // An unreachable candidate did no work, so the retry does not use the retry budget.
         return failure.isUnreached || retries.take(now: now) ? .tryAnother : .end(failure)
     }
 
-    /// Whether a block stands against the request as a whole: asked once it is in the registry, where later blocks find it.
-    func meetBlocks(_ request: InferenceRequest) -> RoutingFailure? {
+    /// Checks for a block on the whole request. Call this after registering the request, so that later blocks find it.
+    func checkBlocks(_ request: InferenceRequest) -> RoutingFailure? {
         request.needs.blocks = blocks.current
         guard let blocks = request.needs.blocks else { return nil }
         request.needs.nowSeconds = Self.nowSeconds
@@ -287,9 +288,9 @@ extension Router {
 
     /// How the last resort ended.
     private enum LastResort {
-        /// There was none.
+        /// No direct route was available.
         case none
-        /// nil: the client was answered.
+        /// The failure, or nil if the client got a response.
         case ended(RoutingFailure?)
     }
 
@@ -297,7 +298,7 @@ extension Router {
     @inline(never)
     private func tryDirectly(
         _ request: InferenceRequest, _ routes: ModelRoutes,
-        _ progress: inout Progress, _ fields: (any ResponseSink, AnswerOrigin?) -> Void
+        _ progress: inout Progress, _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> LastResort {
         let now = request.loop.now
         guard !progress.triedDirectly,
@@ -307,12 +308,12 @@ extension Router {
         progress.receipt.tries += 1
         progress.receipt.site = direct.node.site
         progress.receipt.reason = .direct
-        progress.receipt.goesDirectly(to: direct.node)
+        progress.receipt.recordDirectAttempt(to: direct.node)
         request.trace?.tries(progress.receipt)
-        let origin = AnswerOrigin(
+        let origin = ResponseOrigin(
             site: direct.node.site, variant: direct.candidate.variantText, reason: .direct, tries: progress.receipt.tries,
             candidates: routes.candidates.count, ageSeconds: now > direct.heardAt ? Double(now - direct.heardAt) / 1e9 : 0)
-        if request.sink.headIsOut { request.place = origin.comment }
+        if request.sink.isHeadCommitted { request.place = origin.comment }
         let attempt = await runDirect(request, direct, fields: { fields($0, origin) })
         progress.receipt.ended(attempt, now: request.loop.now)
         switch attempt {
@@ -326,7 +327,7 @@ extension Router {
             counters.interrupted.increment()
             return .ended(nil)
         case .broken(let broken):
-            return .ended(await carryOn(request, routes, from: direct.candidate, broken, &progress))
+            return .ended(await resumeStream(request, routes, from: direct.candidate, broken, &progress))
         case .clientGone: return .ended(RoutingFailure(.clientGone, status: 499, "the client went away"))
         case .failed(let failure): return .ended(failure)
         case .refused(let seconds):
@@ -342,7 +343,7 @@ extension Router {
             .joined(separator: "; ")
     }
 
-    /// No candidate may serve it: the most telling reason.
+    /// The most informative failure when no candidate is eligible.
     @inline(never)
     private func explainNone(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure {
         let needs = request.needs
@@ -358,20 +359,20 @@ extension Router {
             counters.forbidden.increment()
             return RoutingFailure(policy: first, model: routes.id, serving: serving)
         }
-        // What is away now has shown before what it can do.
+        // Candidates that are down now count with the capabilities they reported earlier.
         if !routes.candidates.isEmpty, routes.candidates.allSatisfy({ !$0.able.isSuperset(of: needs.capabilities) }) {
             return RoutingFailure(
                 .unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(lacks(routes, needs))")
         }
-        if !exclusions.contains(where: \.mayPass) {
+        if !exclusions.contains(where: \.isTransient) {
             for case .blocked(let block) in exclusions { return RoutingFailure(block, at: me) }
         }
         for exclusion in exclusions {
-            if case .contextTooShort = exclusion, !exclusions.contains(where: \.mayPass) {
+            if case .contextTooShort = exclusion, !exclusions.contains(where: \.isTransient) {
                 return RoutingFailure(.contextTooShort, status: 400, "the request is too long for \(routes.id): \(serving)")
             }
         }
-        if !exclusions.contains(where: \.mayPass) {
+        if !exclusions.contains(where: \.isTransient) {
             return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(serving)")
         }
         return RoutingFailure(
@@ -381,7 +382,7 @@ extension Router {
 
 extension Exclusion {
     /// True when waiting may help.
-    var mayPass: Bool {
+    var isTransient: Bool {
         switch self {
         case .unreachable, .draining, .notRunning, .failedLately, .alreadyTried, .endsTooSoon: true
         case .siteNotAllowed, .forbidden, .notVouched, .highAssurance, .data, .blocked, .localOnly, .lacks, .contextTooShort,
@@ -389,4 +390,104 @@ extension Exclusion {
             false
         }
     }
+}
+
+/// A request that was queued may hold routes that are minutes old when an attempt fails. Since then, a candidate that was down may be up, and one
+/// that failed it may have served others.
+extension Router {
+    /// Fresh routes to try after the original candidates are exhausted, or nil to give up.
+    ///
+    /// They come from the current view and must include a candidate that is not excluded now: one that has started, is new or has recovered.
+    /// Candidates that rejected this request do not count, because they would do so again.
+    @inline(never)
+    func refreshedRoutes(
+        after spent: ModelRoutes, _ request: InferenceRequest, _ progress: inout Progress, now: UInt64
+    ) -> ModelRoutes? {
+        guard progress.failures > 0, progress.failures <= progress.journey.limits.failovers,
+            let routes = view.routes[spent.id]
+        else { return nil }
+        let isAny = routes.candidates.contains { candidate in
+            !progress.rejectedBy.contains(candidate.node)
+                && choice.exclusion(of: candidate, for: request.needs, now: now) == nil
+        }
+        guard isAny else { return nil }
+        var unreached: UInt64 = 0
+        for (index, candidate) in routes.candidates.enumerated() {
+            let before = spent.candidates.firstIndex { $0.node == candidate.node }
+            if let before, progress.unreached & (1 << UInt64(before)) != 0 { unreached |= 1 << UInt64(index) }
+        }
+        progress.unreached = unreached
+        progress.journey = AttemptPlan()
+        progress.receipt.goesOn(among: routes.candidates)
+        return routes
+    }
+}
+
+extension Router.Progress {
+    /// Records a failure to report. An overload or quota error, which has a retry time, takes precedence over a mere connection failure.
+    mutating func failed(_ failure: RoutingFailure) {
+        failures += 1
+        if let last = lastFailure, last.kind == .overloaded || last.kind.isQuota, failure.kind == .unreachable,
+            failure.answer == nil
+        {
+            return
+        }
+        lastFailure = failure
+    }
+}
+
+extension Router {
+    /// Records the outcome of a request in counters, accounts, trace and receipt.
+    @inline(never)
+    func record(_ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ progress: inout Progress) {
+        let isRetried = failure.map { request.isRetried?($0) == true } ?? false
+        if let failure {
+            if failure.kind == .clientGone {
+                progress.receipt.outcome = progress.runsOn ? "clientGone: the task runs on at the endpoint" : "clientGone"
+                counters.clientsGone.increment()
+            } else if isRetried {
+                progress.receipt.outcome = "retried: \(failure.message)"
+                counters.batchRetries.increment()
+            } else {
+                progress.receipt.outcome = "failed: \(failure.message)"
+                counters.failed.increment()
+                if failure.isOurs {
+                    recordFailure(request, routes, at: progress.receipt.failedSite(failure), failure.message)
+                }
+            }
+        } else if request.inFlight.block == nil, progress.receipt.outcome.hasPrefix("interrupted") {
+            recordFailure(request, routes, at: progress.receipt.site, progress.receipt.outcome)
+        }
+        if !isRetried || !request.inFlight.parts.isEmpty { account(for: request, routes, failure, progress.receipt) }
+        if let recorder = request.trace?.recorder { progress.receipt.addSpans(to: recorder) }
+        // Batch lines are rejected by the thousand, and their receipts would displace useful ones.
+        if !isRetried || failure?.kind == .unreachable { receipts.add(&progress.receipt) }
+    }
+
+    private func recordFailure(_ request: InferenceRequest, _ routes: ModelRoutes, at site: String?, _ reason: String) {
+        recent.failed(routes.id, at: site, user: request.user, reason, now: request.loop.now)
+    }
+
+    /// Counts a failed attempt against a candidate.
+    ///
+    /// - Parameter reason: nil if the candidate was unreachable. Its state already shows that, and the fault may be this node's.
+    func blame(_ candidate: Candidate, _ reason: String?, now: UInt64, began: UInt64?) {
+        candidate.load.failed(now: now, began: began)
+        if let reason { recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now) }
+    }
+}
+
+extension ReceiptTrail {
+    /// The site at fault for `failure`, or nil if sites were only full, down or not allowed.
+    func failedSite(_ failure: RoutingFailure) -> String? {
+        guard failure.kind == .unreachable || failure.kind == .deadline,
+            let mark = marks.last(where: { if case .failed? = $0.ended { true } else { false } })
+        else { return nil }
+        return (mark.direct ?? mark.picked.map { among(mark.leg)[$0.index].node })?.siteName
+    }
+}
+
+extension RoutingFailure {
+    /// Whether the failure is the mesh's fault rather than the user's. A model that is starting does not count.
+    var isOurs: Bool { self.status >= 500 && !(self.kind == .noneRunning && self.site != nil) }
 }

@@ -4,9 +4,9 @@ import Gossip
 import Transport
 
 extension Router {
-    /// Runs a request that has its slot as a task of Globus Compute.
+    /// Runs a request that holds its slot as a Globus Compute task.
     ///
-    /// - Parameter slot: given back when the request ends; by a function that nobody can stop, when its task does.
+    /// - Parameter slot: released when the request ends or, if the function cannot be cancelled, when its task ends.
     @inline(never)
     func runTask(
         _ request: InferenceRequest, _ model: LocalModel, _ backend: GlobusBackend, _ slot: consuming Slot,
@@ -38,7 +38,7 @@ extension Router {
         let held = HeldSlot(slot)
         let outlives = model.outlivesClients
         Task.detached { [held = outlives ? held : nil] in
-            // A function that nobody can stop keeps its slot to its end.
+            // A function that cannot be cancelled keeps its slot until it ends.
             if await !backend.watchStart(of: run), held != nil { await run.settled.value }
             withExtendedLifetime(held) {}
         }
@@ -60,19 +60,19 @@ extension Router {
         .stale("no worker at site \(me.site) takes tasks (\(backend.fields(request: request.requestID)))")
     }
 
-    /// Waits for the head of a task's answer. The first-byte rule counts from the task's start.
+    /// Waits for the head of a task's response. The first-byte timeout counts from the start of the task.
     ///
     /// - Parameter wait: set once the task is known to have started.
     private func head(
         of run: GlobusBackend.Run, _ request: InferenceRequest, _ model: LocalModel, _ backend: GlobusBackend,
         wait: inout FirstByteWait?
-    ) async throws(TransportError) -> AnswerChannel.Head {
+    ) async throws(TransportError) -> ResponseChannel.Head {
         let loop = request.loop
         let began = loop.now
         while true {
             let before = loop.now
             let deadline = wait?.deadline ?? min(before &+ 250_000_000, request.deadline)
-            let result: Result<AnswerChannel.Head, TransportError>
+            let result: Result<ResponseChannel.Head, TransportError>
             do throws(TransportError) {
                 result = .success(try await run.callback.answer.head(for: request.cancellation, deadline: deadline))
             } catch { result = .failure(error) }
@@ -84,11 +84,11 @@ extension Router {
                 return try result.get()
             }
             if let expired {
-                if givesUp(error, expired, now: loop.now) { throw error }
-                wait?.waitsToTheLast()
-            } else if wait == nil, request.hasElsewhere || backend.expectsCallback {
+                if shouldGiveUp(error, expired, now: loop.now) { throw error }
+                wait?.extendToFinalDeadline()
+            } else if wait == nil, request.hasAlternative || backend.expectsCallback {
                 // Globus Compute is down, or the user endpoint restarts.
-                let isUnsent = request.hasElsewhere && run.task.taskID == nil
+                let isUnsent = request.hasAlternative && run.task.taskID == nil
                 if loop.now &- began >= (isUnsent ? UInt64(backend.settings.startSeconds * 1e9) : timeouts.firstByte) {
                     throw error
                 }
@@ -101,7 +101,7 @@ extension Router {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         let channel = run.callback.answer
-        let head: AnswerChannel.Head
+        let head: ResponseChannel.Head
         var wait: FirstByteWait?
         do throws(TransportError) {
             head = try await self.head(of: run, request, model, backend, wait: &wait)
@@ -117,18 +117,18 @@ extension Router {
                 RoutingFailure(
                     .unreachable, status: isLate ? 504 : 502, "site \(me.site): \(reason) (\(run.callback.fields))"))
         }
-        if head.status == 200 { wait?.wholeCame(now: request.loop.now) }
-        let source = TaskAnswer(channel, head, client: request.cancellation)
+        if head.status == 200 { wait?.recordWholeResponse(now: request.loop.now) }
+        let source = TaskResponse(channel, head, client: request.cancellation)
         if head.status >= 500 || head.status == 429 {
             return .failed(await failure(head, source, now: request.loop.now))
         }
         return await self.relay(
-            TimedAnswer(source: source, loop: request.loop, clock: nil, inFlight: request.inFlight), request,
+            TimedResponse(source: source, loop: request.loop, clock: nil, inFlight: request.inFlight), request,
             site: me.site, own: nil, wait: wait, fields: fields)
     }
 
-    /// What a task answered that another site may make good.
-    private func failure(_ head: AnswerChannel.Head, _ source: TaskAnswer, now: UInt64) async -> RoutingFailure {
+    /// Converts a task's error response to a failure that another site may recover from.
+    private func failure(_ head: ResponseChannel.Head, _ source: TaskResponse, now: UInt64) async -> RoutingFailure {
         var body: [UInt8] = []
         do throws(TransportError) {
             while body.count < 65_536, let part = try await source.nextBodyPart(deadline: now &+ 5_000_000_000) {
@@ -137,7 +137,7 @@ extension Router {
         } catch {}
         return RoutingFailure(
             status: head.status, contentType: head.contentType, body: body, retryAfterSeconds: head.retryAfterSeconds,
-            site: me.site, isPlaceFault: head.isPlaceFault)
+            site: me.site, isEndpointFault: head.isEndpointFault)
     }
 
     /// The client's body with the model's name as its server knows it.

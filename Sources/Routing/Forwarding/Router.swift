@@ -1,43 +1,43 @@
 import Base
 import CLinux
-public import Gossip
-public import Synchronization
+import Gossip
+import Synchronization
 import Transport
 
-/// Finds a place for each request and gets it there.
+/// Selects a candidate for each request and forwards the request to it.
 public final class Router: Sendable {
     public let me: NodeID
     public let timeouts: ForwardTimeouts
     public let receipts: ReceiptRing
     public let counters = RoutingCounters()
-    /// What sites are to be told of their endpoints' use in their absence.
+    /// Direct uses of other sites' endpoints, to report when their nodes are back.
     public let directUses: DirectUses
     public let choice: Choice
     public let policies: RoutingPolicies
-    /// Where prompts that begin alike were served.
+    /// Which node last served each prompt prefix.
     public let affinities = AffinityTable()
-    /// How long the answers are that users get.
-    public let lengths = AnswerLengths()
-    let startsAsked = StartsAsked()
-    /// Takes what operators should know of what requests bring about.
+    /// Statistics of users' response lengths.
+    public let lengths = ResponseLengthTable()
+    let startsAsked = StartRequestThrottle()
+    /// Logs request events that operators should know about.
     let tells: @Sendable (String) -> Void
-    /// Whether records of what runs here are signed for who asks.
+    /// Whether records of local runs are signed on request.
     let signsRecords: Bool
-    /// Has requests traced; nil: none are.
+    /// Nil if tracing is off.
     let tracer: Tracer?
-    let promises = StartPromises()
+    let promises = StartEstimates()
     public let recent = RecentRequests()
-    /// Takes what each request was and cost; nil: nobody wants to know.
+    /// Receives the record of each finished request. Nil if nothing consumes them.
     public let journal: RequestJournal?
-    /// How often it may be tried again.
-    public let retries = Retries()
-    /// Second attempts beside the first.
-    public let hedges = Hedges()
+    /// The retry budget.
+    public let retries = SharedRetryBudget()
+    /// Hedged attempts, which run alongside the first.
+    public let hedges = HedgeBudget()
     /// What this node's operator has blocked.
     public let blocks: Blocks
-    /// How much may be whose; nil: nobody says.
+    /// The quota rules, if any.
     public let quotas: QuotaRules?
-    /// Tells serving sites who a user is; nil: it cannot, and they refuse what they guard.
+    /// Signs user identities for serving sites. If nil, those sites reject requests for restricted models.
     let asserter: IdentityAsserter?
     private let current = Locked(RoutingView.empty)
     private let seed: UInt64
@@ -65,7 +65,7 @@ public final class Router: Sendable {
         self.seed = seed
     }
 
-    /// Signatures made on who a user is.
+    /// Number of identity assertions signed.
     public var identitiesSigned: Int { asserter?.signatures ?? 0 }
 
     public var view: RoutingView {
@@ -78,30 +78,29 @@ public final class Router: Sendable {
         current.withLock { $0 = view }
     }
 
-    /// This worker's own generator.
+    /// The worker's own random number generator.
     func random(_ worker: WorkerContext) -> WorkerRandom {
         worker.attachment(WorkerRandom.self) { WorkerRandom(seed: seed &+ UInt64(worker.index)) }
     }
 
-    /// The first step that a request would take now, without sending anything, and the candidates as the choice sees them: for
-    /// `/mesh/route`.
+    /// A dry run for `/mesh/route`: the first step that a request would take now, and the candidates as route selection sees them.
     public func explain(
         _ needs: RequestNeeds, _ routes: ModelRoutes, now: UInt64
-    ) -> (step: Journey.Step?, candidates: [Receipt.Seen]) {
+    ) -> (step: AttemptPlan.Step?, candidates: [Receipt.Seen]) {
         var needs = needs
         policies.apply(to: &needs, model: routes.id)
         var trail = ReceiptTrail()
         trail.begin(
             requestID: "", user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)
-        var journey = Journey()
-        // Another draw for each who asks, as for each request.
+        var journey = AttemptPlan()
+        // Use a new random draw for each call, as for each request.
         var random = SplitMix64(seed: seed ^ now)
         let step = trail.next(&journey, choice, for: needs, now: now, random: &random)
         return (step, trail.seen(choice))
     }
 }
 
-/// A worker's generator, as an object that stays with it.
+/// A worker's random number generator, boxed so that it can be attached to the worker.
 final class WorkerRandom {
     var generator: SplitMix64
     init(seed: UInt64) { generator = SplitMix64(seed: seed) }
@@ -113,10 +112,10 @@ public final class RoutingCounters: Sendable {
     public let failed = Atomic<Int>(0)
     public let interrupted = Atomic<Int>(0)
     public let clientsGone = Atomic<Int>(0)
-    public let ranHere = Atomic<Int>(0)
+    public let attachRun = Atomic<Int>(0)
     public let ranElsewhere = Atomic<Int>(0)
     public let ranForOthers = Atomic<Int>(0)
-    /// Requests of other nodes that are here just now.
+    /// In-flight requests from other nodes.
     public let runningForOthers = Atomic<Int>(0)
     public let bounces = Atomic<Int>(0)
     /// Load probes that other nodes answered.
@@ -126,30 +125,30 @@ public final class RoutingCounters: Sendable {
     public let batchRetries = Atomic<Int>(0)
     public let ranDirectly = Atomic<Int>(0)
     public let staleRetries = Atomic<Int>(0)
-    /// First bytes that were not waited for any longer.
+    /// First-byte timeouts.
     public let firstBytesLate = Atomic<Int>(0)
-    /// Times that a broken stream went on at another site.
+    /// Broken streams that another site continued.
     public let continued = Atomic<Int>(0)
     /// Requests that an access rule refused, here or at the serving site.
     public let forbidden = Atomic<Int>(0)
-    /// Words of other nodes on who a user is that were not believed.
+    /// Identity assertions from other nodes that were rejected.
     public let identitiesRefused = Atomic<Int>(0)
-    /// Requests, or stays of them at another node, that a block ended.
+    /// Requests, or attempts at another node, that a block ended.
     public let ended = Atomic<Int>(0)
-    /// Signatures of other nodes on who a user is that were checked.
+    /// Signatures of other nodes' identity assertions that were checked.
     public let identitiesVerified = Atomic<Int>(0)
 
     public init() {}
 }
 
 extension Atomic where Value == Int {
-    /// Adds one; order with other memory does not matter for a count.
+    /// Adds one with relaxed ordering, which suffices for a counter.
     @inline(__always)
     borrowing func increment() { add(1, ordering: .relaxed) }
 }
 
 extension LiveLoad.Sample {
-    /// nil: never heard. This node's own load is never old.
+    /// The age of the load report, or nil if there was none. This node's own load has age 0.
     func ageSeconds(now: UInt64) -> Double? {
         if heard == 0 { return nil }
         return heard >= now ? 0 : Double(now - heard) / 1e9

@@ -1,12 +1,12 @@
 import FoundationEssentials
 import Gossip
 
-/// An entry of an inference server's list of models, `/v1/models`. Beside the id each server has members of its own, and some use the same names
-/// for other things: what cannot be read counts as not told.
+/// An entry in an inference server's model list, `/v1/models`. Apart from the id, each server has its own members, and some reuse the same names
+/// differently, so anything unreadable counts as absent.
 struct ModelCard: Decodable, Equatable {
-    /// Whether a router of llama.cpp has the model in memory.
+    /// Whether a llama.cpp router has the model in memory.
     enum Residence: Equatable {
-        /// Also one that sleeps: its own server wakes it for a request.
+        /// Includes a sleeping model, which its own server wakes on request.
         case loaded
         case loading
         /// `failure`: why it could not be loaded.
@@ -19,7 +19,7 @@ struct ModelCard: Decodable, Equatable {
     let root: String?
     let contextTokens: Int?
     let dtype: String?
-    /// nil: the server is no router.
+    /// nil if the server is not a router.
     let residence: Residence?
 
     private enum Key: String, CodingKey {
@@ -54,8 +54,8 @@ struct ModelCard: Decodable, Equatable {
         owner = try? members.decode(String.self, forKey: .owner)
         root = try? members.decode(String.self, forKey: .root)
         let meta = try? members.decode(Meta.self, forKey: .meta)
-        let told = (try? members.decode(Int.self, forKey: .contextTokens)) ?? meta?.contextTokens
-        contextTokens = told.flatMap { $0 > 0 ? $0 : nil }
+        let reported = (try? members.decode(Int.self, forKey: .contextTokens)) ?? meta?.contextTokens
+        contextTokens = reported.flatMap { $0 > 0 ? $0 : nil }
         dtype = owner == "llamacpp" ? meta?.ftype : nil
         let status = owner == "llamacpp" ? try? members.decode(Status.self, forKey: .status) : nil
         residence = status.map { status in
@@ -72,12 +72,12 @@ struct ModelCard: Decodable, Equatable {
 
     private struct List: Decodable { var data: [ModelCard] }
 
-    /// nil unless it is a list of models.
+    /// Parses a model list; nil if the body is not one.
     static func list(_ body: [UInt8]) -> [ModelCard]? { (try? JSONDecoder().decode(List.self, from: Data(body)))?.data }
 
     var engine: ServerEngine? { owner.flatMap { ServerEngine(rawValue: $0) } }
 
-    /// What is known of the model before its server was asked for more.
+    /// What the list alone shows about the model.
     var observation: Observation {
         var seen = Observation(state: .running)
         switch residence {
@@ -94,7 +94,7 @@ struct ModelCard: Decodable, Equatable {
         return seen
     }
 
-    /// `root` is what vLLM was started with: a repository of the Hugging Face Hub, or a path on its machine, which says nothing to others.
+    /// Whether vLLM's `root` is a Hugging Face Hub repository, rather than a local path that means nothing to others.
     static func isRepository(_ root: String) -> Bool {
         let parts = root.split(separator: "/", omittingEmptySubsequences: false)
         return parts.count == 2
@@ -110,14 +110,14 @@ struct ModelCard: Decodable, Equatable {
     }
 }
 
-/// Inference servers whose own routes a node knows, by how they sign their lists of models (`owned_by`).
+/// Inference servers whose specific routes a node knows, identified by `owned_by` in their model lists.
 enum ServerEngine: String {
     case llamaCpp = "llamacpp"
     case vLLM = "vllm"
     case sglang
     case simulated = "meshnode-simulation"
 
-    /// As catalogs name it.
+    /// The engine's name in catalogs.
     var name: String {
         switch self {
         case .llamaCpp: "llama.cpp"
@@ -126,4 +126,114 @@ enum ServerEngine: String {
         case .simulated: "simulated"
         }
     }
+}
+
+/// The response of llama.cpp, or the simulated server, at `/props`.
+struct ServerProperties: Decodable, Equatable {
+    var slots: Int?
+    /// Context length of one slot, in tokens.
+    var contextTokens: Int?
+    /// Whether the server is a router, which loads and unloads several models, each with its own server.
+    var isRouter = false
+    /// Whether the router loads a model on its first request.
+    var loadsOnRequest = false
+    /// Whether the weights are unloaded until the next request.
+    var isSleeping = false
+    /// Supported input modalities; nil if not reported.
+    var takesImages: Bool?
+    var takesAudio: Bool?
+
+    private enum Key: String, CodingKey {
+        case role, modalities
+        case slots = "total_slots"
+        case defaults = "default_generation_settings"
+        case loadsOnRequest = "models_autoload"
+        case isSleeping = "is_sleeping"
+    }
+
+    private struct Defaults: Decodable {
+        var contextTokens: Int?
+        enum CodingKeys: String, CodingKey { case contextTokens = "n_ctx" }
+    }
+
+    private struct Modalities: Decodable {
+        var vision: Bool?
+        var audio: Bool?
+    }
+
+    init(from decoder: any Decoder) throws {
+        let members = try decoder.container(keyedBy: Key.self)
+        isRouter = (try? members.decode(String.self, forKey: .role)) == "router"
+        // Routers that do not report this load on request by default.
+        loadsOnRequest = isRouter && (try? members.decode(Bool.self, forKey: .loadsOnRequest)) ?? true
+        isSleeping = (try? members.decode(Bool.self, forKey: .isSleeping)) ?? false
+        slots = (try? members.decode(Int.self, forKey: .slots)).flatMap { $0 > 0 ? $0 : nil }
+        let context = (try? members.decode(Defaults.self, forKey: .defaults))?.contextTokens
+        contextTokens = context.flatMap { $0 > 0 ? $0 : nil }
+        let modalities = try? members.decode(Modalities.self, forKey: .modalities)
+        takesImages = modalities?.vision
+        takesAudio = modalities?.audio
+    }
+
+    /// Parses the body; nil unless it is a JSON object.
+    init?(_ body: [UInt8]) {
+        guard let read = try? JSONDecoder().decode(Self.self, from: Data(body)) else { return nil }
+        self = read
+    }
+
+    /// Merges these properties into a model's observation.
+    func add(to seen: inout Observation) {
+        seen.slots = slots
+        if let contextTokens { seen.contextTokens = contextTokens }
+        seen.abilities.tell(.images, takesImages)
+        seen.abilities.tell(.audio, takesAudio)
+    }
+}
+
+/// Selected gauges from Prometheus' text format, each summed over its labels. SGLang reports a total plus a breakdown by priority; the breakdown
+/// is skipped.
+struct PrometheusGauges {
+    private var sums: [String: Double] = [:]
+
+    init(_ text: [UInt8], names: Set<String>) {
+        for line in text.split(separator: UInt8(ascii: "\n")) where line.first != UInt8(ascii: "#") {
+            let end = line.firstIndex { $0 == UInt8(ascii: "{") || $0 == UInt8(ascii: " ") } ?? line.endIndex
+            let name = String(decoding: line[..<end], as: UTF8.self)
+            guard names.contains(name), !Self.isPart(line), let space = line.lastIndex(of: UInt8(ascii: " ")),
+                let value = Double(String(decoding: line[line.index(after: space)...], as: UTF8.self)), value.isFinite
+            else { continue }
+            sums[name, default: 0] += value
+        }
+    }
+
+    private static func isPart(_ line: ArraySlice<UInt8>) -> Bool {
+        let label = Array(#"priority=""#.utf8)
+        guard let found = line.firstRange(of: label), found.upperBound < line.endIndex else { return false }
+        return line[found.upperBound] != UInt8(ascii: "\"")
+    }
+
+    subscript(name: String) -> Int? { sums[name].map { Int(min(max($0, 0), 1e9)) } }
+}
+
+/// Running and queued requests at a server, including those that bypassed this node; nil if not reported.
+struct ServerLoad: Equatable {
+    var running: Int?
+    var waiting: Int?
+
+    init() {}
+
+    /// - Parameter metrics: The body of the server's `/metrics`.
+    init(_ metrics: [UInt8]) {
+        let gauges = PrometheusGauges(metrics, names: Set(Self.running + Self.waiting))
+        running = Self.running.lazy.compactMap { gauges[$0] }.first
+        waiting = Self.waiting.lazy.compactMap { gauges[$0] }.first
+    }
+
+    /// Names of the gauges in vLLM, SGLang, llama.cpp and TGI.
+    private static let running = [
+        "vllm:num_requests_running", "sglang:num_running_reqs", "llamacpp:requests_processing", "tgi_batch_current_size",
+    ]
+    private static let waiting = [
+        "vllm:num_requests_waiting", "sglang:num_queue_reqs", "llamacpp:requests_deferred", "tgi_queue_size",
+    ]
 }

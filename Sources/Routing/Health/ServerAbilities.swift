@@ -2,12 +2,12 @@ import Base
 import FoundationEssentials
 import Transport
 
-/// What a server has shown that a model can and cannot do; in neither set is what it did not tell.
+/// The capabilities that a server has shown a model to have or to lack. One in neither set is unknown.
 struct Abilities: Sendable, Equatable {
     private(set) var has: Capabilities = []
     private(set) var lacks: Capabilities = []
 
-    /// - Parameter isAble: nil: not told.
+    /// - Parameter isAble: nil if unknown.
     mutating func tell(_ capability: Capabilities, _ isAble: Bool?) {
         guard let isAble else { return }
         if isAble { has.insert(capability) } else { lacks.insert(capability) }
@@ -19,21 +19,22 @@ struct Abilities: Sendable, Equatable {
     }
 }
 
-/// A request that shows whether a server has a route for its model, and that costs it nothing: it is refused for what it lacks before anything runs.
+/// A request that shows whether a server supports a route for its model. It costs nothing, because it is rejected as incomplete before anything
+/// runs.
 struct AbilityProbe: Sendable {
     let capability: Capabilities
     let path: String
     let contentType: String
     let body: String
 
-    /// No server's name of a model.
+    /// A model name that no server has.
     private static let noModel = "meshnode-probe"
 
-    /// Those for a model, of an engine that can be probed.
+    /// The probes for a model on this engine.
     static func all(_ engine: ServerEngine, model: String) -> [AbilityProbe] {
         switch engine {
         case .vLLM:
-            // Versions to 0.11 have every route, and look first at the fields, then at whether the model can do it, then at its name.
+            // Versions up to 0.11 have every route, and check the fields first, then the model's capability, then its name.
             let form =
                 "--x\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\n\(noModel)\r\n"
                 + "--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a.wav\"\r\n\r\n\r\n--x--\r\n"
@@ -49,11 +50,11 @@ struct AbilityProbe: Sendable {
                     contentType: "multipart/form-data; boundary=x", body: form),
             ]
         case .llamaCpp:
-            // It looks at how it was started before it looks at the fields. A router must not load the model for this.
+            // It checks its startup options before the fields. A router must not load the model for a probe.
             return [(.embeddings, .embeddings), (.rerank, .rerank), (.transcription, .transcriptions)].map {
                 json($0, $1, nil, model: model, query: "?autoload=false")
             }
-        // Its other routes are there for every model: `/model_info` tells.
+        // Its other routes exist for every model; `/model_info` reports those capabilities.
         case .sglang: return [json(.tokenization, .tokenize, nil, model: model)]
         case .simulated: return []
         }
@@ -67,11 +68,11 @@ struct AbilityProbe: Sendable {
             body: #"{"model":"\#(jsonEscaped(model))"\#(members.map { ",\($0)" } ?? "")}"#)
     }
 
-    /// What an answer shows; nil: nothing.
+    /// Whether a probe's response shows the capability; nil if it is inconclusive.
     static func isAble(status: Int, body: [UInt8]) -> Bool? {
         let text = String(decoding: body.prefix(2000), as: UTF8.self)
         switch status {
-        // Of the model, not of the route.
+        // A 404 about the model means that the route exists.
         case 404: return text.contains("does not exist")
         case 405, 501: return false
         case 400, 422: return !text.contains("does not support")
@@ -80,7 +81,7 @@ struct AbilityProbe: Sendable {
     }
 }
 
-/// What SGLang tells at `/model_info`.
+/// SGLang's response at `/model_info`.
 struct SGLangModel: Decodable, Equatable {
     var generates: Bool?
     var takesImages: Bool?
@@ -94,7 +95,7 @@ struct SGLangModel: Decodable, Equatable {
         case takesAudio = "has_audio_understanding"
     }
 
-    /// Parts of the architectures' names that its transcription is made for.
+    /// Name fragments of the architectures that SGLang supports for transcription.
     private static let transcribing = ["Whisper", "ASR", "Asr", "GraniteSpeech"]
 
     var abilities: Abilities {
@@ -114,17 +115,17 @@ struct SGLangModel: Decodable, Equatable {
 }
 
 extension ServerPoll {
-    /// Finds out, once a server's life, what it can do with a model beyond what it lists.
+    /// Detects a model's capabilities beyond what the server lists, once per server lifetime.
     func learnAbilities(of model: String, _ engine: ServerEngine) async throws(TransportError) -> Abilities {
         if let known = server.abilities(of: model) { return known }
         var found = Abilities()
         if engine == .sglang {
             var answer = try await get("/model_info")
-            // As it was called before.
+            // The route's name in older versions.
             if answer.status == 404 { answer = try await get("/get_model_info") }
-            guard answer.status == 200, let told = try? JSONDecoder().decode(SGLangModel.self, from: Data(answer.body))
+            guard answer.status == 200, let info = try? JSONDecoder().decode(SGLangModel.self, from: Data(answer.body))
             else { return found }
-            found = told.abilities
+            found = info.abilities
         }
         for probe in AbilityProbe.all(engine, model: model) {
             guard let answer = try await post(probe) else { continue }
@@ -135,8 +136,8 @@ extension ServerPoll {
         return found
     }
 
-    /// nil: the server hung up on it.
-    private func post(_ probe: AbilityProbe) async throws(TransportError) -> HTTPAnswer? {
+    /// Sends a probe; nil if the server closed the connection.
+    private func post(_ probe: AbilityProbe) async throws(TransportError) -> BufferedHTTPResponse? {
         var fields: [(StaticString, String)] = [("Content-Type", probe.contentType)]
         if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
         do throws(TransportError) {

@@ -1,14 +1,15 @@
 import Base
 import FoundationEssentials
 import Gossip
+import Synchronization
 import Transport
 
-/// One look at an inference server: is it well, which models has it, how busy is it.
+/// One poll of an inference server: its health, its models and its load.
 struct ServerPoll {
-    /// What the server said of itself and of its models, by their name there.
+    /// What the server reported about itself and its models, keyed by its model names.
     struct Report {
         var models: [String: Observation] = [:]
-        /// What holds for models that the server does not list.
+        /// The state of models that the server does not list.
         var absent: ModelState
         var load = ServerLoad()
         /// The load of each model that has its own server behind this one.
@@ -20,12 +21,12 @@ struct ServerPoll {
     let pool: ConnectionPool
     let loop: Loop
     let server: InferenceServer
-    /// What the server calls the models that matter: a router may list hundreds.
+    /// The server's names of the models to report on; a router may list hundreds.
     let wanted: Set<String>
-    /// Nanoseconds for each request.
+    /// Timeout of each request, in nanoseconds.
     let timeout: UInt64
 
-    /// What a server may say at most.
+    /// Maximum size of a response, in bytes.
     private static let answerBytes = 4 << 20
 
     var deadline: UInt64 { loop.now &+ timeout }
@@ -35,16 +36,16 @@ struct ServerPoll {
             let list = try await get("/v1/models")
             let cards = list.status == 200 ? ModelCard.list(list.body) : nil
             let engine = cards?.first?.engine
-            // SGLang's has the model write a token, which takes seconds: that the list came has to do.
+            // SGLang's health check generates a token, which takes seconds, so rely on the model list instead.
             let health = engine == .sglang ? nil : try await getIfQuick("/health")
             if let health, health.status >= 500 {
                 server.forget()
-                return Report(absent: health.status == 503 ? stated(health) ?? .starting : .failed)
+                return Report(absent: health.status == 503 ? reportedState(health) ?? .starting : .failed)
             }
             if list.status == 503 { return Report(absent: .starting) }
             if list.status == 401 { server.tell("the server refuses this site's key") }
             guard let cards else { return Report(absent: .failed) }
-            var report = Report(absent: health.flatMap { stated($0) } ?? .stopped)
+            var report = Report(absent: health.flatMap { reportedState($0) } ?? .stopped)
             for card in cards {
                 let seen = card.observation
                 for name in [card.id] + card.aliases where report.models[name] == nil { report.models[name] = seen }
@@ -79,46 +80,46 @@ struct ServerPoll {
             return report
         } catch {
             server.forget()
-            // What only people can mend.
+            // Log only what needs an operator.
             if error.isRefusal { server.tell("the server cannot be reached: \(error.message)") }
             return Report(absent: .offline)
         }
     }
 
-    /// The state that a server names in its health answer, where it has a word for it that is ours too.
-    private func stated(_ health: HTTPAnswer) -> ModelState? {
+    /// The state in a server's health response, if it is one of our states other than running.
+    private func reportedState(_ health: BufferedHTTPResponse) -> ModelState? {
         let status = try? JSONDecoder().decode(Health.self, from: Data(health.body)).status
         let state = status.flatMap { ModelState(rawValue: $0) }
         return state == .running ? nil : state
     }
 
-    /// Shows another key where the first is refused.
-    func get(_ path: String) async throws(TransportError) -> HTTPAnswer {
+    /// Sends a GET, and retries once with a new key after a 401.
+    func get(_ path: String) async throws(TransportError) -> BufferedHTTPResponse {
         await server.credential?.prepare()
         let shown = server.authorization
-        let answer = try await ask(path)
+        let answer = try await sendGet(path)
         guard answer.status == 401, let credential = server.credential, await credential.renew(refused: shown) else {
             return answer
         }
-        return try await ask(path)
+        return try await sendGet(path)
     }
 
-    /// For what a busy server answers late: nil where it does not come in time, which is no sign that the server is away.
-    private func getIfQuick(_ path: String) async throws(TransportError) -> HTTPAnswer? {
+    /// Sends a GET that a busy server may answer late. Returns nil on timeout, which does not mean that the server is down.
+    private func getIfQuick(_ path: String) async throws(TransportError) -> BufferedHTTPResponse? {
         do throws(TransportError) { return try await get(path) } catch {
             guard error.code == .timedOut else { throw error }
             return nil
         }
     }
 
-    private func ask(_ path: String) async throws(TransportError) -> HTTPAnswer {
+    private func sendGet(_ path: String) async throws(TransportError) -> BufferedHTTPResponse {
         var fields: [(StaticString, String)] = [("Accept", "*/*")]
         if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
         return try await pool.request(
             server.upstream, target: server.basePath + path, fields: fields, limit: Self.answerBytes, deadline: deadline)
     }
 
-    /// Asks the servers behind a router of llama.cpp for what it does not tell itself. None may be loaded for that.
+    /// Queries the servers behind a llama.cpp router for what the router does not report, without loading any model.
     private func addRouted(
         _ cards: [ModelCard], loadsOnRequest: Bool, _ report: inout Report
     ) async throws(TransportError) {
@@ -149,4 +150,125 @@ struct ServerPoll {
 
     private struct Health: Decodable { var status: String }
     private struct Version: Decodable { var version: String }
+}
+
+/// Polls one inference server at an interval, and immediately when its idle connection closes, which is the first sign that a local server has
+/// died.
+public final class HealthPoller: Sendable {
+    private let server: InferenceServer
+    private let models: [LocalModel]
+    private let interval: UInt64
+    private let timeout: UInt64
+    private let changed: @Sendable () -> Void
+    private let isStopped = Atomic<Bool>(false)
+
+    /// - Parameters:
+    ///   - interval: Nanoseconds between polls.
+    ///   - timeout: Timeout of each request of a poll, in nanoseconds.
+    ///   - changed: Called after the first poll and after each that changes the catalog.
+    public init(
+        server: InferenceServer, models: [LocalModel], interval: UInt64, timeout: UInt64,
+        changed: @escaping @Sendable () -> Void
+    ) {
+        self.server = server
+        self.models = models
+        self.interval = interval
+        self.timeout = timeout
+        self.changed = changed
+    }
+
+    /// Polls until `stop`.
+    public func start(on worker: Worker) {
+        worker.spawn { context in await self.watch(context) }
+    }
+
+    /// Whether it polls exactly these models at this server.
+    public func watches(_ models: [LocalModel], at server: InferenceServer) -> Bool {
+        server === self.server && models.elementsEqual(self.models, by: ===)
+    }
+
+    /// Stops before the next poll; returns immediately.
+    public func stop() { isStopped.store(true, ordering: .relaxed) }
+
+    private func pollServer(_ context: WorkerContext) async -> ServerPoll.Report {
+        if let credential = server.credential, credential.authorization == nil {
+            await credential.prepare()
+            if credential.authorization == nil {
+                let failed = Observation(state: .failed, reason: "the key of its server cannot be read: see the node's log")
+                return ServerPoll.Report(
+                    models: Dictionary(models.map { ($0.upstreamModel, failed) }) { $1 }, absent: .failed)
+            }
+        }
+        let wanted = Set(models.map(\.upstreamModel))
+        guard let gateway = server.gateway else {
+            return await ServerPoll(
+                pool: context.pool, loop: context.loop, server: server, wanted: wanted, timeout: timeout
+            ).run()
+        }
+        let poll = FirstPoll(
+            pool: context.pool, server: server, gateway: gateway, wanted: wanted, deadline: context.loop.now &+ timeout)
+        return await poll.run()
+    }
+
+    private func watch(_ context: WorkerContext) async {
+        let alarm = Alarm(loop: context.loop)
+        var isFirst = true
+        while !isStopped.load(ordering: .relaxed) {
+            let report = await pollServer(context)
+            var isNew = isFirst
+            isFirst = false
+            for model in models {
+                let seen = report.models[model.upstreamModel] ?? Observation(state: report.absent)
+                if model.observe(seen) { isNew = true }
+                model.observeLoad(report.load(of: model.upstreamModel))
+                model.runMaintenance()
+            }
+            if isNew { changed() }
+            context.pool.onceIdleCloses(server.upstream) { alarm.ring() }
+            await alarm.sleep(nanoseconds: interval)
+        }
+    }
+}
+
+/// The result of one probe of an inference server, for the operator who sets it up.
+public enum ServerProbe: Sendable, Equatable {
+    /// The server accepts the key and has these models; nil if its list has another format.
+    case lists(models: [String]?)
+    /// The server rejects the key or requires one; the status is 401 or 403.
+    case refusesKey(Int)
+    /// The server responds with another status.
+    case answers(Int)
+    case unreachable(String)
+}
+
+extension InferenceServer {
+    /// Whether a key is sent to the server.
+    public var hasKey: Bool { credential != nil }
+
+    /// Requests the server's model list once, with its key.
+    ///
+    /// - Parameter deadline: Monotonic nanoseconds.
+    public func probe(_ pool: ConnectionPool, deadline: UInt64) async -> ServerProbe {
+        // A FIRST gateway has no model list at this path, so request the cluster's jobs, as the node's polls do.
+        let path = gateway.map { "\($0.path)/\($0.cluster)/jobs" } ?? "\(basePath)/v1/models"
+        await credential?.prepare()
+        var fields: [(StaticString, String)] = [("Accept", "application/json")]
+        if let authorization { fields.append(("Authorization", authorization)) }
+        do throws(TransportError) {
+            let answer = try await pool.request(upstream, target: path, fields: fields, limit: 4 << 20, deadline: deadline)
+            switch answer.status {
+            case 200:
+                guard gateway == nil else { return .lists(models: nil) }
+                let list = try? JSONDecoder().decode(Models.self, from: Data(answer.body))
+                return .lists(models: list?.data.map(\.id))
+            case 401, 403: return .refusesKey(answer.status)
+            default: return .answers(answer.status)
+            }
+        } catch { return .unreachable(error.message) }
+    }
+
+    private struct Models: Decodable {
+        struct Card: Decodable { var id: String }
+        var data: [Card]
+    }
 }

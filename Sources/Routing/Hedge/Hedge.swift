@@ -1,12 +1,14 @@
+import Base
 import Gossip
+import Synchronization
 import Transport
 
-/// What a try may become where hedging is on: one more attempt at the next-best place, should the first byte be long in coming.
+/// The hedging state of one attempt: if its first byte is late, a second attempt goes to the next-best candidate.
 ///
-/// The choice is made by the journey as if the first place had failed, so that it stands in the receipt as a choice like any other.
-/// An object, of one worker: the attempt on the way works on it.
+/// The attempt plan chooses that candidate as if the first had failed, so it appears in the receipt like any other choice. This is a class
+/// confined to one worker, because the in-flight attempt mutates it.
 final class Hedge {
-    /// A second attempt on its way.
+    /// An in-flight second attempt.
     struct Flight {
         let connection: HTTPClientConnection
         let candidate: Candidate
@@ -16,22 +18,22 @@ final class Hedge {
 
     let rule: HedgeRule
     let routes: ModelRoutes
-    let step: Journey.Step
+    let step: AttemptPlan.Step
     /// Nanoseconds after which the first byte is late.
     let after: UInt64
-    private var journey: Journey
-    /// The request's own, while the try lasts.
+    private var journey: AttemptPlan
+    /// The request's receipt, borrowed for the duration of the attempt.
     private(set) var receipt = ReceiptTrail()
-    /// A second attempt was made, or cannot be.
+    /// Whether a second attempt was made or ruled out.
     private(set) var isSpent = false
-    /// Where the request is since the first place lost it.
+    /// The candidate that took over after the first attempt lost.
     private(set) var taken: Int?
-    /// Mark of the first attempt, once there was a second.
+    /// The receipt mark of the first attempt, once there is a second.
     private var firstMark: Int?
-    /// How the second ended, where that says something of its place.
+    /// How the second attempt ended, if that reflects on its candidate.
     private var secondEnd: ReceiptTrail.End?
 
-    init(rule: HedgeRule, routes: ModelRoutes, step: Journey.Step, after: UInt64, journey: Journey) {
+    init(rule: HedgeRule, routes: ModelRoutes, step: AttemptPlan.Step, after: UInt64, journey: AttemptPlan) {
         self.rule = rule
         self.routes = routes
         self.step = step
@@ -39,10 +41,10 @@ final class Hedge {
         self.journey = journey
     }
 
-    /// Lends it the receipt, or gives it back.
+    /// Borrows or returns the receipt.
     func exchange(_ receipt: inout ReceiptTrail) { swap(&receipt, &self.receipt) }
 
-    /// The next-best place, once; nil: none that has room and is another node.
+    /// Picks the next-best candidate, at most once; nil unless it is another node with a free slot.
     func pick(
         _ choice: Choice, _ needs: RequestNeeds, now: UInt64, random: inout SplitMix64
     ) -> (index: Int, candidate: Candidate, upstream: Upstream)? {
@@ -63,23 +65,23 @@ final class Hedge {
         return (next.index, routes.candidates[next.index], upstream)
     }
 
-    /// The second attempt does not come about after all.
-    func isOff() { receipt.takeBack(to: receipt.markCount - 1) }
+    /// Withdraws the choice when the second attempt is not made after all.
+    func cancelSecondAttempt() { receipt.takeBack(to: receipt.markCount - 1) }
 
-    /// It is on its way.
-    func isMade() {
+    /// Records that the second attempt is being sent.
+    func recordSecondAttempt() {
         receipt.hedged()
         receipt.tries += 1
         firstMark = receipt.markCount - 2
     }
 
-    /// The second attempt is over, and the first goes on.
+    /// Records that the second attempt has ended and the first continues.
     func lost(_ end: ReceiptTrail.End, now: UInt64) {
         secondEnd = end
         receipt.ended(end, mark: receipt.markCount - 1, now: now)
     }
 
-    /// The first attempt is over, and the second goes on.
+    /// Records that the first attempt has ended and the second continues.
     func takesOver(_ index: Int, _ end: ReceiptTrail.End, now: UInt64) {
         taken = index
         if let firstMark { receipt.ended(end, mark: firstMark, now: now) }
@@ -87,9 +89,9 @@ final class Hedge {
         receipt.reason = .hedged
     }
 
-    /// Gives the receipt back, and tells the journey what it does not know yet.
+    /// Returns the receipt and updates the attempt plan with the outcomes.
     ///
-    /// - Returns: the candidate whose attempt this is.
+    /// - Returns: The index of the candidate that `attempt` belongs to.
     func settle(_ progress: inout Router.Progress, _ attempt: inout Attempt, now: UInt64) -> Int {
         exchange(&progress.receipt)
         guard let firstMark else { return step.index }
@@ -97,7 +99,7 @@ final class Hedge {
             progress.journey.failed(step.index)
             return taken
         }
-        // The choice of the second was made as if the first had failed: that stays so.
+        // The second candidate was chosen as if the first had failed, so keep it marked as failed.
         if case .refused(let seconds) = attempt {
             attempt = .failed(
                 RoutingFailure(.overloaded, status: 503, "it refused when it was late", retryAfterSeconds: seconds))
@@ -112,12 +114,83 @@ final class Hedge {
         return step.index
     }
 
-    /// What the answer's fields say where the second attempt has it.
-    func origin(_ first: AnswerOrigin, now: UInt64) -> AnswerOrigin {
+    /// The origin for the response's header fields, adjusted if the second attempt won.
+    func origin(_ first: ResponseOrigin, now: UInt64) -> ResponseOrigin {
         guard let taken else { return first }
         let candidate = routes.candidates[taken]
-        return AnswerOrigin(
+        return ResponseOrigin(
             site: candidate.node.siteName, variant: candidate.variantText, reason: .hedged, tries: receipt.tries,
             candidates: first.candidates, ageSeconds: candidate.load.sample().ageSeconds(now: now))
     }
+}
+
+/// When a request is also sent to a second candidate because the first has not begun to respond (Dean and Barroso, "The tail at scale", 2013).
+public struct HedgeRule: Sendable, Equatable {
+    /// Maximum estimated prompt length, in tokens, so that duplicated work stays small.
+    public var promptTokens: Int
+    /// Maximum fraction of requests that are sent twice.
+    public var share: Double
+
+    /// Upper limit on `share`. Above it, the extra load of second attempts slows the first ones.
+    public static let maxShare = 0.02
+
+    /// The second attempt is sent after this quantile of the time to first byte.
+    static let quantile = 0.95
+    /// Minimum delay before a second attempt, in nanoseconds.
+    static let soonest: UInt64 = 10_000_000
+
+    public init(promptTokens: Int = 1024, share: Double = HedgeRule.maxShare) {
+        self.promptTokens = promptTokens
+        self.share = share
+    }
+}
+
+/// The budget and counters for the second attempts of all workers.
+public final class HedgeBudget: Sendable {
+    /// There is no initial reserve: two of the first hundred requests may be hedged, and none of the first 49.
+    private let budget = Locked(RetryBudget(share: HedgeRule.maxShare, reserve: 0, perMinute: 0, most: 100))
+    /// Second attempts made.
+    public let made = Atomic<Int>(0)
+    /// Second attempts that delivered the response.
+    public let won = Atomic<Int>(0)
+    /// Second attempts denied by the budget.
+    public let denied = Atomic<Int>(0)
+
+    init() {}
+
+    /// - Parameter requests: The number of requests since this node started.
+    func take(_ rule: HedgeRule, requests: Int, now: UInt64) -> Bool {
+        let isGranted = budget.withLock { budget in
+            budget.share = min(rule.share, HedgeRule.maxShare)
+            return budget.take(requests: requests, now: now)
+        }
+        if isGranted { made.increment() } else { denied.increment() }
+        return isGranted
+    }
+}
+
+/// A second attempt appears in the trail as its own choice, made as if the previous candidate had failed.
+extension ReceiptTrail {
+    var markCount: Int { marks.count }
+
+    /// Marks the latest choice as a hedge of the previous one.
+    mutating func hedged() { marks[marks.count - 1].isHedge = true }
+
+    /// Drops choices that were not acted on.
+    mutating func takeBack(to count: Int) {
+        guard count >= 0, marks.count > count else { return }
+        samples.removeLast(samples.count - marks[count].firstSample)
+        marks.removeLast(marks.count - count)
+    }
+
+    func picked(_ mark: Int) -> AttemptPlan.Step? { marks.indices.contains(mark) ? marks[mark].picked : nil }
+
+    mutating func ended(_ end: End, mark: Int, now: UInt64) {
+        guard marks.indices.contains(mark), marks[mark].ended == nil else { return }
+        marks[mark].ended = end
+        marks[mark].endedAt = now
+    }
+
+    /// Whether the next choice was a hedge, made as if this one had failed.
+    func isHedged(_ mark: Int) -> Bool { mark + 1 < marks.count && marks[mark + 1].isHedge }
 }

@@ -1,9 +1,8 @@
-/// The latest times that something took, for quantiles of them. Exact over what is kept, and so as quick to follow a change as it is
-/// short.
+/// The latest latency samples, for computing quantiles. They are exact over the window, which is short so that it follows changes quickly.
 struct RecentTimes: Sendable, Equatable {
     static let kept = 128
-    /// Below so many there is no 95th percentile.
-    static let fewest = 20
+    /// Minimum number of samples for a 95th percentile.
+    static let minSamples = 20
 
     private struct Entry: Sendable, Equatable {
         var seconds: Float
@@ -14,8 +13,8 @@ struct RecentTimes: Sendable, Equatable {
     private var next = 0
 
     /// - Parameters:
-    ///   - seconds: from the request's last byte to the answer's first.
-    ///   - promptTokens: of the request.
+    ///   - seconds: From the request's last byte to the response's first.
+    ///   - promptTokens: The request's prompt length.
     mutating func add(seconds: Double, promptTokens: Int) {
         guard seconds.isFinite else { return }
         let entry = Entry(
@@ -29,11 +28,10 @@ struct RecentTimes: Sendable, Equatable {
         }
     }
 
-    /// The time within which so large a part (above 0, up to 1) of those with prompts of at most `promptTokens` came, by the nearest
-    /// rank; nil: too few are known.
+    /// The nearest-rank quantile (`part` above 0, up to 1) of the samples with at most `promptTokens`; nil if there are too few.
     func quantile(_ part: Double, promptTokens: Int) -> Double? {
         let times = entries.lazy.filter { Int($0.promptTokens) <= promptTokens }.map(\.seconds).sorted()
-        guard times.count >= Self.fewest else { return nil }
+        guard times.count >= Self.minSamples else { return nil }
         let rank = Int((part * Double(times.count)).rounded(.up))
         return Double(times[min(max(rank, 1), times.count) - 1])
     }

@@ -1,14 +1,14 @@
 import Gossip
 import Transport
 
-/// Hedged requests: one more attempt where the first byte is longer in coming than nearly all were, and the first to answer has it.
+/// Hedged requests: a second attempt is sent when the first byte takes longer than nearly all recent ones, and the first to respond wins.
 extension Router {
-    /// What a try may become; nil: hedging is off, or this is nothing for it.
+    /// The hedging state for an attempt; nil if hedging is off or does not apply.
     ///
-    /// Only what is short, goes by HTTP to a place that runs the model, and does not stand in line there: the line is not shorter
-    /// elsewhere, or it would not stand in it.
+    /// It applies only to short requests that go over HTTP to a candidate that runs the model, and that are not queued there. A queued request
+    /// would not find a shorter queue elsewhere.
     func hedge(
-        _ request: InferenceRequest, _ step: Journey.Step, _ routes: ModelRoutes, _ journey: Journey
+        _ request: InferenceRequest, _ step: AttemptPlan.Step, _ routes: ModelRoutes, _ journey: AttemptPlan
     ) -> Hedge? {
         guard let rule = policies.hedge, !step.queues, routes.candidates.count > 1,
             (1...rule.promptTokens).contains(request.needs.promptTokens), request.wording.made == nil,
@@ -22,23 +22,23 @@ extension Router {
             guard case .server = model.backend else { return nil }
             time = model.gate.load.firstByte
         }
-        let usual = time.quantile(HedgeRule.quantile, isStream: request.isStream, promptTokens: rule.promptTokens)
-        guard let usual else { return nil }
-        let after = max(UInt64(min(usual, 3600) * 1e9), HedgeRule.soonest)
+        let typical = time.quantile(HedgeRule.quantile, isStream: request.isStream, promptTokens: rule.promptTokens)
+        guard let typical else { return nil }
+        let after = max(UInt64(min(typical, 3600) * 1e9), HedgeRule.soonest)
         return Hedge(rule: rule, routes: routes, step: step, after: after, journey: journey)
     }
 
-    /// Which attempt has the answer.
+    /// Which attempt won.
     enum Race {
-        /// The first, with this status.
+        /// The first attempt, with this status.
         case first(Int)
-        /// The second; what of it has come is to be read.
+        /// The second attempt, whose response is ready to be read.
         case second(Hedge.Flight)
     }
 
-    /// Sends a request, and waits until it or, where that is late, a second attempt has its first byte.
+    /// Sends a request and waits for the first byte from it or, if it is late, from a second attempt.
     ///
-    /// One task waits on both connections. The one that loses is closed, which frees its slot: whoever serves it sees its client leave.
+    /// One task waits on both connections. The loser is closed, which frees its slot because its server sees the client disconnect.
     @inline(never)
     func race(
         _ request: InferenceRequest, _ connection: HTTPClientConnection,
@@ -61,7 +61,7 @@ extension Router {
                     }
                     return .first(status)
                 }
-                if loop.now >= limit, second != nil || limit == wait.last || givesUp(.timedOut, wait, now: loop.now) {
+                if loop.now >= limit, second != nil || limit == wait.last || shouldGiveUp(.timedOut, wait, now: loop.now) {
                     throw TransportError.timedOut
                 }
             } catch {
@@ -93,11 +93,11 @@ extension Router {
                 continue
             }
             let until = second == nil && !hedge.isSpent ? min(due, limit) : limit
-            await connection.stream.waitForNews(or: second?.connection.stream, until: until)
+            await connection.stream.waitForActivity(or: second?.connection.stream, until: until)
         }
     }
 
-    /// Sends the request to the next-best place too; nil: there is none, or nothing is left for it.
+    /// Also sends the request to the next-best candidate; nil if there is none or the budget is exhausted.
     private func launch(
         _ request: InferenceRequest, beside first: HTTPClientConnection, _ hedge: Hedge
     ) async -> Hedge.Flight? {
@@ -107,11 +107,11 @@ extension Router {
         guard let (index, candidate, upstream) = hedge.pick(choice, request.needs, now: now, random: &random.generator)
         else { return nil }
         guard hedges.take(hedge.rule, requests: retries.requestCount, now: now) else {
-            hedge.isOff()
+            hedge.cancelSecondAttempt()
             return nil
         }
-        hedge.isMade()
-        // The first attempt goes on in the trace as it was.
+        hedge.recordSecondAttempt()
+        // Restore the first attempt's trace afterwards.
         let trace = request.trace
         defer { request.trace = trace }
         request.trace?.tries(hedge.receipt)
@@ -119,16 +119,16 @@ extension Router {
         request.cancellation.attempts.1 = first.stream
         var opened: HTTPClientConnection?
         do throws(TransportError) {
-            // A connection is mostly ready. To make one holds up the first attempt, whose answer may come any moment.
+            // A pooled connection is usually ready. Opening one delays the first attempt, whose response may arrive at any moment.
             let connection = try await worker.pool.acquire(
-                upstream, for: request.cancellation, deadline: min(now &+ Self.dialling, request.deadline))
+                upstream, for: request.cancellation, deadline: min(now &+ Self.connectTimeout, request.deadline))
             opened = connection
             try checkPeer(connection.stream, is: candidate.node)
             var destination = RequestWriter.Destination.peer(
                 model: hedge.routes.id, isOwnSite: isOwnSite(candidate), queues: false, identity: nil)
             destination.say(assertion(of: request, for: candidate, over: connection.stream))
             var wait = firstByteWait(request, candidate.load.firstByte, queues: false, now: worker.loop.now)
-            wait.waitsToTheLast()
+            wait.extendToFinalDeadline()
             _ = try await RequestWriter.send(request, to: connection, destination, policies.headers)
             return Hedge.Flight(connection: connection, candidate: candidate, index: index, wait: wait)
         } catch {
@@ -139,16 +139,16 @@ extension Router {
         }
     }
 
-    /// Nanoseconds that a connection for a second attempt may take.
-    private static let dialling: UInt64 = 250_000_000
+    /// Timeout for connecting a second attempt, in nanoseconds.
+    private static let connectTimeout: UInt64 = 250_000_000
 
-    /// Goes on with the second attempt alone.
+    /// Continues with only the second attempt.
     @inline(never)
     func goOn(
         with flight: Hedge.Flight, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.goes(to: flight.candidate.node)
-        // A block that was set while it was the second of two has not found it there.
+        // A block that was set while this was the second attempt has not been applied to it yet.
         if let current = blocks.current { request.inFlight.meet(current, me: me, nowSeconds: Self.nowSeconds) }
         var reported = false
         defer { flight.candidate.load.ended(reported: reported) }
@@ -170,14 +170,14 @@ extension Router {
         }
     }
 
-    /// The first attempt is over.
+    /// Ends the first attempt in favor of the second.
     private func lose(
         _ connection: HTTPClientConnection, _ wait: FirstByteWait, _ end: ReceiptTrail.End, to flight: Hedge.Flight,
         _ request: InferenceRequest, _ hedge: Hedge
     ) {
         let now = request.loop.now
         let first = hedge.routes.candidates[hedge.step.index]
-        // It would have taken so long at least.
+        // Record the elapsed time as a lower bound.
         wait.givenUp(now: now)
         if case .failed(let why) = end {
             counters.failovers.increment()
@@ -188,11 +188,11 @@ extension Router {
         request.cancellation.attempts = (flight.connection.stream, nil)
     }
 
-    /// The second attempt is over, and the first goes on.
+    /// Ends the second attempt; the first continues.
     private func drop(
         _ flight: Hedge.Flight, _ end: ReceiptTrail.End, _ request: InferenceRequest, _ hedge: Hedge
     ) {
-        // The first one's.
+        // Keep only the first attempt's stream.
         request.cancellation.attempts = (request.cancellation.attempts.1, nil)
         flight.connection.stream.close()
         settle(flight.candidate, end, hedge, now: request.loop.now, began: flight.wait.began)
@@ -210,7 +210,7 @@ extension Router {
         hedge.lost(end, now: now)
     }
 
-    /// Why an answer is none; nil: it is one. The client's own errors are answers, whoever gives them.
+    /// Why a response counts as a failed attempt; nil if it is usable. Client errors are usable responses from any candidate.
     private func refusal(
         _ status: Int, _ connection: HTTPClientConnection, _ candidate: Candidate
     ) -> ReceiptTrail.End? {

@@ -1,9 +1,12 @@
 import Base
-public import Gossip
+import CLinux
+import FoundationEssentials
+import Gossip
 import Synchronization
-public import Trust
+import Transport
+import Trust
 
-/// What statements on users are signed with.
+/// The key that signs identity assertions.
 public struct IdentityKey: Sendable {
     public let key: PrivateKey
     /// Thumbprint of its certificate, in hexadecimal.
@@ -15,60 +18,61 @@ public struct IdentityKey: Sendable {
     }
 }
 
-/// Makes this node's signed word on who a user is, for one serving site: once a user, site and minute, then from memory.
+/// Signs this node's assertions of a user's identity for a serving site. Each is cached per user and site for up to a minute.
 public final class IdentityAsserter: Sendable {
     private struct Key: Hashable {
         let subject: String
         let site: String
-        /// Groups told, where they are not all of the user's.
+        /// The groups that are included, if they are a subset of the user's.
         let groups: [String]?
         let project: String?
         let keyID: String
     }
 
-    private struct Made {
+    private struct CachedAssertion {
         let identity: UserIdentity
         let token: [UInt8]
         let issuedAt: UInt64
     }
 
-    /// A statement is made anew when it has less than this to last.
+    /// An assertion is renewed when it has less than this lifetime left.
     private static let renewSeconds: UInt64 = 10
-    /// Statements kept.
+    /// Maximum number of cached assertions.
     static let kept = 4096
 
     private let me: NodeID
     private let federation: String
     private let signer: @Sendable (String) -> IdentityKey
-    private let made = Locked<[Key: Made]>([:])
+    private let made = Locked<[Key: CachedAssertion]>([:])
     private let signed = Atomic<Int>(0)
 
-    /// Signatures that were made since the start.
+    /// Number of signatures made since the start.
     public var signatures: Int { signed.load(ordering: .relaxed) }
 
-    /// - Parameter signer: the key of a link, by the name of its TLS context; asked each time, since keys are renewed while the
-    ///   node runs.
+    /// - Parameter signer: returns the key of a link, given the name of its TLS context. It is called each time, because keys are renewed while
+    ///   the node runs.
     public init(me: NodeID, federation: String, signer: @escaping @Sendable (String) -> IdentityKey) {
         self.me = me
         self.federation = federation
         self.signer = signer
     }
 
-    /// As above, with a key that stays.
+    /// Creates an asserter with a fixed key.
     ///
-    /// - Parameter certificate: of `key`; the verifier finds it in our identity record.
+    /// - Parameter certificate: the certificate of `key`. The verifier finds it in our identity record.
     public convenience init(me: NodeID, federation: String, key: PrivateKey, certificate: Certificate) {
         let fixed = IdentityKey(key: key, certificate: certificate)
         self.init(me: me, federation: federation) { _ in fixed }
     }
 
+    /// Returns a signed assertion of the user's identity.
+    ///
     /// - Parameters:
-    ///   - site: the serving site, which alone may believe it.
-    ///   - rules: that site's, by which a long list of groups is shortened.
-    ///   - project: what the request belongs to.
-    ///   - link: names the key of the link that it is to travel over: a site that has seen no other certificate of this node has
-    ///     seen that one.
-    /// - Returns: nil for an identity beyond all limits.
+    ///   - site: the serving site, the only one that may accept it.
+    ///   - rules: that site's access rules, used to shorten a long list of groups.
+    ///   - project: the project that the request belongs to.
+    ///   - link: names the key of the link that carries the assertion. The site has seen that certificate even if it knows no other of this node.
+    /// - Returns: nil if the identity exceeds the limits.
     public func assertion(
         of user: UserIdentity, for site: String, rules: [NamedRule], project: String? = nil, nowSeconds: UInt64,
         link: String = ""
@@ -97,7 +101,7 @@ public final class IdentityAsserter: Sendable {
                 $0 = $0.filter { nowSeconds < $0.value.issuedAt + IdentityLimits.lifetimeSeconds }
                 if $0.count >= Self.kept { $0.removeAll() }
             }
-            $0[key] = Made(identity: told, token: token, issuedAt: nowSeconds)
+            $0[key] = CachedAssertion(identity: told, token: token, issuedAt: nowSeconds)
         }
         return token
     }
@@ -114,5 +118,118 @@ public final class IdentityAsserter: Sendable {
                 payload: try claims.encode(), type: IdentityLimits.type, key: signer.key, keyID: signer.keyID)
             return token.count <= IdentityLimits.tokenBytes ? token : nil
         } catch { return nil }
+    }
+}
+
+/// The claims that an entry node makes about a user to one serving site, which never gets the user's token. They are the payload of a JWS whose
+/// `typ` is `IdentityLimits.type`.
+struct IdentityClaims: Codable, Sendable {
+    /// The entry node, `site/node`.
+    var iss: String
+    /// The serving site.
+    var aud: String
+    var federation: String
+    /// Seconds since 1970.
+    var iat: UInt64
+    var exp: UInt64
+    var user: UserIdentity
+    /// The request's project. Nil if it has none or the entry node is an older version.
+    var project: String?
+
+    func encode() throws -> [UInt8] {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return Array(try encoder.encode(self))
+    }
+
+    static func decode(_ payload: [UInt8]) throws -> IdentityClaims {
+        try JSONDecoder().decode(IdentityClaims.self, from: Data(payload))
+    }
+}
+
+/// Limits on identity assertions, enforced by both signer and verifier.
+public enum IdentityLimits {
+    /// Distinguishes identity assertions from everything else that the same key signs.
+    public static let type = "meshnode-identity+jws"
+    /// Maximum lifetime of an assertion.
+    public static let lifetimeSeconds: UInt64 = 60
+    /// Allowed clock skew between nodes. An assertion is accepted this long before and after its validity period.
+    public static let leewaySeconds: UInt64 = 30
+    /// Maximum size of a token: half the limit of a request head (`HTTPLimits`).
+    public static let tokenBytes = 32_768
+    /// Maximum number of groups in an assertion. If a user has more, only those named in the serving site's rules are included.
+    public static let groups = 500
+    /// The same limit in bytes, for groups with longer names than UUIDs.
+    static let groupBytes = groups * 36
+    public static let policies = 64
+    /// Maximum length of a subject, name, domain or UUID, in bytes.
+    public static let textBytes = 256
+
+    /// Whether an identity is within these limits.
+    static func hold(_ user: UserIdentity) -> Bool {
+        let texts = [user.subject, user.username, user.identityProvider ?? "", user.domain ?? ""]
+        return !user.subject.isEmpty && user.groups.count <= groups && user.policies.count <= policies
+            && texts.allSatisfy { $0.utf8.count <= textBytes } && user.groups.allSatisfy { $0.utf8.count <= textBytes }
+            && user.policies.allSatisfy { $0.utf8.count <= textBytes }
+    }
+}
+
+/// The user of a request. A class, so that all code that needs the identity shares one copy.
+public final class RequestUser: Sendable {
+    public let identity: UserIdentity
+    /// The project that another node asserted. Nil for this node's own users, whose requests name it themselves.
+    public let project: String?
+
+    public init(_ identity: UserIdentity, project: String? = nil) {
+        self.identity = identity
+        self.project = project
+    }
+}
+
+extension Router {
+    /// The identity assertion for a candidate's site, signed with the key of the link that carries it. Nil if there is no user or no signing key.
+    @inline(never)
+    func assertion(
+        of request: InferenceRequest, for candidate: Candidate, over stream: Stream
+    ) -> [UInt8]? {
+        guard let asserter, let user = request.needs.user else { return nil }
+        return asserter.assertion(
+            of: user.identity, for: candidate.node.siteName, rules: candidate.variant.access, project: request.project,
+            nowSeconds: mesh_realtime_ns() / 1_000_000_000, link: stream.contextName)
+    }
+
+    /// The failure for a response that says the site's operator has blocked this node, the user or the model.
+    private func blocked(by site: String, _ reason: String, _ status: Int, _ body: [UInt8]) -> RoutingFailure? {
+        let kind = RoutingFailure.Kind(rawValue: reason)
+        switch kind {
+        case .userBlocked:
+            var failure = RoutingFailure(.userBlocked, status: 403, "site \(site) refuses this user")
+            failure.answer = (status, "application/json", body)
+            return failure
+        case .modelBlocked, .isolated, .peerBlocked:
+            let what =
+                kind == .modelBlocked ? "its model is blocked" : kind == .isolated ? "it is isolated" : "it blocks this node"
+            return RoutingFailure(
+                kind ?? .isolated, status: 503, "site \(site) does not serve this: \(what)", retryAfterSeconds: 30)
+        default: return nil
+        }
+    }
+
+    /// The failure for a response in which a site rejects the user or our identity assertion.
+    @inline(never)
+    func forbidden(_ connection: HTTPClientConnection, _ why: Range<Int>, site: String) async -> RoutingFailure {
+        let reason = String(decoding: connection.headBytes[why].prefix(64), as: UTF8.self)
+        let status = connection.head.status
+        let body = await discard(connection)
+        if let failure = blocked(by: site, reason, status, body) { return failure }
+        counters.forbidden.increment()
+        guard let kind = RoutingFailure.Kind(rawValue: reason), kind.isPolicy else {
+            // The user cannot fix this. It is a problem between the two nodes.
+            return RoutingFailure(
+                .unreachable, status: 502, "site \(site) rejected this node's identity assertion: \(reason)")
+        }
+        var failure = RoutingFailure(kind, status: status, "site \(site) refuses this user: \(reason)")
+        failure.answer = (status, "application/json", body)
+        return failure
     }
 }

@@ -1,22 +1,23 @@
 import Base
-public import Gossip
-public import Trust
+import Gossip
+import Trust
 
-/// Checks other nodes' words on who a user is: each once, then by its SHA-256. What they may speak of is asked anew each time.
+/// Verifies other nodes' identity assertions. Each signature is checked once, and the result is cached by the token's SHA-256. Whether the node
+/// may vouch for the user is checked every time.
 public final class IdentityVerifier: Sendable {
-    private struct Believed {
+    private struct VerifiedAssertion {
         let peer: NodeID
         let issuedAt: UInt64
         let expiresAt: UInt64
-        /// As the peer told it.
-        let told: UserIdentity
+        /// The identity as the peer asserted it.
+        let asserted: UserIdentity
         let project: String?
-        /// What the peer's word was worth when this was judged, and what came of it.
+        /// The peer's vouching rights at the last evaluation, and its result.
         var vouching: Vouching
         var judgement: Result<RequestUser, VouchingRefusal>
     }
 
-    /// Statements kept.
+    /// Maximum number of cached assertions.
     static let kept = 8192
 
     private let site: String
@@ -24,17 +25,17 @@ public final class IdentityVerifier: Sendable {
     private let vouches: @Sendable (NodeID) -> [String]?
     private let narrowing: [String: [String]]
     private let certificate: @Sendable (NodeID, String) -> Certificate?
-    private let believed = Locked<[SHA256Digest: Believed]>([:])
+    private let cache = Locked<[SHA256Digest: VerifiedAssertion]>([:])
     private let counters: RoutingCounters
 
     /// - Parameters:
-    ///   - site: this node's: statements for any other are refused.
-    ///   - vouches: domains of users for whom a node may speak, by its site's admission or the link with its federation; nil: it
-    ///     has none and speaks for nobody.
-    ///   - narrowing: what this site takes of it, by site.
-    ///   - counters: where signatures that were checked are counted.
-    ///   - certificate: of a node of the federation with a thumbprint (hexadecimal), checked as of now; nil if it is not known
-    ///     or not good. A node may have several: it renews its certificate, and what it signed before holds on.
+    ///   - site: this node's site. Assertions for any other are rejected.
+    ///   - vouches: returns the user domains that a node may vouch for, from its site's admission or the link with its federation. Nil means
+    ///     none.
+    ///   - narrowing: this site's further restriction of those domains, by site.
+    ///   - counters: counts the signatures that are checked.
+    ///   - certificate: returns a node's certificate with the given hexadecimal thumbprint, or nil if it is unknown or not currently valid. A
+    ///     node may have several, because assertions signed before a renewal stay valid.
     public init(
         site: String, federation: String, vouches: @escaping @Sendable (_ entry: NodeID) -> [String]?,
         narrowing: [String: [String]] = [:], counters: RoutingCounters = RoutingCounters(),
@@ -49,8 +50,8 @@ public final class IdentityVerifier: Sendable {
     }
 
     /// - Parameters:
-    ///   - token: as it came in `Meshnode-Identity`.
-    ///   - peer: the node at the other end of the link, by its certificate.
+    ///   - token: the value of `Meshnode-Identity`.
+    ///   - peer: the node at the other end of the link, as identified by its certificate.
     public func verify(
         _ token: UnsafeRawBufferPointer, from peer: NodeID, nowSeconds: UInt64
     ) throws(IdentityRefusal) -> RequestUser {
@@ -58,20 +59,20 @@ public final class IdentityVerifier: Sendable {
             site: peer.siteName, isOwn: peer.siteName == site, admitted: vouches(peer), narrowed: narrowing[peer.siteName])
         guard token.count <= IdentityLimits.tokenBytes else { throw .tooLarge }
         let digest = Digest.sha256(token)
-        if let known = believed.withLock({ $0[digest] }) {
+        if let known = cache.withLock({ $0[digest] }) {
             guard known.peer == peer else { throw .otherSigner }
             try Self.checkTime(issuedAt: known.issuedAt, expiresAt: known.expiresAt, nowSeconds)
             if known.vouching == vouching { return try Self.user(known.judgement) }
-            // The operator's word on that site has changed since.
-            let judgement = Self.judge(known.told, known.project, vouching)
-            believed.withLock {
+            // The site's vouching rights have changed since the last evaluation.
+            let judgement = Self.judge(known.asserted, known.project, vouching)
+            cache.withLock {
                 $0[digest]?.vouching = vouching
                 $0[digest]?.judgement = judgement
             }
             return try Self.user(judgement)
         }
         let claims = try open(Array(token), from: peer)
-        // For another federation's site of our name it is not for us.
+        // An assertion for a site with our name in another federation is not for us.
         let audience = peer.federation == nil ? site : "\(federation):\(site)"
         guard claims.aud == audience else { throw .otherAudience }
         guard claims.exp >= claims.iat, claims.exp - claims.iat <= IdentityLimits.lifetimeSeconds,
@@ -79,23 +80,23 @@ public final class IdentityVerifier: Sendable {
         else { throw .malformed }
         try Self.checkTime(issuedAt: claims.iat, expiresAt: claims.exp, nowSeconds)
         let judgement = Self.judge(claims.user, claims.project, vouching)
-        believed.withLock {
+        cache.withLock {
             if $0.count >= Self.kept {
                 $0 = $0.filter { nowSeconds <= $0.value.expiresAt + IdentityLimits.leewaySeconds }
                 if $0.count >= Self.kept { $0.removeAll() }
             }
-            $0[digest] = Believed(
-                peer: peer, issuedAt: claims.iat, expiresAt: claims.exp, told: claims.user, project: claims.project,
+            $0[digest] = VerifiedAssertion(
+                peer: peer, issuedAt: claims.iat, expiresAt: claims.exp, asserted: claims.user, project: claims.project,
                 vouching: vouching, judgement: judgement)
         }
         return try Self.user(judgement)
     }
 
     private static func judge(
-        _ told: UserIdentity, _ project: String?, _ vouching: Vouching
+        _ asserted: UserIdentity, _ project: String?, _ vouching: Vouching
     ) -> Result<RequestUser, VouchingRefusal> {
-        if let refusal = vouching.refusal(of: told) { return .failure(refusal) }
-        return .success(RequestUser(vouching.seen(told), project: project))
+        if let refusal = vouching.refusal(of: asserted) { return .failure(refusal) }
+        return .success(RequestUser(vouching.seen(asserted), project: project))
     }
 
     private static func user(_ judgement: Result<RequestUser, VouchingRefusal>) throws(IdentityRefusal) -> RequestUser {
@@ -105,7 +106,7 @@ public final class IdentityVerifier: Sendable {
         }
     }
 
-    /// Signature before anything else is believed.
+    /// Verifies the signature before it decodes any claim.
     private func open(_ token: [UInt8], from peer: NodeID) throws(IdentityRefusal) -> IdentityClaims {
         let parsed: JWS.Parsed
         do throws(TrustError) {
@@ -130,5 +131,71 @@ public final class IdentityVerifier: Sendable {
         let leeway = IdentityLimits.leewaySeconds
         guard issuedAt <= now + leeway else { throw .notYetValid }
         guard now < expiresAt || now - expiresAt <= leeway else { throw .expired }
+    }
+}
+
+/// Why another node's identity assertion was rejected.
+public enum IdentityRefusal: Error, Hashable, Sendable {
+    case missing
+    case tooLarge
+    case malformed
+    case otherSigner
+    case badSignature
+    case otherAudience
+    case expired
+    case notYetValid
+    /// The node's site may not vouch for this user.
+    case notVouched(VouchingRefusal)
+    /// The model accepts no vouched users. Carries the URL of this node's own API, if known.
+    case highAssurance(api: String?)
+
+    /// The error code on the wire.
+    public var code: String {
+        switch self {
+        case .missing: "identity_missing"
+        case .tooLarge: "identity_too_large"
+        case .malformed: "identity_malformed"
+        case .otherSigner: "identity_other_signer"
+        case .badSignature: "identity_bad_signature"
+        case .otherAudience: "identity_other_audience"
+        case .expired: "identity_expired"
+        case .notYetValid: "identity_not_yet_valid"
+        case .notVouched: RoutingFailure.Kind.notVouched.rawValue
+        case .highAssurance: RoutingFailure.Kind.highAssurance.rawValue
+        }
+    }
+
+    /// 403 if the assertion is valid but not for this use, otherwise 401.
+    var status: Int {
+        switch self {
+        case .otherSigner, .otherAudience, .notVouched, .highAssurance: 403
+        default: 401
+        }
+    }
+
+    /// The OpenAI error type.
+    var type: String { status == 403 && isForUsers ? "permission_error" : "authentication_error" }
+
+    /// Whether the user can act on the error. All others are problems between the nodes.
+    private var isForUsers: Bool {
+        switch self {
+        case .notVouched, .highAssurance: true
+        default: false
+        }
+    }
+
+    var message: String {
+        switch self {
+        case .missing: "the entry node sent no identity assertion"
+        case .tooLarge: "the identity assertion is larger than \(IdentityLimits.tokenBytes) bytes"
+        case .malformed: "the identity assertion is malformed"
+        case .otherSigner: "the identity assertion was not signed by the node that sent it"
+        case .badSignature: "the identity assertion has an invalid signature"
+        case .otherAudience: "the identity assertion is for another site"
+        case .expired: "the identity assertion has expired: compare the clocks"
+        case .notYetValid: "the identity assertion is not valid yet: compare the clocks"
+        case .notVouched(let refusal): refusal.description
+        case .highAssurance(let api): Exclusion.ownNodeOnly(api)
+        }
     }
 }

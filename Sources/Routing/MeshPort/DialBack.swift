@@ -1,61 +1,62 @@
 import Base
 import CLinux
+import FoundationEssentials
 import Gossip
-public import Transport
+import Transport
 
-/// Dials back a node that asks whether it can be reached from here.
+/// Dials back a node that asks whether it is reachable from here.
 ///
-/// Where is not for the asker to choose freely, or this node would be a scanner of its own network: the mesh address in the asker's own
-/// signed record, or else the address that the asker's connection comes from, with the port that it names. Since the asker writes that
-/// record, it is told no more than whether it answered there itself: whatever else is there, or is not, is told in the same words after the
-/// same time.
+/// The requester cannot choose the target freely, or this node could be used to scan its own network. The target is the mesh address in the
+/// requester's signed record, or else the source address of its connection with the port that it names. Since the requester writes that record,
+/// it learns only whether it answered there itself. Every other outcome gets the same result after the same delay.
 public final class DialBack: Sendable {
-    /// What came of it; the raw value is what is said.
+    /// The outcome. The raw value is sent on the wire.
     public enum Result: String, Sendable, Codable, CaseIterable {
-        /// The asker answered there and proved itself by its certificate.
+        /// The requester answered and authenticated with its certificate.
         case reached
-        /// It did not.
+        /// The requester was not reached.
         case refused
-        /// The same, as nodes of release 0.1.0 say it where nothing answers. This one never does.
+        /// Also not reached. Only nodes of release 0.1.0 send this, if nothing answers.
         case timedOut
     }
 
     public struct Limits: Sendable {
-        /// Dials for one node, and for all together, a minute.
+        /// Maximum dials per minute, for one node and in total.
         public var perNode = 6
         public var perMinute = 60
-        /// Nanoseconds for one.
+        /// Timeout of one dial, in nanoseconds.
         public var timeout: UInt64 = 5_000_000_000
         public init() {}
     }
 
     private let secured: TLSSource
-    private let way: @Sendable (String) -> Way
+    private let way: @Sendable (String) -> DialPath
     private let limits: Limits
-    private let spent = Locked(Spent())
+    private let spent = Locked(DialCounts())
 
-    private struct Spent {
-        /// Monotonic nanoseconds at which the counts begin anew.
+    private struct DialCounts {
+        /// When the counts reset, in monotonic nanoseconds.
         var until: UInt64 = 0
         var total = 0
         var byNode: [NodeID: Int] = [:]
     }
 
     /// - Parameters:
-    ///   - secured: how links that this node dials are secured.
-    ///   - way: how a host is reached: straight, or through a proxy.
+    ///   - secured: the TLS configuration for outgoing links.
+    ///   - way: returns how to reach a host, directly or through a proxy.
     public init(
-        securedBy secured: TLSSource, way: @escaping @Sendable (String) -> Way = { _ in .direct }, limits: Limits = Limits()
+        securedBy secured: TLSSource, way: @escaping @Sendable (String) -> DialPath = { _ in .direct },
+        limits: Limits = Limits()
     ) {
         self.secured = secured
         self.way = way
         self.limits = limits
     }
 
-    /// Whether one more may be dialled for a node now. Counts it.
+    /// Whether the rate limits allow another dial for a node now. If so, counts it.
     func admits(_ node: NodeID, now: UInt64) -> Bool {
         spent.withLock { spent in
-            if now >= spent.until { spent = Spent(until: now &+ 60_000_000_000) }
+            if now >= spent.until { spent = DialCounts(until: now &+ 60_000_000_000) }
             guard spent.total < limits.perMinute, spent.byNode[node, default: 0] < limits.perNode else { return false }
             spent.total += 1
             spent.byNode[node, default: 0] += 1
@@ -63,12 +64,12 @@ public final class DialBack: Sendable {
         }
     }
 
-    /// Where a node is dialled; nil where neither its record nor its connection tells.
+    /// The address to dial, or nil if neither the record nor the connection gives one.
     ///
     /// - Parameters:
-    ///   - record: the mesh URL of its own signed record.
-    ///   - source: where its connection comes from.
-    ///   - port: that it says it listens on.
+    ///   - record: the mesh URL in the node's signed record.
+    ///   - source: the source address of its connection.
+    ///   - port: the port that it claims to listen on.
     static func target(record: String?, source: SocketAddress?, port: Int?) -> HostPort? {
         if let record {
             let bare = record.hasPrefix("https://") ? String(record.dropFirst(8)) : record
@@ -78,7 +79,7 @@ public final class DialBack: Sendable {
         return HostPort(host: source.host, port: number)
     }
 
-    /// Shakes hands at `target` and looks who answers.
+    /// Performs a TLS handshake with `target` and checks the peer's identity.
     func dial(_ target: HostPort, expecting node: NodeID, _ worker: WorkerContext) async -> Result {
         let answerAt = mesh_monotonic_ns() &+ limits.timeout &+ Self.reserve
         if await reaches(node, at: target, worker.pool) { return .reached }
@@ -87,7 +88,7 @@ public final class DialBack: Sendable {
         return .refused
     }
 
-    /// Nanoseconds after the timeout by which each attempt has ended, one that timed out too.
+    /// Margin after the timeout by which every attempt has ended, in nanoseconds.
     private static let reserve: UInt64 = 250_000_000
 
     private func reaches(_ node: NodeID, at target: HostPort, _ pool: ConnectionPool) async -> Bool {
@@ -100,5 +101,57 @@ public final class DialBack: Sendable {
             defer { connection.stream.close() }
             return connection.stream.peerIdentity as? NodeID == node
         } catch { return false }
+    }
+}
+
+extension MeshPort {
+    /// The path for dial-back requests. The body, such as `{"port":8201}`, is used if the peer's record is unknown here.
+    public static let dialBackPath: StaticString = "/meshnode/v1/dial-back"
+
+    private struct DialBackRequest: Decodable { var port: Int? }
+
+    /// The response: `result`, `dialled` (the address), `at` (this node's clock, in milliseconds since 1970) and optionally `software`.
+    public struct DialBackResponse: Codable, Sendable, Equatable {
+        public var result: DialBack.Result
+        public var dialled: String
+        public var at: UInt64
+        public var software: String?
+
+        public init(result: DialBack.Result, dialled: String, at: UInt64, software: String? = nil) {
+            self.result = result
+            self.dialled = dialled
+            self.at = at
+            self.software = software
+        }
+    }
+
+    func answerDialBack(_ exchange: HTTPExchange, _ peer: NodeID) async {
+        guard let dialBack else {
+            return await answer(exchange, 404, "unknown_route", "this node does not support dial-back")
+        }
+        let asked: DialBackRequest
+        do throws(HTTPSyntaxError) {
+            let range = try await exchange.readBody(limit: 256)
+            guard let body = try? JSONDecoder().decode(DialBackRequest.self, from: Data(Array(exchange.headBytes[range])))
+            else {
+                return await answer(exchange, 400, "bad_body", "invalid body: expected a JSON object with a port")
+            }
+            asked = body
+        } catch { return await answer(exchange, error.status, "bad_body", error.reason) }
+        let known = router.view.mesh[peer].flatMap { $0.state == .left ? nil : $0.identity?.mesh }
+        guard let target = DialBack.target(record: known, source: exchange.stream.remoteAddress, port: asked.port) else {
+            return await answer(exchange, 400, "bad_body", "no port to dial in your node record or in the request")
+        }
+        guard dialBack.admits(peer, now: mesh_monotonic_ns()) else {
+            return await answer(exchange, 429, "too_many", "too many dial-back requests: try again in a minute")
+        }
+        let result = await dialBack.dial(target, expecting: peer, exchange.worker)
+        let said = DialBackResponse(
+            result: result, dialled: target.description, at: mesh_realtime_ns() / 1_000_000,
+            software: router.view.mesh[router.me]?.identity?.software)
+        guard let body = try? JSONEncoder().encode(said) else {
+            return await answer(exchange, 500, "internal", "cannot encode the response")
+        }
+        await exchange.respond(status: 200, contentType: "application/json", body: Array(body))
     }
 }

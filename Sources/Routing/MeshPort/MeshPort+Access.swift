@@ -4,16 +4,15 @@ import Transport
 
 extension MeshPort {
     enum Admission {
-        /// The user, where the entry node said who that is.
+        /// Carries the user, if the entry node asserted one.
         case admitted(RequestUser?)
-        /// Refused, and answered.
+        /// Rejected, and the error response was sent.
         case answered
     }
 
-    /// Checks who the user is, and what this node's own configuration says of the model and of the data, whatever the entry node
-    /// let pass.
+    /// Verifies the user and applies this node's own access and data policies, whatever the entry node allowed.
     ///
-    /// - Parameter link: with the peer's federation, where that is another: its rule stands beside the model's own.
+    /// - Parameter link: the link with the peer's federation, if that is another one. Its rule applies in addition to the model's.
     @inline(never)
     func admit(
         _ exchange: HTTPExchange, to model: LocalModel, from peer: NodeID, link: LinkedFederation? = nil
@@ -46,7 +45,7 @@ extension MeshPort {
         return .admitted(user)
     }
 
-    /// Checks who the user is for whom a peer asks something that is no model's.
+    /// Verifies the user of a peer's request that is not for a model.
     func admitUser(_ exchange: HTTPExchange, from peer: NodeID) async -> Admission {
         let nowSeconds = mesh_realtime_ns() / 1_000_000_000
         do throws(IdentityRefusal) {
@@ -57,13 +56,13 @@ extension MeshPort {
             await refuse(exchange, block, nil)
         } catch {
             router.counters.identitiesRefused.increment()
-            refusals(peer, "\(error.code) for a question: \(error.message)")
+            refusals(peer, "\(error.code) for a query: \(error.message)")
             await forbid(exchange, error.status, type: error.type, code: error.code, error.message)
         }
         return .answered
     }
 
-    /// Every request says who its user is. Without somebody to check it nothing is believed, and only what is open to all is open.
+    /// Every request must carry an identity assertion. Without a verifier, none is trusted and only unrestricted models are accessible.
     private func identify(
         _ exchange: HTTPExchange, _ peer: NodeID, _ nowSeconds: UInt64
     ) throws(IdentityRefusal) -> RequestUser? {
@@ -75,10 +74,10 @@ extension MeshPort {
         return try identities.verify(token, from: peer, nowSeconds: nowSeconds)
     }
 
-    /// What this site's own policy says of data that bears the labels the entry node tells.
+    /// Applies this site's policy to the data classes that the entry node reports.
     private func dataRefusal(_ exchange: HTTPExchange, _ variant: Variant, from peer: NodeID) -> DataRefusal? {
         guard exchange.request.head.first(named: "meshnode-data-class", in: exchange.headBytes) != nil else { return nil }
-        // Of two fields one might be overlooked: all count.
+        // Read all headers with this name, so that none is overlooked.
         let classes = exchange.texts(named: "meshnode-data-class").flatMap(dataClassNames)
         return data.demands(told: Array(classes.prefix(DataClass.allowed + 1))).refusal(
             by: variant, at: router.me.site, isAway: peer.siteName != router.me.site)
@@ -97,7 +96,95 @@ extension MeshPort {
     }
 }
 
-/// The names in a `Mesh-Data-Class` field, which is a list (RFC 9110 §5.6.1); no name holds a blank.
+/// The names in a `Mesh-Data-Class` header, which is a list (RFC 9110 §5.6.1). Names contain no whitespace.
 public func dataClassNames(_ text: String) -> [String] {
     text.split { $0 == "," || $0 == " " || $0 == "\t" }.map(String.init)
+}
+
+extension MeshPort {
+    /// The block that applies to a peer's request, if any. Call this after registering the request, so that later blocks find it.
+    func checkBlocks(_ inFlight: InFlightRequest) -> Block? {
+        guard let blocks = router.blocks.current else { return nil }
+        inFlight.meet(blocks, me: router.me, nowSeconds: Router.nowSeconds)
+        return inFlight.ending
+    }
+
+    /// Refuses with the block's own code, which the entry node understands.
+    @inline(never)
+    func refuse(_ exchange: HTTPExchange, _ block: Block, _ model: LocalModel?) async {
+        router.counters.refusals.increment()
+        let failure = RoutingFailure(block, at: router.me)
+        let code = failure.kind.rawValue
+        let body = errorBody(failure.message, type: "permission_error", code: code)
+        await exchange.respond(status: 403, contentType: "application/json", body: body) {
+            $0.field("Meshnode-Refused", code)
+            if let model { $0.field("Meshnode-Load", Self.report(model).text) }
+        }
+    }
+
+    // Quotas for other sites' users. Together with the gate's fair queueing, they give each site its fair share.
+
+    static let overQuota: StaticString = "over_quota"
+
+    /// Reserves a peer's request against this site's peer quotas. Nodes of this site are exempt.
+    @inline(never)
+    func takeQuotas(
+        _ request: InferenceRequest, of user: RequestUser?, from peer: NodeID, _ exchange: HTTPExchange
+    ) async throws(QuotaRefusal) -> QuotaReservation? {
+        guard let quotas = router.quotas, peer.siteName != router.me.site else { return nil }
+        let tokens = request.needs.promptTokens + request.needs.answerTokens
+        return try await quotas.take(
+            QuotaRequest(
+                user: user, project: request.project, model: request.needs.model, peer: peer.siteName),
+            TokenEstimate(expected: tokens, least: request.needs.promptTokens), leavesHeadroom: request.priority == .batch,
+            now: mesh_realtime_ns() / 1_000_000,
+            deadline: exchange.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
+    }
+
+    /// Rejects before queueing, as if no slot were free. Older versions treat it as that, and newer ones report the reason to their client.
+    @inline(never)
+    func refuse(_ exchange: HTTPExchange, _ model: LocalModel, _ refusal: QuotaRefusal) async {
+        router.counters.refusals.increment()
+        let body = Dialect.openAI.error(
+            status: 429, type: refusal.type, code: refusal.code, parameter: nil, message: refusal.message)
+        await exchange.respond(status: 503, contentType: "application/json", body: body) {
+            $0.field("Meshnode-Refused", Self.overQuota)
+            if let seconds = refusal.retryAfterSeconds { $0.field("Retry-After", seconds) }
+            $0.field("Meshnode-Load", Self.report(model).text)
+        }
+    }
+}
+
+extension Router {
+    /// The failure for a response that says a site's quota is exceeded. The client gets the site's message if no other site serves the request.
+    func overQuota(_ connection: HTTPClientConnection, site: String) async -> RoutingFailure {
+        // No `Retry-After` means that a retry cannot succeed.
+        let seconds = connection.head.first(.retryAfter) == nil ? nil : retryAfterSeconds(connection, most: 86_400)
+        let told = FirstError(
+            status: 429, body: await discard(connection), otherwise: "a quota of site \(site) has no room for this request")
+        let kind: RoutingFailure.Kind = told.code == RoutingFailure.Kind.quotaSpent.rawValue ? .quotaSpent : .overQuota
+        return RoutingFailure(kind, status: 429, String(told.message.prefix(2000)), retryAfterSeconds: seconds)
+    }
+}
+
+extension MeshPort {
+    /// Serves a node of a linked federation, which may only list and use the models offered to it.
+    @inline(never)
+    func handleLinked(_ exchange: HTTPExchange, _ peer: NodeID, of federation: String) async {
+        guard let link = linked.first(where: { $0.federation == federation }) else {
+            exchange.closesAfter = true
+            return await answer(exchange, 403, "not_linked", "this node is not linked with the federation \(federation)")
+        }
+        if exchange.withPath({ Self.equal($0, LinkList.path) }) {
+            do throws(HTTPSyntaxError) {
+                _ = try await exchange.readBody(limit: 1024)
+            } catch { return await answer(exchange, error.status, "bad_body", error.reason) }
+            let list = link.list(of: router.view.mesh, as: self.federation)
+            return await exchange.respond(status: 200, contentType: "application/json", body: list.encode())
+        }
+        for route in InferenceRoute.allCases where exchange.withPath({ Self.equal($0, route.path) }) {
+            return await serve(exchange, route, peer, link: link)
+        }
+        await answer(exchange, 403, "not_for_linked", "a linked federation may use only the models offered to it")
+    }
 }

@@ -1,63 +1,62 @@
-public import Gossip
+import Gossip
 import Glibc
 import Synchronization
-public import Transport
+import Transport
 
-/// The mesh port: what other nodes send here. A request is run here or refused, never passed on: one hop at most, so that there
-/// are no loops.
+/// The HTTP handler for requests from other nodes. A request is run here or rejected, never forwarded. The single hop rules out loops.
 public final class MeshPort: HTTPHandler {
     let router: Router
     let identities: IdentityVerifier?
     let dialBack: DialBack?
-    /// What this node holds as a carrier; nil: it is none.
-    let carrier: CarrierDesk?
-    /// Nanoseconds between two signs of life while an answer is awaited.
+    /// This node's relay state, or nil if it is not a relay.
+    let carrier: RelayBroker?
+    /// Keep-alive interval while a response is pending, in nanoseconds.
     private let keepAlive: UInt64
-    /// What this site says of data.
+    /// This site's data policy.
     let data: DataPolicy
     /// This node's own federation, and those that it is linked with.
     let federation: String
     let linked: [LinkedFederation]
     let models: Snapshot<[String: LocalModel]>
     private let bodyLimit: Int
-    let gossip: @Sendable (NodeID, [UInt8], _ isShort: Bool) async -> GossipAnswer
+    let gossip: @Sendable (NodeID, [UInt8], _ isShort: Bool) async -> GossipResponse
     private let log: @Sendable (TransportError, SocketAddress?) -> Void
     private let audit: @Sendable (NodeID, DirectUse) -> Void
     private let enrolment: (any Enrolment)?
-    let recovery: @Sendable ([UInt8]) async -> EnrolmentAnswer
+    let recovery: @Sendable ([UInt8]) async -> EnrolmentResponse
     let strangers = EnrolmentLimiter()
     let refusals: @Sendable (NodeID, String) -> Void
     private let routes: [MeshRoute]
     private let trustRound: @Sendable () -> UInt64
 
     /// - Parameters:
-    ///   - models: what this node serves, by id.
-    ///   - identities: checks other nodes' words on who a user is; nil: none is believed.
-    ///   - carrier: what it holds for others as a carrier; nil: nothing.
-    ///   - data: what this site says of data; models that accept a class are listed with what it says of that class.
-    ///   - federation: this node's own.
-    ///   - linked: other federations, whose nodes may use what they are offered.
-    ///   - bodyLimit: bytes of an inference request's body.
-    ///   - keepAlive: nanoseconds between two signs of life while an answer is awaited.
-    ///   - gossip: answers one exchange of a peer; `isShort`: it came by the short path, whose users know an empty reply as `ack`.
-    ///   - log: takes connections that were refused.
-    ///   - routes: what else is answered here: small messages between nodes.
-    ///   - audit: takes what a peer submitted to our endpoints while we were away.
-    ///   - enrolment: answers those who are no nodes yet; nil: nobody does.
-    ///   - recovery: answers nodes that cannot use their certificate.
-    ///   - dialBack: dials nodes that ask whether they can be reached; nil: none.
-    ///   - refusals: takes what of a peer's was refused, and why.
-    ///   - trustRound: rises when it has changed whom this node trusts: peers that were let in before are checked again.
+    ///   - models: the models that this node serves, by ID.
+    ///   - identities: verifies other nodes' identity assertions. If nil, none is trusted.
+    ///   - carrier: this node's relay state, or nil if it is not a relay.
+    ///   - data: this site's data policy. Models that accept a data class are listed with the policy for that class.
+    ///   - federation: this node's federation.
+    ///   - linked: other federations, whose nodes may use the models offered to them.
+    ///   - bodyLimit: maximum size of an inference request body, in bytes.
+    ///   - keepAlive: keep-alive interval while a response is pending, in nanoseconds.
+    ///   - gossip: handles one gossip exchange. `isShort` is true on the short path, where an empty reply means `ack`.
+    ///   - log: called for rejected connections.
+    ///   - routes: additional routes for small node-to-node messages.
+    ///   - audit: called for each request that a peer submitted to our endpoints while we were down.
+    ///   - enrolment: serves clients that are not nodes yet. Nil disables enrolment.
+    ///   - recovery: serves nodes that cannot use their certificate.
+    ///   - dialBack: dials nodes that ask whether they are reachable. Nil disables dial-back.
+    ///   - refusals: called with what was rejected from a peer, and why.
+    ///   - trustRound: a counter that rises whenever trust changes, so that connected peers are checked again.
     public init(
         router: Router, models: Snapshot<[String: LocalModel]>, identities: IdentityVerifier? = nil,
-        carrier: CarrierDesk? = nil,
+        carrier: RelayBroker? = nil,
         data: DataPolicy = .none, federation: String = "", linked: [LinkedFederation] = [], bodyLimit: Int,
         keepAlive: UInt64 = 25_000_000_000,
-        gossip: @escaping @Sendable (NodeID, [UInt8], _ isShort: Bool) async -> GossipAnswer,
+        gossip: @escaping @Sendable (NodeID, [UInt8], _ isShort: Bool) async -> GossipResponse,
         log: @escaping @Sendable (TransportError, SocketAddress?) -> Void, routes: [MeshRoute] = [],
         audit: @escaping @Sendable (NodeID, DirectUse) -> Void = { _, _ in },
         refusals: @escaping @Sendable (NodeID, String) -> Void = { _, _ in }, enrolment: (any Enrolment)? = nil,
-        recovery: @escaping @Sendable ([UInt8]) async -> EnrolmentAnswer = { _ in
+        recovery: @escaping @Sendable ([UInt8]) async -> EnrolmentResponse = { _ in
             .refusal(404, "unknown_route", "no such route")
         },
         dialBack: DialBack? = nil, trustRound: @escaping @Sendable () -> UInt64 = { 0 }
@@ -82,19 +81,19 @@ public final class MeshPort: HTTPHandler {
         self.log = log
     }
 
-    /// Where gossip is exchanged with nodes that speak its first version alone.
+    /// The gossip path for nodes that support only version 1.
     public static let gossipPath: StaticString = "/meshnode/v1/gossip"
 
-    /// Where gossip is exchanged otherwise: with the shortest heads, and `204` for a bare `ack`.
+    /// The gossip path for all other nodes. It uses minimal headers, and `204` for a bare `ack`.
     public static let shortGossipPath: StaticString = "/g"
 
-    /// What stands as `Host` where gossip is exchanged: who is who the certificates say.
+    /// A placeholder `Host` for gossip. Certificates identify the nodes.
     public static let gossipHost: StaticString = "m"
 
-    /// Where a peer tells what it submitted to our endpoints in our absence.
+    /// The path on which a peer reports what it submitted to our endpoints while we were down.
     public static let directUsesPath: StaticString = "/meshnode/v1/direct-uses"
 
-    /// Where a link is tried and kept alive.
+    /// The path for testing a link and keeping it alive.
     public static let pingPath: StaticString = "/meshnode/v1/ping"
 
     public func refused(_ error: TransportError, from address: SocketAddress?) { log(error, address) }
@@ -112,11 +111,10 @@ public final class MeshPort: HTTPHandler {
             refusals(peer, "a request: \(block.subject) is blocked")
             return await refuse(exchange, block, nil)
         }
-        // A connection outlives what its handshake was checked by: its peer may have been revoked in the midst of it, and the root
-        // behind its certificate may be gone.
-        guard exchange.stream.isStillProven(asOf: trustRound()) else {
+        // A connection can outlive the trust that its handshake was checked against. The peer may have been revoked since, or its root removed.
+        guard exchange.stream.isStillTrusted(asOf: trustRound()) else {
             exchange.closesAfter = true
-            refusals(peer, "a request: its certificate does not hold any more")
+            refusals(peer, "a request: its certificate is no longer valid")
             return await refuse(exchange, nil, "not_proven")
         }
         guard exchange.request.head.method == .post else {
@@ -124,16 +122,16 @@ public final class MeshPort: HTTPHandler {
         }
         if let other = peer.federation { return await handleLinked(exchange, peer, of: other) }
         if let route = exchange.withPath(Self.inferenceRoute) { return await serve(exchange, route, peer) }
-        await answerOwnRoute(exchange, peer)
+        await serveNodeRoute(exchange, peer)
     }
 
     private static func inferenceRoute(_ path: UnsafeRawBufferPointer) -> InferenceRoute? {
         InferenceRoute.allCases.first { equal(path, $0.path) }
     }
 
-    /// Answers what nodes ask each other for themselves.
+    /// Serves the node-to-node routes.
     @inline(never)
-    private func answerOwnRoute(_ exchange: HTTPExchange, _ peer: NodeID) async {
+    private func serveNodeRoute(_ exchange: HTTPExchange, _ peer: NodeID) async {
         if exchange.withPath({ Self.equal($0, Self.shortGossipPath) || Self.equal($0, Self.gossipPath) }) {
             return await exchangeGossip(exchange, peer)
         }
@@ -161,9 +159,9 @@ public final class MeshPort: HTTPHandler {
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: 1 << 20)
             guard let uses = DirectUse.decode(Array(exchange.headBytes[range])) else {
-                return await answer(exchange, 400, "bad_body", "this is no list of direct uses")
+                return await answer(exchange, 400, "bad_body", "invalid body: expected a list of direct uses")
             }
-            // Of what was not offered to that site there can have been no use.
+            // Ignore uses of models that were not offered to that site.
             let models = models.current
             for use in uses where models[use.model]?.variant.direct?.entrySites.contains(peer.site) == true {
                 audit(peer, use)
@@ -190,15 +188,15 @@ public final class MeshPort: HTTPHandler {
 
     // MARK: Inference
 
-    /// Decides from the head alone; only then is the body taken.
+    /// Decides admission from the head alone, and reads the body only afterwards.
     ///
-    /// - Parameter link: with the peer's federation, where that is another.
+    /// - Parameter link: the link with the peer's federation, if that is another one.
     @inline(never)
     func serve(
         _ exchange: HTTPExchange, _ route: InferenceRoute, _ peer: NodeID, link: LinkedFederation? = nil
     ) async {
-        // A queue or a model that thinks may take minutes, in which no proxy between the sites must think us gone.
-        exchange.sayProcessing(every: keepAlive)
+        // Queueing or reasoning may take minutes, during which proxies between the sites must not drop the connection.
+        exchange.startKeepAlives(every: keepAlive)
         let told: PeerFields
         do throws(PeerFieldError) {
             told = try PeerFields(exchange.request.head, in: exchange.headBytes)
@@ -218,7 +216,7 @@ public final class MeshPort: HTTPHandler {
         guard let name = told.model, let model = models.current[name], !model.isRetired else {
             return await refuse(exchange, nil, "no_such_model")
         }
-        // What is not offered is not there.
+        // A model that is not offered is reported as nonexistent.
         guard link?.offers(model.served.variant) ?? true else { return await refuse(exchange, nil, "no_such_model") }
         inFlight.begin(user: nil, model: model.id, from: peer, startedAt: exchange.startedAt)
         router.counters.runningForOthers.add(1, ordering: .relaxed)
@@ -228,12 +226,12 @@ public final class MeshPort: HTTPHandler {
         }
         guard case .admitted(let user) = await admit(exchange, to: model, from: peer, link: link) else { return }
         inFlight.isOf(user)
-        if let block = meetBlocks(inFlight) { return await refuse(exchange, block, model) }
+        if let block = checkBlocks(inFlight) { return await refuse(exchange, block, model) }
         if let reason = reasonToRefuse(model) { return await refuse(exchange, model, reason) }
         let request = told.request(
             inFlight, route, model: model.id, user: user, from: peer, startedAt: exchange.startedAt, now: worker.loop.now)
         request.trace = trace
-        let quotas: QuotaHold?
+        let quotas: QuotaReservation?
         do throws(QuotaRefusal) {
             quotas = try await takeQuotas(request, of: user, from: peer, exchange)
         } catch { return await refuse(exchange, model, error) }
@@ -263,7 +261,7 @@ public final class MeshPort: HTTPHandler {
         } catch {
             return await answer(exchange, error.status, error.kind.rawValue, error.message, model)
         }
-        // Its prompt is counted where the answer began, so that is not left to the peer's word alone.
+        // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
         request.isContinuation = told.continues && ResumePlan.isContinuation(request.bodyBytes)
         if let block = inFlight.ending { return await refuse(exchange, block, model) }
         ran = true
@@ -271,7 +269,7 @@ public final class MeshPort: HTTPHandler {
             $0.field("Meshnode-Load", Self.report(model).text)
         }
         if case .refused(let seconds) = attempt {
-            // It made room for people: it comes again, and counts for nothing until then.
+            // The request was preempted and will be retried, so it does not count against quotas.
             ran = false
             return await refuse(exchange, model, "full", retryAfterSeconds: seconds)
         }
@@ -293,7 +291,7 @@ public final class MeshPort: HTTPHandler {
         }
     }
 
-    /// Why other nodes get nothing of a model just now; nil: they do.
+    /// Why a model is currently unavailable to other nodes, or nil if it is available.
     @inline(never)
     private func reasonToRefuse(_ model: LocalModel) -> String? {
         let served = model.served
@@ -302,7 +300,7 @@ public final class MeshPort: HTTPHandler {
         return router.view.mesh.isDraining(router.me) ? "draining" : nil
     }
 
-    /// Takes the body of a request that has its slot.
+    /// Reads the body of a request that holds its slot.
     @inline(never)
     private func read(
         _ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest
@@ -316,7 +314,7 @@ public final class MeshPort: HTTPHandler {
         do throws(JSONSyntaxError) {
             scan = try request.route.scan(bytes, contentTypes: exchange.texts(.contentType))
         } catch { throw RoutingFailure(.unsupported, status: 400, error.reason) }
-        // What was admitted is what is run.
+        // The body must name the model that was admitted.
         guard let named = scan.model, String(decoding: bytes[named], as: UTF8.self) == model.id else {
             throw RoutingFailure(.unsupported, status: 400, "the body names another model than Meshnode-Model")
         }

@@ -1,14 +1,16 @@
 import Base
-public import Gossip
+import CLinux
+import Gossip
+import Transport
 
-/// One message of a peer on the mesh port, whole.
+/// A complete message from a peer on the mesh port.
 public struct MeshCall: Sendable {
-    /// Who sends it, proven by the link.
+    /// The sender, authenticated by the link.
     public let peer: NodeID
-    /// The certificate that proves it, DER.
+    /// The sender's certificate, in DER.
     public let certificate: [UInt8]
     public let body: [UInt8]
-    /// For whom it is sent, as the peer may say; nil on routes that are not for users.
+    /// The user that the peer vouches for. Nil on routes that are not for users.
     public let user: RequestUser?
 
     public init(peer: NodeID, certificate: [UInt8], body: [UInt8], user: RequestUser? = nil) {
@@ -19,8 +21,8 @@ public struct MeshCall: Sendable {
     }
 }
 
-/// What is answered to one.
-public struct MeshAnswer: Sendable {
+/// The response to a `MeshCall`.
+public struct MeshResponse: Sendable {
     public var status: Int
     public var contentType: StaticString
     public var body: [UInt8]
@@ -31,10 +33,10 @@ public struct MeshAnswer: Sendable {
         self.body = body
     }
 
-    /// An error in the shape of all others.
-    public static func refusal(_ status: Int, _ code: String, _ message: String) -> MeshAnswer {
+    /// An error in the standard format.
+    public static func refusal(_ status: Int, _ code: String, _ message: String) -> MeshResponse {
         let type = status < 500 ? "invalid_request_error" : "server_error"
-        return MeshAnswer(status, "application/json", Array(errorBody(message, type: type, code: code).utf8))
+        return MeshResponse(status, "application/json", Array(errorBody(message, type: type, code: code).utf8))
     }
 }
 
@@ -43,22 +45,124 @@ func errorBody(_ message: String, type: String, code: String) -> String {
     #"{"error":{"message":\#(jsonQuoted(message)),"type":"\#(type)","param":null,"code":\#(jsonQuoted(code))}}"#
 }
 
-/// A route of the mesh port for small messages: POST, held whole.
+/// A mesh port route for small messages, which are POSTed and fully buffered.
 public struct MeshRoute: Sendable {
     public let path: StaticString
-    /// Bytes of a message.
+    /// Maximum size of a message, in bytes.
     public let bodyLimit: Int
-    /// Whoever sends one says for whom, and must be believed.
+    /// Whether each message needs a valid identity assertion for a user.
     public let isForUsers: Bool
-    public let answer: @Sendable (MeshCall) async -> MeshAnswer
+    public let answer: @Sendable (MeshCall) async -> MeshResponse
 
     public init(
         _ path: StaticString, bodyLimit: Int, isForUsers: Bool = false,
-        answer: @escaping @Sendable (MeshCall) async -> MeshAnswer
+        answer: @escaping @Sendable (MeshCall) async -> MeshResponse
     ) {
         self.path = path
         self.bodyLimit = bodyLimit
         self.isForUsers = isForUsers
         self.answer = answer
+    }
+}
+
+extension Router {
+    /// Sends a user's request to another node, on one of its `MeshRoute`s for users.
+    ///
+    /// - Parameters:
+    ///   - limit: maximum size of the response, in bytes.
+    ///   - deadline: the deadline for the whole exchange, in monotonic nanoseconds.
+    /// - Throws: if the node is unreachable or does not respond in time.
+    public func ask(
+        _ node: NodeID, _ path: StaticString, _ body: [UInt8], for user: RequestUser, limit: Int, deadline: UInt64,
+        _ worker: WorkerContext
+    ) async throws(TransportError) -> BufferedHTTPResponse {
+        if let block = blocks.current?.against(sendingTo: node, nowSeconds: Self.nowSeconds) {
+            throw TransportError(.connectionLost, block.message(at: me))
+        }
+        guard let upstream = view.upstream(of: node) else {
+            throw TransportError(.connectionLost, "its address is unknown")
+        }
+        return try await worker.pool.request(
+            upstream, method: "POST", target: path.description, fields: [("Content-Type", "application/json")], body: body,
+            limit: limit, deadline: deadline,
+            checkPeer: { (stream) throws(TransportError) in try checkPeer(stream, is: node) },
+            identify: { stream -> [(StaticString, String)] in
+                guard
+                    let word = asserter?.assertion(
+                        of: user.identity, for: node.siteName, rules: [], nowSeconds: Self.nowSeconds,
+                        link: stream.contextName)
+                else { return [] }
+                return [("Meshnode-Identity", String(decoding: word, as: UTF8.self))]
+            })
+    }
+}
+
+extension MeshPort {
+    /// The path for load probes. The request body is the model ID, and the response body is a `LoadReport`.
+    static let loadPath: StaticString = "/meshnode/v1/load"
+
+    func answerProbe(_ exchange: HTTPExchange) async {
+        do throws(HTTPSyntaxError) {
+            let id = try await exchange.readBody(limit: 1024)
+            guard let model = models.current[String(decoding: exchange.headBytes[id], as: UTF8.self)] else {
+                return await answer(exchange, 404, "no_such_model", "this node does not have that model")
+            }
+            await exchange.respond(
+                status: 200, contentType: "text/plain", body: Self.report(model).text.description)
+        } catch { await answer(exchange, error.status, "bad_body", error.reason) }
+    }
+}
+
+extension Router {
+    private static let probeTimeoutNanoseconds: UInt64 = 2_000_000_000
+
+    /// Sends load probes to candidates without waiting for the responses.
+    ///
+    /// - Parameter claimed: the bit mask from `Choice.claimProbes`.
+    func probe(_ claimed: UInt64, of routes: ModelRoutes, from context: WorkerContext) {
+        Field.forEach(in: claimed) { index in
+            guard case .peer(let upstream) = routes.targets[index] else { return }
+            let candidate = routes.candidates[index]
+            context.spawn { context in
+                let answer = try? await context.pool.request(
+                    upstream, method: "POST", target: MeshPort.loadPath.description, body: Array(candidate.variant.id.utf8),
+                    limit: 1024, deadline: context.loop.now &+ Self.probeTimeoutNanoseconds,
+                    checkPeer: { (stream) throws(TransportError) in try self.checkPeer(stream, is: candidate.node) })
+                guard let report = answer?.body.withUnsafeBytes({ LoadReport($0) }) else { return }
+                candidate.load.probeAnswered(
+                    slots: report.slots, running: report.running, waiting: report.waiting, now: context.loop.now)
+                self.counters.probes.increment()
+            }
+        }
+    }
+}
+
+/// The outcome of a gossip exchange that a peer started.
+public enum GossipResponse: Sendable {
+    /// The encoded reply; empty for a bare `ack` on the short path.
+    case reply([UInt8])
+    /// The message is malformed.
+    case notUnderstood
+    /// The peer is over its budget or has a low score. It gets a minimal 429 and is disconnected, so a retry costs it a handshake.
+    case unanswered
+}
+
+extension MeshPort {
+    func exchangeGossip(_ exchange: HTTPExchange, _ peer: NodeID) async {
+        let message: [UInt8]
+        do throws(HTTPSyntaxError) {
+            let range = try await exchange.readBody(limit: WireLimits.messageBytes)
+            message = Array(exchange.headBytes[range])
+        } catch { return await answer(exchange, error.status, "bad_body", error.reason) }
+        let isShort = exchange.withPath { Self.equal($0, Self.shortGossipPath) }
+        switch await gossip(peer, message, isShort) {
+        case .reply(let bytes): await exchange.respondTersely(bytes)
+        case .notUnderstood:
+            exchange.closesAfter = true
+            await exchange.respondTersely([], status: 400)
+        case .unanswered:
+            exchange.closesAfter = true
+            await exchange.respondTersely([], status: 429)
+        }
     }
 }

@@ -2,14 +2,15 @@ import Base
 import Gossip
 import Transport
 
-/// A field between nodes that says nothing that could be meant.
+/// A node-to-node header is invalid.
 struct PeerFieldError: Error, Equatable {
     let reason: String
 }
 
-/// What a node says of a request in its head: all that the gate decides from, before any body is sent.
+/// The `Meshnode-` headers of a forwarded request: everything that admission needs before the body is sent.
 ///
-/// Only what a node of this version writes is read; what is left out has its default, and other `Meshnode-` fields are for later versions.
+/// Only the values that this version writes are accepted. Missing headers have defaults, and unknown `Meshnode-` headers are ignored for later
+/// versions.
 struct PeerFields: Equatable {
     static let mostTokens = 1_000_000_000
     static let mostSeconds = 86_400
@@ -20,12 +21,12 @@ struct PeerFields: Equatable {
     var user = ""
     var mayQueue = false
     var priority = Priority.interactive
-    /// Estimates.
+    /// Estimated token counts.
     var promptTokens = 0
     var answerTokens = 0
-    /// That the client still waits, at most; nil: not told.
+    /// How much longer the client waits, or nil if there is no deadline.
     var nanosecondsLeft: UInt64?
-    /// It goes on with an answer that another site began.
+    /// Whether the request continues a response that another site began.
     var continues = false
 
     init() {}
@@ -48,14 +49,14 @@ struct PeerFields: Equatable {
         }
     }
 
-    /// - Throws: a field stands twice, or its value is not one that a node writes.
+    /// - Throws: if a header appears twice or has an invalid value.
     init(_ head: borrowing HTTPHead, in bytes: UnsafeRawBufferPointer) throws(PeerFieldError) {
         var seen: UInt16 = 0
         for field in head.fields where field.name == .meshnode {
             let text = UnsafeRawBufferPointer(rebasing: bytes[field.nameRange])
             guard let name = Name.allCases.first(where: { equalsFolded(text, $0.text) }) else { continue }
             let bit: UInt16 = 1 << name.rawValue
-            guard seen & bit == 0 else { throw PeerFieldError(reason: "\(name.text) stands twice") }
+            guard seen & bit == 0 else { throw PeerFieldError(reason: "\(name.text) appears twice") }
             seen |= bit
             try take(name, UnsafeRawBufferPointer(rebasing: bytes[field.valueRange]))
         }
@@ -112,12 +113,12 @@ struct PeerFields: Equatable {
         PeerFieldError(reason: "\(name.text) takes \(allowed)")
     }
 
-    /// The request that the head announces: its body is still to come.
+    /// The request that the head describes. Its body is not read yet.
     ///
     /// - Parameters:
-    ///   - inFlight: begun.
-    ///   - user: as it was proven; otherwise whoever the entry node says.
-    ///   - startedAt: when it came, monotonic nanoseconds, as `now`.
+    ///   - inFlight: the in-flight state, after its `begin`.
+    ///   - user: the verified user. If nil, the name from the entry node is used.
+    ///   - startedAt: the arrival time, in monotonic nanoseconds like `now`.
     @inline(never)
     func request(
         _ inFlight: InFlightRequest, _ route: InferenceRoute, model: String, user: RequestUser?, from peer: NodeID,
@@ -134,7 +135,7 @@ struct PeerFields: Equatable {
         return request
     }
 
-    /// Writes what `init` reads; the model, the request's id and the user are written beside.
+    /// Writes the headers that `init` reads, except the model, request ID and user, which the caller writes.
     static func write(_ request: InferenceRequest, queues: Bool, to connection: HTTPClientConnection) {
         connection.field("Meshnode-Admission", queues ? "queue" : "refuse")
         if request.priority != .interactive { connection.field("Meshnode-Priority", request.priority.rawValue) }
@@ -154,10 +155,10 @@ struct PeerFields: Equatable {
         return text
     }
 
-    /// nil: there is none worth telling.
+    /// Returns nil if there is no deadline.
     static func secondsLeft(_ deadline: UInt64, now: UInt64) -> ShortText? {
         guard deadline != .max else { return nil }
-        // Rounded up: whoever asks is never told that its time is over before it is.
+        // Round up, so that the request never times out early.
         let left = deadline > now ? deadline - now : 1
         let milliseconds = left / 1_000_000 + (left % 1_000_000 > 0 ? 1 : 0)
         let bounded = Int(min(max(milliseconds, 1), UInt64(mostSeconds) * 1000))
@@ -171,7 +172,7 @@ struct PeerFields: Equatable {
     }
 }
 
-/// Reads words and whole numbers, digits alone.
+/// A reader for literal words and unsigned decimal integers.
 private struct Digits {
     let bytes: UnsafeRawBufferPointer
     private(set) var position = 0

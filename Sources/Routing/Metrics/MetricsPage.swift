@@ -1,8 +1,9 @@
 import Base
+import Synchronization
 
-/// What a node counts, written as Prometheus reads it, a family of series at a time.
+/// Writes a node's metrics in a Prometheus exposition format, one metric family at a time.
 ///
-/// Names are the same in both formats. Those of counters end in `_total`; units are seconds and bytes, and stand at a name's end.
+/// Names are the same in both formats. Counter names end in `_total`. Units are seconds and bytes, and come last in a name.
 public struct MetricsPage: Sendable {
     public enum Format: Sendable {
         /// Prometheus' text format, version 0.0.4.
@@ -20,14 +21,14 @@ public struct MetricsPage: Sendable {
 
     public init(_ format: Format = .text) { self.format = format }
 
-    /// The page, whole.
+    /// The complete page.
     public var document: String { format == .openMetrics ? text + "# EOF\n" : text }
 
-    /// Adds a family.
+    /// Adds a metric family.
     ///
     /// - Parameters:
-    ///   - beyond: what becomes of series for which there is no room.
-    ///   - fill: names its series.
+    ///   - beyond: how to aggregate the series that exceed the limit.
+    ///   - fill: adds the series.
     public mutating func family(
         _ kind: Kind, _ name: String, _ help: String, beyond: MetricSeries.Beyond = .sum,
         _ fill: (inout MetricSeries) -> Void
@@ -54,12 +55,12 @@ public struct MetricsPage: Sendable {
     }
 }
 
-/// The series of one family: at most so many, whatever other nodes offer and users ask for.
+/// The series of one family. Their number is bounded, whatever other nodes offer and users request.
 public struct MetricSeries {
-    /// What becomes of those for which there is no room: they are one, whose labels are all `other`.
+    /// How series over the limit are aggregated into one whose labels are all `other`.
     public enum Beyond: Sendable {
         case sum
-        /// Of times, the soonest.
+        /// The minimum, which for times is the earliest.
         case least
     }
 
@@ -88,7 +89,7 @@ public struct MetricSeries {
         text += "\(name)\(Self.braces(labels)) \(Self.number(value))\n"
     }
 
-    /// Adds a histogram. Whoever keeps them has a limit of their own.
+    /// Adds a histogram. The series limit does not apply, so the caller must bound their number.
     public mutating func add(_ labels: Labels, _ histogram: HistogramCounts) {
         let own = labels.map { "\($0.key)=\"\(prometheusEscaped($0.value))\"," }.joined()
         var total = 0
@@ -127,4 +128,79 @@ public struct MetricSeries {
         if value.isNaN { return "NaN" }
         return value.isInfinite ? value > 0 ? "+Inf" : "-Inf" : "\(value)"
     }
+}
+
+/// Histogram counts. Each value goes into the first bucket whose upper bound it does not exceed.
+public struct HistogramCounts: Sendable, Equatable {
+    /// Upper bounds in ascending order. Values above the last have their own bucket.
+    public let bounds: [Double]
+    /// One count per bound, plus one for the overflow bucket.
+    public internal(set) var counts: [Int]
+    public internal(set) var sum = 0.0
+
+    public init(bounds: [Double]) {
+        self.bounds = bounds
+        counts = Array(repeating: 0, count: bounds.count + 1)
+    }
+
+    mutating func add(_ value: Double, times: Int = 1) {
+        counts[bounds.firstIndex { value <= $0 } ?? bounds.count] += times
+        sum += value * Double(times)
+    }
+}
+
+/// An atomic counter shared by all workers.
+public final class SharedCounter: Sendable {
+    private let count = Atomic<Int>(0)
+
+    public init() {}
+
+    public var value: Int { count.load(ordering: .relaxed) }
+    public func add(_ more: Int = 1) { count.wrappingAdd(more, ordering: .relaxed) }
+}
+
+/// A lock-free histogram shared by all workers. Each value costs two atomic additions.
+public final class Histogram: Sendable {
+    private let bounds: [Double]
+    private let unit: Double
+    private let cells: [SharedCounter]
+    private let sum = SharedCounter()
+
+    /// - Parameters:
+    ///   - bounds: upper bounds in ascending order.
+    ///   - unit: the factor applied to added values, such as 1e-3 for milliseconds if the bounds are in seconds.
+    public init(bounds: [Double], unit: Double = 1) {
+        self.bounds = bounds
+        self.unit = unit
+        cells = (0...bounds.count).map { _ in SharedCounter() }
+    }
+
+    public func add(_ value: Int) {
+        let value = max(0, value)
+        let scaled = Double(value) * unit
+        cells[bounds.firstIndex { scaled <= $0 } ?? bounds.count].add()
+        sum.add(value)
+    }
+
+    public var counts: HistogramCounts {
+        var counts = HistogramCounts(bounds: bounds)
+        counts.counts = cells.map(\.value)
+        counts.sum = Double(sum.value) * unit
+        return counts
+    }
+
+    /// The sum of all values, without the unit applied.
+    public var total: Int { sum.value }
+}
+
+/// Bounds that histograms share, so that their rates can be compared and added.
+public enum HistogramBounds {
+    /// Time to first token and queue time, in seconds.
+    public static let waits = [0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300]
+    /// Seconds to the last token.
+    public static let requests = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600, 1800]
+    /// Seconds from one token to the next.
+    public static let tokenTimes = [0.005, 0.01, 0.02, 0.03, 0.05, 0.075, 0.1, 0.2, 0.5, 1]
+    /// Tokens of a prompt or a response.
+    public static let tokens = [10.0, 50, 100, 500, 1000, 2000, 5000, 10_000, 20_000, 50_000, 100_000, 200_000]
 }

@@ -1,11 +1,13 @@
 import Base
-public import Gossip
+import Gossip
+import Transport
+import Trust
 
-/// Makes the JSON that is signed of a request. No user is named in it: it is made to be shown to others.
+/// Builds the JSON that is signed for a request. It names no user, because it is meant to be shown to others.
 ///
-/// Most of it is the same for many requests. That part is made once and stored once; the whole is made when somebody asks for it.
+/// Most of it is the same for many requests. That part is built and stored once, and the whole is assembled on demand.
 public struct RecordText {
-    /// Of this form; what later versions add is passed over by earlier ones.
+    /// The format version. Older versions ignore members that newer ones add.
     static let version = 1
     private static let knownLimit = 16
 
@@ -21,10 +23,10 @@ public struct RecordText {
 
     private let federation: String
     private let node: NodeID
-    /// `run` keeps the objects alive whose identities `facts` has.
+    /// `run` keeps alive the objects whose identities are in `facts`.
     private var known: [(facts: Shared, run: RequestRun, members: String)] = []
 
-    /// - Parameter node: this one.
+    /// - Parameter node: this node.
     public init(federation: String, node: NodeID) {
         self.federation = federation
         self.node = node
@@ -77,23 +79,83 @@ extension TextBuffer {
 }
 
 extension RequestRecord {
-    /// How its part of the answer ended. What another site went on with was interrupted here.
+    /// The outcome of this node's part of the response. A part that another site continued counts as interrupted.
     fileprivate var outcomeHere: Outcome { outcome == .failed ? .answered : outcome }
 
-    /// The nodes that gave the answer, or parts of it, in their order.
+    /// The nodes that produced the response or parts of it, in order.
     ///
-    /// - Parameter me: this node, which answers for the endpoints that it uses without their nodes.
+    /// - Parameter me: this node, which is responsible for the endpoints that it uses directly.
     public func answerers(me: NodeID) -> [NodeID] {
-        guard !wentOn, (200..<300).contains(status), let server else { return [] }
+        guard !wasContinued, (200..<300).contains(status), let server else { return [] }
         return earlierServers + [isDirect ? me : server]
     }
 }
 
 extension RequestParameters {
-    /// As a record has them.
+    /// The parameters as JSON for a record.
     var recordText: String { WireJSON.write(described, style: .compact) }
 
     private var described: WireValue {
         .dictionary([WirePair("sha256", .string(sha256)), WirePair("settings", .dictionary(settings))])
+    }
+}
+
+/// The inputs of a response other than its prompt: a digest of all parameters, which anyone with the request can recompute, and the numeric and
+/// Boolean settings in clear.
+public struct RequestParameters: Sendable, Equatable {
+    /// SHA-256 of the parameters as Python's `json.dumps(parameters, sort_keys=True, separators=(",", ":"))` writes them, in hexadecimal.
+    public let sha256: String
+    let settings: [WirePair]
+
+    /// Parameters that are disclosed in clear. Strings never are, because a user may have written anything there.
+    static let told = [
+        "seed", "temperature", "top_p", "top_k", "min_p", "max_tokens", "max_completion_tokens", "max_output_tokens",
+        "min_tokens", "n", "best_of", "presence_penalty", "frequency_penalty", "repetition_penalty", "repeat_penalty",
+        "logprobs", "top_logprobs", "dimensions",
+    ]
+
+    /// - Parameter json: a JSON object, as returned by `InferenceBody.parameters`. Anything else yields nil.
+    init?(json: [UInt8]) {
+        guard case .dictionary(let pairs)? = try? WireJSON.parse(json) else { return nil }
+        let text = WireJSON.write(WireValue.dictionary(pairs).sorted, style: .compact)
+        sha256 = Digest.hex(Digest.sha256(Array(text.utf8)))
+        settings = Self.told.compactMap { name in
+            WireValue.dictionary(pairs)[name].flatMap { $0.isSetting ? WirePair(name, $0) : nil }
+        }
+    }
+
+    /// Extracts the parameters from a complete request body.
+    ///
+    /// - Returns: nil if the body is not a request or its parameters are too long for a record.
+    public init?(body: UnsafeRawBufferPointer) {
+        guard let scan = try? InferenceBody.scan(body),
+            let parameters = InferenceBody.parameters(body, prompt: scan.prompt)
+        else { return nil }
+        self.init(json: parameters)
+    }
+}
+
+extension WireValue {
+    /// The value with the members of all objects sorted by the code points of their names.
+    fileprivate var sorted: WireValue {
+        switch self {
+        case .dictionary(let pairs):
+            .dictionary(
+                pairs.map { WirePair(key: $0.key, value: $0.value.sorted) }.sorted {
+                    ($0.key.text ?? "").utf8.lexicographicallyPrecedes(($1.key.text ?? "").utf8)
+                })
+        case .list(let items): .list(items.map(\.sorted))
+        default: self
+        }
+    }
+
+    /// Whether the value is a Boolean or a number that a setting can have.
+    fileprivate var isSetting: Bool {
+        switch self {
+        case .bool, .integer, .double: true
+        // Seeds may be unsigned 64-bit integers.
+        case .largeInteger(let digits): digits.utf8.count <= 20
+        default: false
+        }
     }
 }

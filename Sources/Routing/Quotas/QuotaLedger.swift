@@ -1,21 +1,21 @@
 import Base
 import CLinux
-public import Gossip
+import FoundationEssentials
+import Gossip
 
-/// Counts what is taken from limits at this node, and lends to other nodes and borrows of them what the federation has together
-/// (docs/internals/consistency.md).
+/// Counts quota usage at this node, and lends and borrows shares of federation-wide limits (docs/internals/consistency.md).
 public final class QuotaLedger: Sendable {
     private let counters: Locked<[QuotaKey: QuotaCounter]>
     let shared: SharedQuotas
     private let mostKeys: Int
 
     /// - Parameters:
-    ///   - me: this node; without a name it is alone.
-    ///   - isAlone: there are no other nodes that could have used anything.
-    ///   - memory: what was kept before a restart; nil: this node has never run.
+    ///   - me: this node. An unnamed node is standalone.
+    ///   - isAlone: whether there are no other nodes that could have used any quota.
+    ///   - memory: the state saved before a restart, or nil if this node has never run.
     public init(
         me: NodeID = NodeID(site: "", node: ""), isAlone: Bool = true, settings: QuotaSettings = QuotaSettings(),
-        memory: QuotaMemory? = nil
+        memory: QuotaSnapshot? = nil
     ) {
         let wall = Self.wall
         mostKeys = settings.mostKeys
@@ -37,9 +37,9 @@ public final class QuotaLedger: Sendable {
     static var wall: UInt64 { mesh_realtime_ns() / 1_000_000 }
     static var now: Instant { Instant(nanoseconds: mesh_monotonic_ns()) }
 
-    /// The count of a key: the same for all who ask, also where they have other limits.
+    /// The counter of a key. All callers share its count, even with different limits.
     ///
-    /// - Parameter isShared: the limit holds for all nodes of the federation together; otherwise for this one.
+    /// - Parameter isShared: whether the limit applies to the whole federation instead of this node alone.
     public func counter(of key: QuotaKey, limit: Int, isShared: Bool) -> QuotaCounter {
         counters.withLock { table in
             let known = table[key]
@@ -52,11 +52,11 @@ public final class QuotaLedger: Sendable {
         }
     }
 
-    /// Drops counters that nobody holds: first those of which nothing counts any more, then the emptiest.
+    /// Evicts unreferenced counters: first those with no current usage, then the emptiest.
     private static func makeRoom(in table: inout [QuotaKey: QuotaCounter], for count: Int) {
         let wall = wall
         var idle: [(key: QuotaKey, fullness: Double)] = []
-        // `table.indices` would hold the table, and so all that is in it.
+        // `table.indices` would retain the table and everything in it.
         var index = table.startIndex
         while index != table.endIndex {
             if isKnownUniquelyReferenced(&table.values[index]) {
@@ -69,9 +69,9 @@ public final class QuotaLedger: Sendable {
         for (place, entry) in idle.enumerated() where place < count || entry.fullness == 0 { table[entry.key] = nil }
     }
 
-    // MARK: - What is known
+    // MARK: - Reports
 
-    /// Limits of which something was taken, lent or borrowed in their present windows, the fullest first.
+    /// The limits with any usage, lending or borrowing in their current window, fullest first.
     public func reports(atMost count: Int) -> [QuotaReport] {
         let sorted = reports().sorted {
             ($1.fullness, $0.count.quota.key.subject) < ($0.fullness, $1.count.quota.key.subject)
@@ -88,15 +88,222 @@ public final class QuotaLedger: Sendable {
 
     public var statistics: QuotaCounters { shared.look(\.counters) }
 
-    /// What must outlive a restart.
+    /// The state to save across a restart.
     ///
-    /// - Parameter isComplete: nothing will be taken after this.
-    public func memory(isComplete: Bool = false) -> QuotaMemory {
+    /// - Parameter isComplete: whether nothing will be taken after this call.
+    public func memory(isComplete: Bool = false) -> QuotaSnapshot {
         let wall = Self.wall
         var memory = shared.look { $0.memory(isComplete: isComplete, wall: wall) }
         memory.counts += locals.compactMap { $0.report(wall: wall)?.count }.filter {
             isComplete || $0.quota.key.window == .day
         }
         return memory
+    }
+}
+
+/// Quota lending between nodes: one request and response over the mesh port.
+///
+/// A lease is never forwarded by a third node. It comes from the lender itself over a link authenticated by its certificate, and is also signed.
+extension QuotaLedger {
+    /// The path on the mesh port. Request and response are JSON.
+    public static let path: StaticString = "/meshnode/v1/quota"
+    /// Maximum size of a request or response, in bytes: 64 keys of 1 KiB, where escaping can turn each byte into six.
+    public static let messageBytes = 512 << 10
+
+    /// The route that serves other nodes' quota requests.
+    public var route: MeshRoute {
+        MeshRoute(Self.path, bodyLimit: Self.messageBytes) { call in
+            guard let question = try? JSONDecoder().decode(QuotaLoanRequest.self, from: Data(call.body)),
+                let reply = self.shared.answer(question, from: call.peer, wall: Self.wall),
+                let body = try? JSONEncoder().encode(reply)
+            else { return .refusal(400, "bad_body", "invalid quota request") }
+            return MeshResponse(200, "application/json", Array(body))
+        }
+    }
+
+    /// Enables borrowing from other nodes.
+    ///
+    /// - Parameter post: sends a body to `path` on a node's mesh port. Returns the authenticated node's status and body, or nil after any error.
+    public func connect(_ post: @escaping @Sendable (NodeID, [UInt8]) async -> (status: Int, body: [UInt8])?) {
+        shared.connect { node, question in
+            guard let body = try? JSONEncoder().encode(question), let answer = await post(node, Array(body)) else {
+                return nil
+            }
+            // A node of an earlier version has no such route, and no shared limits.
+            if answer.status == 404 { return .unsupportedReply(of: question) }
+            guard answer.status == 200 else { return nil }
+            return try? JSONDecoder().decode(QuotaReply.self, from: Data(answer.body))
+        }
+    }
+
+    // MARK: - Time
+
+    /// Call this about once per second.
+    ///
+    /// - Parameter nodes: all nodes known to gossip.
+    public func onTick(_ nodes: [(id: NodeID, state: NodeState)]) {
+        shared.update { $0.onTick(nodes, now: Self.now, wall: Self.wall) }
+    }
+
+    /// Call this several times per second. Rejects waiting requests whose deadline has passed.
+    public func onDeadlines() {
+        guard shared.look({ $0.waitingCount > 0 }) else { return }
+        shared.update { $0.onDeadlines(now: Self.now, wall: Self.wall) }
+    }
+}
+
+/// The counter of one quota key. Frequent users look it up once and keep it, and taking from it does not allocate.
+///
+/// Times are wall-clock milliseconds since 1970.
+public final class QuotaCounter: Sendable {
+    public let key: QuotaKey
+    public let limit: Int
+    /// Whether the limit applies to all nodes of the federation together.
+    public let isShared: Bool
+    /// The count used if the limit is not shared.
+    let local: LocalCount
+    private let shared: SharedQuotas
+
+    init(key: QuotaKey, limit: Int, isShared: Bool, local: LocalCount, shared: SharedQuotas) {
+        self.key = key
+        self.limit = limit
+        self.isShared = isShared
+        self.local = local
+        self.shared = shared
+    }
+
+    /// Takes from this node's own allowance.
+    ///
+    /// - Returns: nil if that is not enough but other nodes may have some left. Call `take` in that case.
+    public func tryTake(_ amount: Int, nowMilliseconds: UInt64) -> QuotaDecision? {
+        isShared
+            ? shared.take(amount, of: key, limit: limit, wall: nowMilliseconds)
+            : local.take(amount, limit: limit, wall: nowMilliseconds)
+    }
+
+    /// Takes an amount, borrowing from other nodes if necessary.
+    ///
+    /// - Parameter deadline: monotonic nanoseconds, accurate to about 250 ms. Only what other nodes have lent by then is available.
+    public func take(_ amount: Int, nowMilliseconds: UInt64, deadline: UInt64) async -> QuotaDecision {
+        if let answer = tryTake(amount, nowMilliseconds: nowMilliseconds) { return answer }
+        return await shared.wait(for: amount, of: key, limit: limit, wall: nowMilliseconds, deadline: deadline)
+    }
+
+    /// Corrects a reservation after the request. `difference` is positive if it used more than was reserved.
+    ///
+    /// - Parameter nowMilliseconds: the time of the reservation. A window that has ended is not changed.
+    public func settle(_ difference: Int, nowMilliseconds: UInt64) {
+        if isShared {
+            shared.settle(difference, of: key, takenAt: nowMilliseconds)
+        } else {
+            local.settle(difference, takenAt: nowMilliseconds)
+        }
+    }
+
+    public func stand(nowMilliseconds: UInt64) -> QuotaStatus {
+        isShared
+            ? shared.stand(of: key, limit: limit, wall: nowMilliseconds) : local.stand(limit: limit, wall: nowMilliseconds)
+    }
+}
+
+/// The count of a node-local limit, with its own lock.
+final class LocalCount: Sendable {
+    private let quota: Locked<LocalQuota>
+
+    init(_ key: QuotaKey) { quota = Locked(LocalQuota(key, wall: 0)) }
+
+    func take(_ amount: Int, limit: Int, wall: UInt64) -> QuotaDecision {
+        quota.withLock { $0.take(amount, limit: limit, wall: wall) }
+    }
+
+    func settle(_ difference: Int, takenAt moment: UInt64) {
+        quota.withLock { $0.settle(difference, takenAt: moment) }
+    }
+
+    func stand(limit: Int, wall: UInt64) -> QuotaStatus { quota.withLock { $0.stand(limit: limit, wall: wall) } }
+
+    func report(wall: UInt64) -> QuotaReport? { quota.withLock { $0.report(wall: wall) } }
+
+    func remember(_ count: QuotaSnapshot.Count, wall: UInt64) { quota.withLock { $0.remember(count, wall: wall) } }
+}
+
+/// This node's view of the federation-wide limits. Executes the directives of the quota state machine.
+final class SharedQuotas: Sendable {
+    /// Sends a request to another node. Returns nil after any error.
+    typealias Ask = @Sendable (NodeID, QuotaLoanRequest) async -> QuotaReply?
+
+    private struct State {
+        var machine: QuotaMachine
+        var waiting: [UInt64: UnsafeContinuation<QuotaDecision, Never>] = [:]
+        var lastTicket: UInt64 = 0
+        /// Nil until other nodes can be reached.
+        var ask: Ask?
+    }
+
+    private let state: Locked<State>
+
+    init(_ machine: QuotaMachine) { state = Locked(State(machine: machine)) }
+
+    func connect(_ ask: @escaping Ask) { state.withLock { $0.ask = ask } }
+
+    func take(_ amount: Int, of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaDecision? {
+        state.withLock { $0.machine.take(amount, of: key, limit: limit, wall: wall) }
+    }
+
+    func settle(_ difference: Int, of key: QuotaKey, takenAt moment: UInt64) {
+        state.withLock { $0.machine.settle(difference, of: key, takenAt: moment) }
+    }
+
+    func stand(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaStatus {
+        state.withLock { $0.machine.stand(of: key, limit: limit, wall: wall) }
+    }
+
+    func answer(_ question: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
+        state.withLock { $0.machine.onQuery(question, from: peer, wall: wall) }
+    }
+
+    func look<Result: Sendable>(_ body: (QuotaMachine) -> Result) -> Result { state.withLock { body($0.machine) } }
+
+    func wait(for amount: Int, of key: QuotaKey, limit: Int, wall: UInt64, deadline: UInt64) async -> QuotaDecision {
+        await withUnsafeContinuation { continuation in
+            let ticket = newTicket(continuation)
+            update {
+                $0.wait(ticket, for: amount, of: key, limit: limit, deadline: Instant(nanoseconds: deadline), wall: wall)
+            }
+        }
+    }
+
+    private func newTicket(_ continuation: UnsafeContinuation<QuotaDecision, Never>) -> UInt64 {
+        state.withLock { state in
+            state.lastTicket += 1
+            state.waiting[state.lastTicket] = continuation
+            return state.lastTicket
+        }
+    }
+
+    /// Applies an event to the state machine, and executes its directives after releasing the lock.
+    func update(_ event: (inout QuotaMachine) -> [QuotaDirective]) {
+        let (answers, questions, ask) = state.withLock { state in
+            var answers: [(UnsafeContinuation<QuotaDecision, Never>, QuotaDecision)] = []
+            var questions: [(NodeID, QuotaLoanRequest)] = []
+            for directive in event(&state.machine) {
+                switch directive {
+                case .ask(let node, let question): questions.append((node, question))
+                case .answer(let ticket, let answer):
+                    if let waiting = state.waiting.removeValue(forKey: ticket) { answers.append((waiting, answer)) }
+                }
+            }
+            return (answers, questions, state.ask)
+        }
+        for (waiting, answer) in answers { waiting.resume(returning: answer) }
+        for (node, question) in questions {
+            Task {
+                let reply = await ask?(node, question)
+                self.update { machine in
+                    guard let reply else { return machine.onFailure(from: node, wall: QuotaLedger.wall) }
+                    return machine.onReply(reply, from: node, wall: QuotaLedger.wall)
+                }
+            }
+        }
     }
 }

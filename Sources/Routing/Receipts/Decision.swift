@@ -1,64 +1,66 @@
-/// All choices that were made for one request, with everything that they were made by: making them again gives the same.
+import Gossip
+
+/// All route selections for one request, with every input needed to reproduce them.
 ///
-/// What the choice newly depends on goes into `Request`, `Place`, `LiveLoad.Sample` or `Choice.Settings`, and `version` up.
+/// When selection gains an input, add it to `Request`, `Place`, `LiveLoad.Sample` or `Choice.Settings`, and raise `version`.
 public struct Decision: Sendable, Equatable, Codable {
-    /// Of this form; another program's may mean something else.
+    /// The format version. Data of another version may mean something else.
     public static let currentVersion = 3
 
-    /// A candidate, as far as the choice tells one from another. What the hard rules said of it stands in each step.
+    /// The identity of a candidate. The results of the hard constraints are in each step.
     public struct Place: Sendable, Equatable, Codable {
         public var site: String
         public var node: String
-        /// Of a linked federation; nil: our own.
+        /// The linked federation, or nil for our own.
         public var federation: String?
         public var isLocal: Bool
     }
 
-    /// One choice, and how the try that came of it ended.
+    /// One selection, and the outcome of the resulting attempt.
     public struct Step: Sendable, Equatable, Codable {
-        /// What the end of a try means for the next choice.
+        /// How the outcome of an attempt affects the next selection.
         public enum Consequence: String, Sendable, Codable {
             case none, refused, failed
         }
 
-        /// Seconds since the request came.
+        /// Seconds since the request arrived.
         public var afterSeconds: Double
-        /// The choice's clock: monotonic nanoseconds of the node.
+        /// The time used by the selection, in the node's monotonic nanoseconds.
         public var now: UInt64
-        /// The random generator's state before.
+        /// The state of the random generator before the selection.
         public var random: UInt64
-        /// Where it differs from the decision's.
+        /// Set if it differs from the decision's request.
         public var request: Request?
-        /// Where a new journey begins with this step: among these.
+        /// The new candidates, if a new attempt plan starts with this step.
         public var places: [Place]?
-        /// Of each place, what was known of its load; nil: a hard rule had it out.
+        /// The load sample of each candidate, or nil if a hard constraint excluded it.
         public var loads: [LiveLoad.Sample?]
-        /// Of each place, which one; or, where there is a load, why it was passed over while there were others.
+        /// For each candidate, the hard constraint that excluded it or, if it has a load sample, why it was skipped.
         public var excluded: [String?]
-        /// nil: nothing was left to try.
-        public var picked: Journey.Step?
-        /// The node whose site's endpoint was used without it, when nothing else was left.
+        /// Nil if nothing was left to try.
+        public var picked: AttemptPlan.Step?
+        /// The node whose site's endpoint was used directly as a last resort.
         public var direct: String?
-        /// `answered`, `refused`, `failed: why`, `interrupted: why`, `clientGone`, `outrun`; empty: nothing was tried.
+        /// `answered`, `refused`, `failed: why`, `interrupted: why`, `clientGone` or `outrun`. Empty if nothing was tried.
         public var ended: String
         public var tookSeconds: Double
         public var consequence: Consequence
-        /// The place was asked beside that of the step before, which was late: the choice was made as if that had failed.
+        /// Whether this attempt hedged the slow attempt of the previous step. The selection treated that one as failed.
         public var hedge: Bool?
-        /// How many of the places that failed before could not be reached; nil: none.
+        /// How many of the previously failed candidates were unreachable. Nil means none.
         public var unreached: UInt8?
     }
 
-    /// What the choice knew of the request, beside what the hard rules made of it.
+    /// The request's inputs to the selection, apart from those of the hard constraints.
     public struct Request: Sendable, Equatable, Codable {
-        /// Sites that it allowed; nil: any.
+        /// The allowed sites, or nil for any.
         public var sites: [String]?
         public var policy: RoutingPolicy
-        /// Sites in their order, where the policy is `pinned`.
+        /// The sites in order of preference, if the policy is `pinned`.
         public var order: [String]?
         public var promptTokens: Int
         public var answerTokens: Int
-        /// As `RequestNeeds.affinity`: which requests begin alike, and not how.
+        /// `RequestNeeds.affinity`. It shows which requests share a prefix, but not its content.
         public var affinity: UInt64
         public var servedBy: UInt32
     }
@@ -66,7 +68,7 @@ public struct Decision: Sendable, Equatable, Codable {
     public var version: Int
     public var request: Request
     public var settings: Choice.Settings
-    public var limits: Journey.Limits
+    public var limits: AttemptPlan.Limits
     public var places: [Place]
     public var steps: [Step]
 }
@@ -78,7 +80,7 @@ extension Decision.Request {
             answerTokens: needs.answerTokens, affinity: needs.affinity, servedBy: needs.servedBy)
     }
 
-    /// What the choice is asked with again.
+    /// The needs for replaying the selection.
     var needs: RequestNeeds {
         var needs = RequestNeeds(model: "", sites: sites)
         needs.policy = policy
@@ -88,5 +90,91 @@ extension Decision.Request {
         needs.affinity = affinity
         needs.servedBy = servedBy
         return needs
+    }
+}
+
+extension Decision {
+    /// Whether a node could have written this decision. Input from elsewhere is untrusted.
+    public var isSound: Bool {
+        guard version == Self.currentVersion, steps.count <= ReceiptTrail.maxMarks, settings.isSound else { return false }
+        return steps.indices.allSatisfy { number in
+            let (step, places) = (steps[number], among(number))
+            return places.count <= 64 && step.loads.count == places.count && step.excluded.count == places.count
+                && step.picked.map { places.indices.contains($0.index) } ?? true
+                && step.loads.allSatisfy { $0?.isSound ?? true }
+        }
+    }
+
+    /// The candidates of a step.
+    public func among(_ number: Int) -> [Place] { steps[...number].last { $0.places != nil }?.places ?? places }
+
+    /// Repeats each selection using only the recorded data.
+    ///
+    /// - Returns: the pick of each step, or nil if nothing was left to try. Empty if the decision is invalid.
+    public func replay() -> [AttemptPlan.Step?] {
+        guard isSound else { return [] }
+        let choice = Choice(settings: settings)
+        var journey = AttemptPlan(limits: limits)
+        var picks: [AttemptPlan.Step?] = []
+        for (number, step) in steps.enumerated() {
+            // A new attempt plan starts without the state of the previous one.
+            if step.places != nil { journey = AttemptPlan(limits: limits) }
+            journey.unreached = Int(step.unreached ?? 0)
+            var random = SplitMix64(seed: step.random)
+            let none = LiveLoad.Sample(slots: 0, running: 0, waiting: 0)
+            let loads = step.loads.map { $0 ?? none }
+            let picked = journey.next(
+                choice, candidates(step, among(number)), loads.span, for: (step.request ?? request).needs, now: step.now,
+                random: &random)
+            picks.append(picked)
+            // Continue from the recorded pick, so that one difference does not cause more.
+            guard let index = step.picked?.index else { continue }
+            switch step.consequence {
+            case .none: break
+            case .refused: journey.refused(index)
+            case .failed: journey.failed(index)
+            }
+        }
+        return picks
+    }
+
+    /// Whether the replay reproduces the recorded picks.
+    public var replaysTheSame: Bool { isSound && replay() == steps.map(\.picked) }
+
+    /// Each candidate's probability of a free slot at a step, or nil if it was excluded.
+    public func scores(_ step: Step) -> [Double?] {
+        let choice = Choice(settings: settings)
+        return step.loads.map { $0.map { choice.chance($0, now: step.now) } }
+    }
+
+    /// Reconstructs the candidates of a step. One that any hard constraint excluded stays excluded.
+    private func candidates(_ step: Step, _ places: [Place]) -> [Candidate] {
+        zip(places, step.loads).map { place, load in
+            Candidate(
+                node: NodeID(federation: place.federation, site: place.site, node: place.node), isLocal: place.isLocal,
+                nodeState: load == nil ? .left : .alive, isDraining: false,
+                variant: Variant(id: "", state: .running, backend: ""), load: LiveLoad())
+        }
+    }
+}
+
+extension LiveLoad.Sample {
+    /// Whether the values are in range, so that no sum overflows and no derived value is NaN.
+    fileprivate var isSound: Bool {
+        [slots, running, waiting, sentSince, failures].allSatisfy { $0.magnitude < 1 << 40 }
+            && [roundTripSeconds, meanFree, meanSquare, tokensPerSecond, lateSeconds].allSatisfy { $0.magnitude < 1e15 }
+    }
+}
+
+extension Choice.Settings {
+    fileprivate var isSound: Bool {
+        loadHalfLife > 0 && firstByteHalfLife > 0
+            && [promptTokensPerSecond, answerTokensPerSecond].allSatisfy { $0 > 0 && $0 < 1e12 }
+            && [
+                meanServiceSeconds, refusalSeconds, unknownRoundTripSeconds, leastChance, walltimeMarginSeconds,
+                usualFirstByteSeconds, usualAnswerShare ?? 0, lastSlotSeconds ?? 0, meanAnswerTokens ?? 0,
+            ].allSatisfy {
+                $0 >= 0 && $0 < 1e12
+            }
     }
 }

@@ -1,31 +1,175 @@
-/// What became of one request and why: what was there, what was taken, how each try ended.
+import Base
+import FoundationEssentials
+import Gossip
+
+/// The routing record of one request: the candidates, the selections, and the outcome of each attempt.
 ///
-/// Whoever reads it sees the candidates as they were at the first choice; `decision` holds each choice in numbers, exactly, so that it
-/// can be made again (`Decision.replay`).
+/// `candidates` shows the state at the first selection. `decision` holds the exact inputs of every selection, so that it can be replayed
+/// (`Decision.replay`).
 public struct Receipt: Sendable, Equatable {
     public var id: UInt64
     public var requestID: String
-    /// Milliseconds since 1970 when the request came.
+    /// Arrival time, in milliseconds since 1970.
     public var at: UInt64
     public var model: String
     public var user: String
-    /// The node it came to, `site/node`.
+    /// The entry node, as `site/node`.
     public var entry: String
     public var site: String?
     public var reason: RouteReason?
     public var tries: Int
     public var bounces: Int
-    /// `answered`, `failed: why`, `interrupted: why`, `clientGone`, which may say that the task runs on.
+    /// `answered`, `failed: why`, `interrupted: why`, or `clientGone`, which may add that the task keeps running.
     public var outcome: String
     public var candidates: [Seen]
-    /// How far a retry with the same `Idempotency-Key` has this answer and no other: `node`, at the node that it came to; nil: it had
-    /// no such key.
+    /// The scope in which a retry with the same `Idempotency-Key` gets this same response. `node` means the entry node. Nil if the request had no
+    /// such key.
     public var idempotency: String?
-    /// nil: left out.
+    /// Nil if omitted.
     public var decision: Decision?
 
     /// The first word of an outcome.
     public static func kind(ofOutcome outcome: String) -> String { String(outcome.prefix { $0 != ":" }) }
     /// The first words that an outcome may have.
     public static let outcomes = ["answered", "failed", "interrupted", "clientGone", "retried"]
+}
+
+extension Receipt {
+    /// A candidate as route selection saw it.
+    public struct Seen: Sendable, Equatable {
+        public var site: String
+        public var node: String
+        public var isLocal: Bool
+        public var state: ModelState
+        public var slots: Int
+        public var running: Int
+        public var waiting: Int
+        /// Requests of this node that were sent there since the report.
+        public var sentSince: Int
+        /// Estimated free slots. A negative value is the length of the queue.
+        public var free: Int
+        /// The probability of a free slot, or nil if the candidate was excluded.
+        public var score: Double?
+        /// Age of the load report, or nil if there was none.
+        public var ageSeconds: Double?
+        /// Nil if not measured, or for this node itself.
+        public var roundTripSeconds: Double?
+        /// Time since the last failure, or nil if there was none since the last success.
+        public var failedSecondsAgo: Double?
+        /// Why it could not serve the request.
+        public var excluded: String?
+        /// Expected time until the request would start there. Nil if excluded, or in receipts of older versions.
+        public var expectedSeconds: Double?
+    }
+}
+
+extension Receipt.Seen {
+    /// - Parameter excluded: why the candidate is excluded, or nil if it is not.
+    init(_ candidate: Candidate, _ load: LiveLoad.Sample, _ choice: Choice, excluded: Exclusion?, now: UInt64) {
+        self.init(
+            site: candidate.node.siteName, node: candidate.node.node, isLocal: candidate.isLocal, state: candidate.state,
+            slots: load.slots, running: load.running, waiting: load.waiting, sentSince: load.sentSince, free: load.free,
+            score: excluded == nil ? Self.rounded(choice.chance(load, now: now)) : nil,
+            ageSeconds: load.ageSeconds(now: now).map(Self.rounded),
+            roundTripSeconds: candidate.isLocal || load.roundTripSeconds <= 0 ? nil : Self.rounded(load.roundTripSeconds),
+            failedSecondsAgo: load.failed == 0 ? nil : Self.rounded(Double(now - min(now, load.failed)) / 1e9),
+            excluded: excluded?.description,
+            expectedSeconds: excluded == nil
+                ? Self.rounded(choice.expectedSeconds(load, isLocal: candidate.isLocal, now: now)) : nil)
+    }
+
+    /// Rounds to six decimals for readability.
+    private static func rounded(_ number: Double) -> Double { (number * 1e6).rounded() / 1e6 }
+}
+
+extension Receipt.Seen: Codable {
+    private enum CodingKeys: String, CodingKey {
+        case site, node, state, slots, running, waiting, sentSince, free, score, ageSeconds, roundTripSeconds,
+            failedSecondsAgo
+        case excluded, expectedSeconds
+        case isLocal = "local"
+    }
+
+    public func encode(to encoder: any Encoder) throws {
+        var fields = encoder.container(keyedBy: CodingKeys.self)
+        try fields.encode(site, forKey: .site)
+        try fields.encode(node, forKey: .node)
+        try fields.encode(isLocal, forKey: .isLocal)
+        try fields.encode(state, forKey: .state)
+        try fields.encode(slots, forKey: .slots)
+        try fields.encode(running, forKey: .running)
+        try fields.encode(waiting, forKey: .waiting)
+        try fields.encode(sentSince, forKey: .sentSince)
+        try fields.encode(free, forKey: .free)
+        try fields.encode(score, forKey: .score)
+        try fields.encode(ageSeconds, forKey: .ageSeconds)
+        try fields.encode(roundTripSeconds, forKey: .roundTripSeconds)
+        try fields.encode(failedSecondsAgo, forKey: .failedSecondsAgo)
+        try fields.encode(excluded, forKey: .excluded)
+        try fields.encode(expectedSeconds, forKey: .expectedSeconds)
+    }
+}
+
+// The format of `GET /mesh/receipts`. A key with an unknown value is written as null.
+
+extension Receipt: Codable {
+    private enum CodingKeys: String, CodingKey {
+        case id, at, model, user, entry, site, reason, tries, bounces, outcome, candidates, idempotency, decision
+        case requestID = "requestId"
+    }
+
+    public init(from decoder: any Decoder) throws {
+        let fields = try decoder.container(keyedBy: CodingKeys.self)
+        let at = try fields.decode(String.self, forKey: .at)
+        guard let milliseconds = Timestamp.milliseconds(at) else {
+            throw DecodingError.dataCorruptedError(forKey: .at, in: fields, debugDescription: "invalid timestamp: \(at)")
+        }
+        id = try fields.decode(UInt64.self, forKey: .id)
+        requestID = try fields.decode(String.self, forKey: .requestID)
+        self.at = milliseconds
+        model = try fields.decode(String.self, forKey: .model)
+        user = try fields.decode(String.self, forKey: .user)
+        entry = try fields.decode(String.self, forKey: .entry)
+        site = try fields.decodeIfPresent(String.self, forKey: .site)
+        reason = try fields.decodeIfPresent(RouteReason.self, forKey: .reason)
+        tries = try fields.decode(Int.self, forKey: .tries)
+        bounces = try fields.decode(Int.self, forKey: .bounces)
+        outcome = try fields.decode(String.self, forKey: .outcome)
+        candidates = try fields.decode([Seen].self, forKey: .candidates)
+        idempotency = try fields.decodeIfPresent(String.self, forKey: .idempotency)
+        decision = try fields.decodeIfPresent(Decision.self, forKey: .decision)
+    }
+
+    public func encode(to encoder: any Encoder) throws {
+        var fields = encoder.container(keyedBy: CodingKeys.self)
+        try fields.encode(id, forKey: .id)
+        try fields.encode(requestID, forKey: .requestID)
+        try fields.encode(Timestamp.text(milliseconds: at), forKey: .at)
+        try fields.encode(model, forKey: .model)
+        try fields.encode(user, forKey: .user)
+        try fields.encode(entry, forKey: .entry)
+        try fields.encode(site, forKey: .site)
+        try fields.encode(reason, forKey: .reason)
+        try fields.encode(tries, forKey: .tries)
+        try fields.encode(bounces, forKey: .bounces)
+        try fields.encode(outcome, forKey: .outcome)
+        try fields.encode(candidates, forKey: .candidates)
+        try fields.encodeIfPresent(idempotency, forKey: .idempotency)
+        try fields.encodeIfPresent(decision, forKey: .decision)
+    }
+}
+
+extension Receipt {
+    /// The receipt as in `GET /mesh/receipts`, with exact numbers. Nil if JSON cannot represent one of them.
+    public var json: String? { Self.json(self) }
+
+    /// - Throws: if the input is not a valid receipt.
+    public init(json: some Sequence<UInt8>) throws { self = try JSONDecoder().decode(Receipt.self, from: Data(json)) }
+
+    /// Encodes a value as one line of JSON with sorted keys.
+    public static func json(_ value: some Encodable) -> String? {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return (try? encoder.encode(value)).map { String(decoding: $0, as: UTF8.self) }
+    }
 }

@@ -1,19 +1,19 @@
 import Base
 
-/// The latest receipts of this node; the oldest makes room. Bounded in number and in bytes.
+/// A ring buffer of this node's latest receipts, bounded in count and bytes.
 ///
-/// It holds trails, of which receipts are made when somebody reads them; who adds one gets the storage of one that went.
+/// It stores trails and builds receipts only when they are read. Adding a trail returns the storage of an evicted one for reuse.
 public final class ReceiptRing: Sendable {
     public struct Limits: Sendable, Equatable {
         public var count = 512
         public var bytes = 8 << 20
-        /// The share of all requests, 0 to 1, that is handed on to be kept although nothing was amiss.
+        /// The share of uneventful requests, from 0 to 1, whose receipts are passed on for persistent storage.
         public var sampledShare = 0.01
         public init() {}
     }
 
     private struct State {
-        /// That with the id n is at n modulo the limit; `oldest` is the first that is there.
+        /// The trail with ID n is at index n modulo the limit. `oldest` is the lowest ID present.
         var trails: ContiguousArray<ReceiptTrail>
         var oldest: UInt64
         var next: UInt64
@@ -23,17 +23,17 @@ public final class ReceiptRing: Sendable {
     }
 
     public let limits: Limits
-    /// What a receipt's replay needs to know of candidates that are no longer in the view is in the trail itself.
+    /// Each trail holds what its replay needs, even for candidates that have left the view.
     private let state: Locked<State>
     private let kept: (@Sendable (ReceiptTrail) -> Void)?
 
     /// - Parameters:
-    ///   - firstID: above all that were given before, over restarts too.
-    ///   - kept: takes those that should outlive the ring; must not wait.
+    ///   - firstID: higher than all earlier IDs, including those before a restart.
+    ///   - kept: receives the trails that should outlive the ring. Must not block.
     public init(
         limits: Limits = Limits(), firstID: UInt64 = 1, kept: (@Sendable (ReceiptTrail) -> Void)? = nil
     ) {
-        precondition(limits.count > 0, "a ring has room for one at least")
+        precondition(limits.count > 0, "the count limit must be positive")
         self.limits = limits
         self.kept = kept
         state = Locked(
@@ -41,18 +41,18 @@ public final class ReceiptRing: Sendable {
                 trails: ContiguousArray(repeating: ReceiptTrail(), count: limits.count), oldest: firstID, next: firstID))
     }
 
-    /// Takes a trail, and leaves an empty one in its place, with storage that is no longer used.
+    /// Stores a trail and replaces it with an empty one that reuses evicted storage.
     func add(_ trail: inout ReceiptTrail) {
-        let isTroubled = trail.isTroubled
+        let isNoteworthy = trail.isNoteworthy
         var toKeep: ReceiptTrail?
         state.withLock { state in
             trail.id = state.next
-            if kept != nil, isTroubled || isSampled(trail.id) { toKeep = trail }
+            if kept != nil, isNoteworthy || isSampled(trail.id) { toKeep = trail }
             let index = state.trail(trail.id)
             let newest = state.next > state.oldest ? state.trail(state.next - 1) : nil
             if state.next - state.oldest == UInt64(state.trails.count) { Self.drop(oldest: &state, at: index) }
             trail.bytes = trail.size
-            // Requests for one model share the list of candidates, as long as the view does not change: it is counted once.
+            // Requests for one model share their candidate list until the view changes, so count it only once.
             if let newest, newest != index, trail.sharesCandidates(with: state.trails[newest]) {
                 state.trails[newest].bytes -= trail.sizeOfCandidates
                 state.bytes -= trail.sizeOfCandidates
@@ -76,15 +76,15 @@ public final class ReceiptRing: Sendable {
         state.oldest += 1
     }
 
-    /// Spread evenly over all ids (Weyl's sequence of the golden ratio): no more and no fewer than the share.
+    /// Samples the configured share evenly over all IDs, using the Weyl sequence of the golden ratio.
     private func isSampled(_ id: UInt64) -> Bool {
         Double((id &* 0x9e37_79b9_7f4a_7c15) >> 11) * 0x1p-53 < limits.sampledShare
     }
 
-    /// Forgets all receipts of a user; their places stay, empty.
+    /// Deletes all receipts of a user, leaving their slots empty.
     ///
-    /// - Parameter user: the name, as receipts have it.
-    /// - Returns: their ids.
+    /// - Parameter user: the user name, as in the receipts.
+    /// - Returns: the IDs of the deleted receipts.
     public func purge(user: String) -> [UInt64] {
         state.withLock { state in
             var purged: [UInt64] = []
@@ -101,9 +101,9 @@ public final class ReceiptRing: Sendable {
 
     // MARK: Reading
 
-    /// Newest first.
+    /// The latest trails, newest first.
     ///
-    /// - Returns: at most so many of those that `fits` takes, and the id of the oldest that was looked at.
+    /// - Returns: at most `limit` trails that match `fits`, and the oldest ID in the ring.
     public func latest(
         _ limit: Int, where fits: (ReceiptTrail) -> Bool = { _ in true }
     ) -> (trails: [ReceiptTrail], oldest: UInt64) {
@@ -121,12 +121,12 @@ public final class ReceiptRing: Sendable {
 
     public func find(requestID: String) -> ReceiptTrail? { copy().trails.first { $0.requestID == requestID } }
 
-    /// What is held: receipts and bytes.
+    /// The number and total size of the stored receipts.
     public var size: (count: Int, bytes: Int) { state.withLock { (Int($0.next - $0.oldest), $0.bytes) } }
 
-    /// Those from an id on, in order: the newest of them, where there are more than the limit.
+    /// The trails from an ID on, in order. If there are more than `limit`, the newest are returned.
     ///
-    /// - Returns: also the id that the next one will have.
+    /// - Returns: the trails and the next ID to be assigned.
     public func since(_ id: UInt64, atMost limit: Int) -> (trails: [ReceiptTrail], next: UInt64) {
         state.withLock { state in
             let first = max(id, state.oldest, state.next - min(state.next, UInt64(limit)))
@@ -144,7 +144,7 @@ public final class ReceiptRing: Sendable {
 }
 
 extension ReceiptTrail {
-    /// Bytes that it holds, about.
+    /// Approximate memory use, in bytes.
     var size: Int {
         MemoryLayout<ReceiptTrail>.stride + samples.capacity * MemoryLayout<LiveLoad.Sample>.stride
             + marks.capacity * MemoryLayout<Mark>.stride + textBytes + 256 + sizeOfCandidates
@@ -160,7 +160,7 @@ extension ReceiptTrail {
         }
     }
 
-    /// With what each has outside of the list.
+    /// Approximate size of the candidate list, including each candidate's own storage.
     var sizeOfCandidates: Int { Self.size(of: candidates) }
 
     private static func size(of candidates: [Candidate]) -> Int {
@@ -175,15 +175,15 @@ extension ReceiptTrail {
     }
 }
 
-/// A worker's empty trails.
+/// A per-worker pool of empty trails for reuse.
 final class TrailPool {
     private var trails: [ReceiptTrail] = []
-    /// More than this are let go.
+    /// Maximum number of pooled trails.
     private static let kept = 64
 
     func take() -> ReceiptTrail { trails.popLast() ?? ReceiptTrail() }
 
-    /// Swapped, not copied: storage that two hold would be copied when one of them writes.
+    /// Swaps instead of copying, because shared storage would be copied on the next write.
     func put(_ trail: inout ReceiptTrail) {
         trail.clear()
         guard trails.count < Self.kept else { return }

@@ -1,32 +1,32 @@
-package import Gossip
+import Gossip
 
-/// What one request has been through, written down as it goes: numbers in storage that is used again, so that a request whose receipt
-/// nobody reads costs no allocation. `receipt(_:)` makes the whole of it.
+/// The routing history of one request. It is recorded in reusable storage, so that a request whose receipt nobody reads does not allocate.
+/// `receipt(_:)` builds the full receipt.
 public struct ReceiptTrail: Sendable {
-    /// One choice and what came of it.
+    /// One selection and its outcome.
     struct Mark: Sendable {
         var now: UInt64
         var random: UInt64
-        /// As it was then: blocks are set and lifted while a request is under way.
+        /// The needs at that time. Blocks can be set and lifted while a request is in flight.
         var needs: RequestNeeds
-        /// Among which candidates, and where what was known of them begins in `samples`.
+        /// Which candidate list was used, and where its load samples start in `samples`.
         var leg: Int
         var firstSample: Int
-        var picked: Journey.Step?
-        /// As `Journey.unreached` was then.
+        var picked: AttemptPlan.Step?
+        /// The value of `AttemptPlan.unreached` at that time.
         var unreached = 0
         var direct: NodeID?
         var ended: End?
         var endedAt: UInt64 = 0
-        /// Of a second attempt beside the one before.
+        /// Whether this attempt hedged the previous one.
         var isHedge = false
         var queued: Bool { picked?.queues == true }
     }
 
-    /// How a try ended. Nothing of an answer is kept: it is the user's.
+    /// The outcome of an attempt. No response content is stored, because it is the user's.
     enum End: Sendable {
         case answered, refused, clientGone
-        /// Another attempt at the same time had its first byte sooner.
+        /// A concurrent attempt got its first byte sooner.
         case outrun
         case failed(String)
         case interrupted(String)
@@ -43,12 +43,12 @@ public struct ReceiptTrail: Sendable {
         }
     }
 
-    /// Choices written down of one request; more than a journey makes, whatever it meets.
-    static let marksKept = 32
+    /// Maximum number of selections recorded per request. It exceeds what one attempt plan can make.
+    static let maxMarks = 32
 
     public internal(set) var id: UInt64 = 0
     public internal(set) var requestID = ""
-    /// Nanoseconds since 1970, and monotonic, when the request came.
+    /// Arrival time in nanoseconds since 1970, and in monotonic nanoseconds.
     public internal(set) var at: UInt64 = 0
     var began: UInt64 = 0
     public internal(set) var model = ""
@@ -56,11 +56,11 @@ public struct ReceiptTrail: Sendable {
     var entry = nobody
     var needs = RequestNeeds(model: "")
     var candidates: [Candidate] = []
-    /// Those among which it went on later: of a view that has changed, or that can carry a broken answer on.
+    /// Later candidate lists, from a changed view or for continuing a broken response.
     var laterCandidates: [[Candidate]] = []
     private var hasBegun = false
-    var limits = Journey.Limits()
-    /// As `Receipt` has them.
+    var limits = AttemptPlan.Limits()
+    /// The same fields as in `Receipt`.
     public var site: String?
     public var reason: RouteReason?
     public var tries = 0
@@ -68,14 +68,14 @@ public struct ReceiptTrail: Sendable {
     public var outcome = ""
     var isShared = false
     var marks: ContiguousArray<Mark> = []
-    /// Of each mark, one of each candidate.
+    /// One load sample per candidate for each mark.
     var samples: ContiguousArray<LiveLoad.Sample> = []
-    /// What it holds, as far as the ring's limit counts it.
+    /// The size that counts against the ring's byte limit.
     var bytes = 0
 
     public init() {}
 
-    /// Begins that of a request. Begun once more, it goes on, anew among other candidates.
+    /// Starts the trail of a request. A second call continues it with new candidates.
     ///
     /// - Parameters:
     ///   - at: nanoseconds since 1970.
@@ -95,13 +95,13 @@ public struct ReceiptTrail: Sendable {
         self.candidates = candidates
     }
 
-    /// A new journey begins, among other candidates.
+    /// Starts a new attempt plan with other candidates.
     mutating func goesOn(among candidates: [Candidate]) { laterCandidates.append(candidates) }
 
-    /// Those of a part of its way.
+    /// The candidates of one leg of the request.
     func among(_ leg: Int) -> [Candidate] { leg == 0 ? candidates : laterCandidates[leg - 1] }
 
-    /// Forgets it all, but for the storage. Only what a request wrote is written again: this is done for each.
+    /// Resets the trail but keeps its storage. This runs for every request, so it writes only what a request has changed.
     package mutating func clear() {
         guard hasBegun || id != 0 else { return }
         hasBegun = false
@@ -115,7 +115,7 @@ public struct ReceiptTrail: Sendable {
         needs = Self.noNeeds
         candidates = []
         if !laterCandidates.isEmpty { laterCandidates = [] }
-        limits = Journey.Limits()
+        limits = AttemptPlan.Limits()
         site = nil
         reason = nil
         tries = 0
@@ -130,18 +130,18 @@ public struct ReceiptTrail: Sendable {
     private static let noNeeds = RequestNeeds(model: "")
     private static let nobody = NodeID(site: "", node: "")
 
-    /// The next step of a journey, with all that it is decided by written down.
+    /// Takes the next step of an attempt plan and records all its inputs.
     ///
-    /// Loads change at any moment, by other workers' requests. The choice sees none but those that are written down, so that it is the
-    /// same when it is made again.
+    /// Other workers' requests change the loads at any moment. The selection sees only the recorded samples, so that a replay gives the same
+    /// result.
     package mutating func next(
-        _ journey: inout Journey, _ choice: Choice, for needs: RequestNeeds, now: UInt64, random: inout SplitMix64
-    ) -> Journey.Step? {
+        _ journey: inout AttemptPlan, _ choice: Choice, for needs: RequestNeeds, now: UInt64, random: inout SplitMix64
+    ) -> AttemptPlan.Step? {
         let before = random.state
         let leg = laterCandidates.count
         let candidates = among(leg)
         limits = journey.limits
-        let isKept = marks.count < Self.marksKept
+        let isKept = marks.count < Self.maxMarks
         let first = samples.count
         candidates.appendLoads(to: &samples)
         let picked = journey.next(
@@ -157,21 +157,22 @@ public struct ReceiptTrail: Sendable {
         return picked
     }
 
-    /// How the try at what was picked last ended.
+    /// Records the outcome of the latest attempt.
     mutating func ended(_ attempt: Attempt, now: UInt64) {
         guard !marks.isEmpty, marks[marks.count - 1].ended == nil else { return }
         marks[marks.count - 1].ended = End(attempt)
         marks[marks.count - 1].endedAt = now
     }
 
-    /// The journey found nothing left, and the endpoint of a site is used without its node.
-    mutating func goesDirectly(to node: NodeID) {
+    /// Records that no candidate was left and a site's endpoint is used directly.
+    mutating func recordDirectAttempt(to node: NodeID) {
         guard !marks.isEmpty else { return }
         marks[marks.count - 1].direct = node
     }
 
-    /// Whether somebody will want to know: it failed, broke, was continued, was refused more than once, or a try of it failed.
-    var isTroubled: Bool {
+    /// Whether the receipt is worth keeping: the request failed, broke, was continued, was hedged, was rejected more than once, or had a failed
+    /// attempt.
+    var isNoteworthy: Bool {
         if bounces > 1 || reason == .continued || outcome.hasPrefix("failed") || outcome.hasPrefix("interrupted") {
             return true
         }
@@ -188,6 +189,114 @@ extension ReceiptTrail.End {
         case .failed(let failure): self = .failed(failure.message)
         case .interrupted(let why): self = .interrupted(why)
         case .broken(let broken): self = .interrupted(broken.message)
+        }
+    }
+}
+
+extension ReceiptTrail {
+    /// Builds the receipt.
+    ///
+    /// - Parameters:
+    ///   - choice: the route selector that was used.
+    ///   - whole: whether to include the exact inputs of every selection.
+    public func receipt(_ choice: Choice, whole: Bool = true) -> Receipt {
+        Receipt(
+            id: id, requestID: requestID, at: at / 1_000_000, model: model, user: user, entry: "\(entry)", site: site,
+            reason: reason, tries: tries, bounces: bounces, outcome: outcome, candidates: seen(choice),
+            idempotency: isShared ? "node" : nil, decision: whole ? decision(choice) : nil)
+    }
+
+    /// The distinct sites that were tried.
+    public var triedSites: [String] {
+        var sites: [String] = []
+        for mark in marks {
+            guard let site = mark.direct?.siteName ?? mark.picked.map({ among(mark.leg)[$0.index].node.siteName })
+            else {
+                continue
+            }
+            if !sites.contains(site) { sites.append(site) }
+        }
+        return sites
+    }
+
+    /// The candidates at the first selection, or in their current state if there was none.
+    func seen(_ choice: Choice) -> [Receipt.Seen] {
+        guard let mark = marks.first else {
+            return candidates.map { candidate in
+                let load = candidate.load.sample()
+                let rule = choice.exclusion(of: candidate, for: needs)
+                return Receipt.Seen(candidate, load, choice, excluded: rule, now: began)
+            }
+        }
+        let rules = rules(0, choice)
+        let passedOver = passedOver(0, rules, choice)
+        let candidates = among(mark.leg)
+        return candidates.indices.map { index in
+            Receipt.Seen(
+                candidates[index], samples[mark.firstSample + index], choice, excluded: rules[index] ?? passedOver[index],
+                now: mark.now)
+        }
+    }
+
+    /// The hard constraints that excluded candidates at a selection. Their inputs have not changed since.
+    private func rules(_ number: Int, _ choice: Choice) -> [Exclusion?] {
+        among(marks[number].leg).map { choice.exclusion(of: $0, for: marks[number].needs) }
+    }
+
+    /// Why eligible candidates were skipped at a selection. All nil if the pick was itself such a candidate.
+    private func passedOver(_ number: Int, _ rules: [Exclusion?], _ choice: Choice) -> [Exclusion?] {
+        let mark = marks[number]
+        let reasons = rules.indices.map { index in
+            rules[index] == nil
+                ? choice.skipReason(samples[mark.firstSample + index], mark.needs, now: mark.now) : nil
+        }
+        let taken = mark.picked.flatMap { reasons[$0.index] }
+        return taken == nil ? reasons : Array(repeating: nil, count: rules.count)
+    }
+
+    private func decision(_ choice: Choice) -> Decision {
+        let request = Decision.Request(marks.first?.needs ?? needs)
+        return Decision(
+            version: Decision.currentVersion, request: request, settings: choice.settings, limits: limits,
+            places: places(marks.first?.leg ?? 0), steps: marks.indices.map { step($0, request, choice) })
+    }
+
+    private func step(_ number: Int, _ request: Decision.Request, _ choice: Choice) -> Decision.Step {
+        let mark = marks[number]
+        let rules = rules(number, choice)
+        let passedOver = passedOver(number, rules, choice)
+        let asked = Decision.Request(mark.needs)
+        let isNew = number > 0 && mark.leg != marks[number - 1].leg
+        return Decision.Step(
+            afterSeconds: Self.seconds(mark.now, since: began), now: mark.now, random: mark.random,
+            request: asked == request ? nil : asked, places: isNew ? places(mark.leg) : nil,
+            loads: rules.indices.map { rules[$0] == nil ? samples[mark.firstSample + $0] : nil },
+            excluded: rules.indices.map { (rules[$0] ?? passedOver[$0])?.description },
+            picked: mark.picked, direct: mark.direct?.description, ended: mark.ended?.text ?? "",
+            tookSeconds: mark.ended == nil ? 0 : Self.seconds(mark.endedAt, since: mark.now),
+            consequence: isHedged(number) ? .failed : mark.consequence,
+            hedge: mark.isHedge ? true : nil, unreached: mark.unreached > 0 ? UInt8(mark.unreached) : nil)
+    }
+
+    private func places(_ leg: Int) -> [Decision.Place] {
+        among(leg).map {
+            Decision.Place(site: $0.node.site, node: $0.node.node, federation: $0.node.federation, isLocal: $0.isLocal)
+        }
+    }
+
+    private static func seconds(_ now: UInt64, since before: UInt64) -> Double {
+        (Double(now - min(now, before)) / 1e3).rounded() / 1e6
+    }
+}
+
+extension ReceiptTrail.Mark {
+    /// How `Router.tryCandidates` proceeds after this attempt.
+    var consequence: Decision.Step.Consequence {
+        guard picked != nil else { return .none }
+        switch ended {
+        case .refused: return queued ? .failed : .refused
+        case .failed: return .failed
+        case nil, .answered, .interrupted, .clientGone, .outrun: return .none
         }
     }
 }

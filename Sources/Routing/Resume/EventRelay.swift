@@ -1,32 +1,32 @@
 import Base
 import Gossip
-public import Transport
+import Transport
 
-/// A stream on its way from entry nodes to a client, for `meshnode connect`: whole events only, and one answer even if it goes on at
-/// another node.
+/// Relays a stream from entry nodes to a client, for `meshnode connect`. It passes on only complete events, and presents one response even if
+/// another node continues it.
 public final class EventRelay {
-    /// Events with data that the client has.
+    /// The number of data events delivered to the client.
     public private(set) var events = 0
-    private let answer: AnswerSoFar?
+    private let answer: PartialResponse?
     private let dialect: Dialect
     private var held: [UInt8] = []
     private var boundaries = EventBoundaryScanner()
     private var hasFailed = false
 
-    /// - Parameter resumable: the body of a chat request that has `Mesh-Resume: continue`.
+    /// - Parameter resumable: The body of a chat request that has `Mesh-Resume: continue`.
     public init(_ dialect: Dialect, resumable: UnsafeRawBufferPointer?) {
         self.dialect = dialect
-        answer = resumable.flatMap { AnswerSoFar(of: $0) }
+        answer = resumable.flatMap { PartialResponse(of: $0) }
     }
 
     /// Whether the client is known to have the last event.
     public var isOver: Bool { hasFailed || answer?.isFinished == true }
     public var canGoOn: Bool { !hasFailed && answer?.canGoOn == true }
 
-    /// Forgets what an earlier node sent of an event.
+    /// Discards a partial event from the previous node.
     public func begin() { (held, boundaries) = ([], EventBoundaryScanner()) }
 
-    /// - Returns: what to send to the client.
+    /// - Returns: The bytes to send to the client.
     public func take(_ part: UnsafeRawBufferPointer) throws(TransportError) -> [UInt8] {
         guard !hasFailed else { return [] }
         held += part
@@ -45,16 +45,16 @@ public final class EventRelay {
         return output + (fault.map { lastEvent(code: $0.code, $0.message) } ?? [])
     }
 
-    /// The request for the rest of the answer.
+    /// The request body for the rest of the response.
     ///
-    /// - Parameter style: the `continuation` of `site` in `GET /v1/models/ID?continues=…`.
+    /// - Parameter style: The `continuation` of `site` in `GET /v1/models/ID?continues=…`.
     public func continuation(of body: UnsafeRawBufferPointer, style: String, site: String) -> [UInt8]? {
         guard let answer, let style = PrefixStyle(rawValue: style) else { return nil }
         defer { answer.goesOn(at: site) }
         return answer.splices(style).made(in: body)
     }
 
-    /// Ends a stream that cannot go on.
+    /// The final event of a stream that cannot continue.
     public func lastEvent(code: String, _ message: String) -> [UInt8] {
         hasFailed = true
         let error =
@@ -64,12 +64,61 @@ public final class EventRelay {
 }
 
 extension [Candidate] {
-    /// How all of these are asked to go on with an answer that one of `origins` began; nil if one of them cannot.
+    /// The prefix style with which all these candidates can continue a response begun by one of `origins`; nil if any cannot.
     public func continuation(of origins: [Candidate]) -> String? {
         guard let style = first?.variant.prefixStyle, !origins.isEmpty,
             allSatisfy({ one in one.variant.prefixStyle == style && origins.allSatisfy { $0.variant.isSame(as: one.variant) }
             })
         else { return nil }
         return style.rawValue
+    }
+}
+
+/// Iterates over a buffer of complete server-sent events (WHATWG HTML §9.2.6).
+struct EventData {
+    struct Event {
+        /// The whole event, including its terminating blank line.
+        var bytes: UnsafeRawBufferPointer
+        /// The value of the first `data:` line; nil if there is none, as in comments.
+        var data: UnsafeRawBufferPointer?
+        /// Whether the event has more than one data line.
+        var isSplit = false
+        /// Whether the event is empty.
+        var isBlank = true
+    }
+
+    private let bytes: UnsafeRawBufferPointer
+    private var at = 0
+
+    init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
+
+    mutating func next() -> Event? {
+        guard at < bytes.count else { return nil }
+        let start = at
+        var event = Event(bytes: bytes)
+        while at < bytes.count {
+            let line = nextLine()
+            if line.isEmpty { break }
+            event.isBlank = false
+            guard line.starts(with: "data:".utf8) else { continue }
+            let skipped = line.count > 5 && line[5] == 0x20 ? 6 : 5
+            if event.data == nil {
+                event.data = UnsafeRawBufferPointer(rebasing: line[skipped...])
+            } else {
+                event.isSplit = true
+            }
+        }
+        event.bytes = UnsafeRawBufferPointer(rebasing: bytes[start..<at])
+        return event
+    }
+
+    /// The next line without its terminator: LF, CRLF or CR.
+    private mutating func nextLine() -> UnsafeRawBufferPointer {
+        let end = bytes[at...].firstIndex { $0 == 10 || $0 == 13 } ?? bytes.count
+        let line = UnsafeRawBufferPointer(rebasing: bytes[at..<end])
+        at = end + 1
+        if end < bytes.count, bytes[end] == 13, at < bytes.count, bytes[at] == 10 { at += 1 }
+        at = min(at, bytes.count)
+        return line
     }
 }

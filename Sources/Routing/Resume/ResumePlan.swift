@@ -1,32 +1,33 @@
+import Gossip
 import Transport
 
-/// Where a chat completion's body is changed so that another site goes on with its answer; found once, before anything breaks.
+/// The positions at which a chat completion's body is edited so that another site continues its response. Computed once, before any break.
 struct ResumePlan {
-    /// Behind the body's opening brace.
+    /// The offset after the body's opening brace.
     private let start: Int
-    /// Before the closing bracket of `messages`.
+    /// The offset of the closing bracket of `messages`.
     private let messagesEnd: Int
     /// Values of `max_tokens` and `max_completion_tokens`.
     private let limits: [(range: Range<Int>, tokens: Int)]
-    /// The value of one of them that is null.
+    /// The range of such a value that is null.
     private let noLimit: Range<Int>?
-    /// Tokens that the answer may have; nil: the request does not say.
+    /// The response's token limit; nil if the request has none.
     let limit: Int?
-    /// The answer ends with a count of tokens.
+    /// Whether the response ends with a usage event.
     let wantsUsage: Bool
 
-    /// Fields that ask for what text alone cannot say, or that mean something else for the rest of an answer than for all of it.
-    /// Each is allowed as null, false or empty.
+    /// Fields that prevent continuation: they ask for more than plain text, or mean something different for the rest of a response than for all
+    /// of it. Each is allowed if it is null, false or empty.
     static let unfit: Set<String> = [
         "tools", "functions", "response_format", "logprobs", "top_logprobs", "prompt_logprobs", "guided_json",
         "guided_regex",
         "guided_choice", "guided_grammar", "structured_outputs", "structural_tag", "grammar", "json_schema", "regex", "ebnf",
         "audio", "modalities", "best_of", "use_beam_search", "min_tokens", "n_predict", "echo", "prediction",
     ]
-    /// Fields that are put in, and may not stand there in any way.
+    /// Fields that a continuation adds, and that the request must therefore not contain at all.
     static let own: Set<String> = ["continue_final_message", "add_generation_prompt"]
 
-    /// nil where the answer could not go on elsewhere: more than one choice, or a field that is unfit.
+    /// Fails if the response could not be continued elsewhere: more than one choice, or an unsupported field.
     init?(_ body: UnsafeRawBufferPointer) {
         var fields = Fields(bytes: body)
         guard (try? JSONScanner.object(body, visitor: &fields)) != nil, fields.isFit, let messages = fields.messages,
@@ -40,16 +41,16 @@ struct ResumePlan {
         wantsUsage = fields.wantsUsage
     }
 
-    /// Whether a body has an assistant's text last, which is to be gone on with.
+    /// Whether a body ends with an assistant message to continue.
     static func isContinuation(_ body: UnsafeRawBufferPointer) -> Bool {
         var fields = Fields(bytes: body)
         return (try? JSONScanner.object(body, visitor: &fields)) != nil && fields.endsWithAssistant
     }
 
     /// - Parameters:
-    ///   - text: what was delivered, as it stands in JSON between quotes.
-    ///   - tokens: of it.
-    ///   - mostTokens: asked for at most, over what the request leaves; nil: no more than that.
+    ///   - text: The delivered text, JSON-escaped and without quotes.
+    ///   - tokens: Its token count.
+    ///   - mostTokens: An additional cap on the tokens requested; nil applies only what remains of the request's limit.
     func splices(text: [UInt8], tokens: Int, style: PrefixStyle, mostTokens: Int? = nil) -> [BodySplice] {
         var splices: [BodySplice] = []
         var flags = ""
@@ -80,10 +81,10 @@ private struct Fields: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var isFit = true
     var messages: Range<Int>?
-    /// An assistant's text that is to be gone on with.
+    /// Whether the last message is an assistant message to continue.
     var endsWithAssistant = false
     var limits: [(range: Range<Int>, tokens: Int)] = []
-    /// Where a limit is null.
+    /// The range of a token limit that is null.
     var noLimit: Range<Int>?
     var wantsUsage = false
     /// The longest name has 26 letters, each at most six bytes as an escape.
@@ -93,10 +94,10 @@ private struct Fields: JSONFieldVisitor {
     init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
-        // What is decoded here is short: longer keys are none of ours.
+        // Decode only short keys; longer ones cannot be fields of interest.
         guard key.count <= Self.longestKey else { return }
         let name = JSONScanner.text(bytes, in: key)
-        // The one that is put in would stand beside it.
+        // The added field would be a duplicate.
         if ResumePlan.own.contains(name) { isFit = false }
         if kind == .null {
             if name == "max_tokens" || name == "max_completion_tokens" { noLimit = value }
@@ -104,7 +105,7 @@ private struct Fields: JSONFieldVisitor {
         }
         switch name {
         case "messages":
-            // A second one, or one that an answer cannot be put behind.
+            // A duplicate field, or one that a message cannot be appended to.
             guard messages == nil, kind == .array else { return isFit = false }
             messages = value
             switch try lastIsAssistants(value) {
@@ -126,7 +127,7 @@ private struct Fields: JSONFieldVisitor {
 
     private func text(_ range: Range<Int>) -> String { String(decoding: bytes[range].prefix(64), as: UTF8.self) }
 
-    /// nil where there is no message.
+    /// Whether the last message is the assistant's; nil if there is no message.
     private func lastIsAssistants(_ messages: Range<Int>) throws(JSONSyntaxError) -> Bool? {
         var last: Range<Int>?
         try JSONScanner.array(bytes, in: messages) { (range, kind) throws(JSONSyntaxError) in
@@ -162,5 +163,80 @@ private struct Options: JSONFieldVisitor {
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard kind == .bool, key.count <= 128, JSONScanner.text(bytes, in: key) == "include_usage" else { return }
         wantsUsage = bytes[value.lowerBound] == UInt8(ascii: "t")
+    }
+}
+
+/// An edit to a body in transit: a range is replaced with other bytes. An empty range inserts.
+struct BodySplice: Equatable {
+    /// Relative to the body's start.
+    let range: Range<Int>
+    let bytes: [UInt8]
+
+    init(_ range: Range<Int>, _ bytes: [UInt8]) {
+        self.range = range
+        self.bytes = bytes
+    }
+
+    init(at offset: Int, _ text: String) { self.init(offset..<offset, Array(text.utf8)) }
+
+    /// How many bytes the edit adds to the body.
+    var growth: Int { bytes.count - range.count }
+}
+
+extension [BodySplice] {
+    /// These splices plus one more, sorted by position. They must not overlap.
+    func with(_ splice: BodySplice) -> [BodySplice] {
+        (self + [splice]).sorted { $0.range.lowerBound < $1.range.lowerBound }
+    }
+
+    /// The body with all splices applied.
+    func made(in body: UnsafeRawBufferPointer) -> [UInt8] {
+        var made: [UInt8] = []
+        var at = 0
+        for splice in self {
+            made.append(contentsOf: body[at..<splice.range.lowerBound])
+            made.append(contentsOf: splice.bytes)
+            at = splice.range.upperBound
+        }
+        made.append(contentsOf: body[at...])
+        return made
+    }
+}
+
+/// How to make a server continue an assistant's text.
+enum PrefixStyle: String, Sendable, Equatable {
+    /// The server continues a final assistant message by default.
+    case lastMessage
+    /// The server does so if `continue_final_message` is set.
+    case fields
+
+    /// The style for a declared or observed engine; nil if the engine is not known to support continuation.
+    ///
+    /// llama.cpp: `common_chat_params` treats a final assistant message as prefill (verified with the server used in the tests). vLLM and SGLang:
+    /// `continue_final_message` and `add_generation_prompt` in their chat completions.
+    init?(engine: String?) {
+        switch engine?.lowercased() {
+        case "llama.cpp", "llamacpp": self = .lastMessage
+        case "vllm", "sglang", "simulated": self = .fields
+        default: return nil
+        }
+    }
+}
+
+extension Variant {
+    /// How to make this variant's server continue a response; nil if it cannot.
+    var prefixStyle: PrefixStyle? {
+        // A FIRST gateway does not reveal its engine.
+        backend == "first" ? nil : PrefixStyle(engine: engine.value ?? (backend == "simulated" ? "simulated" : nil))
+    }
+
+    /// Whether another variant is the same model as far as is known, so that one may continue the other's output.
+    func isSame(as other: Variant) -> Bool {
+        func agree(_ one: Fact<String>, _ other: Fact<String>) -> Bool {
+            guard let one = one.value, let other = other.value else { return true }
+            return one == other
+        }
+        return id == other.id && agree(repository, other.repository) && agree(revision, other.revision)
+            && agree(dtype, other.dtype)
     }
 }

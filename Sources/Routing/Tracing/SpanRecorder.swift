@@ -1,20 +1,20 @@
 import Gossip
 import Transport
 
-/// Gathers the spans of one sampled request at one node. Never leaves the request's worker.
+/// Collects the spans of one sampled request at one node. Confined to the request's worker.
 final class SpanRecorder {
-    /// More than any request's way has.
-    private static let spansKept = 128
+    /// Maximum number of spans; more than any request produces.
+    private static let maxSpans = 128
 
-    /// As the request came.
+    /// The trace context with which the request arrived.
     let context: TraceContext
-    /// Of the span that is all that the request was at this node.
+    /// The id of the span that covers the whole request at this node.
     let root: UInt64
     private let parent: UInt64
     private let began: UInt64
     private(set) var spans: [TraceSpan] = []
     private var generator: SplitMix64
-    /// Monotonic nanoseconds since which it wants a slot.
+    /// The open span of the server call; `began` is in monotonic nanoseconds.
     private var run: (id: UInt64, parent: UInt64, began: UInt64)?
 
     init(_ context: TraceContext, parent: UInt64, began: UInt64, seed: UInt64) {
@@ -25,27 +25,27 @@ final class SpanRecorder {
         root = generator.next() | 1
     }
 
-    func add(_ span: TraceSpan) { if spans.count < Self.spansKept { spans.append(span) } }
+    func add(_ span: TraceSpan) { if spans.count < Self.maxSpans { spans.append(span) } }
 
     func newID() -> UInt64 { generator.next() | 1 }
 
-    /// Of a try, by the place of its choice in the receipt: known before it is over, when its span is made of the receipt.
+    /// An attempt's span id, derived from its choice's position in the receipt, so that it is known before the span is built from the receipt.
     func id(ofTry number: Int) -> UInt64 {
         var generator = SplitMix64(seed: root &+ UInt64(truncatingIfNeeded: number))
         return generator.next() | 1
     }
 
-    /// It has its slot, and goes to the server.
+    /// Opens the span of the server call, once the request has its slot.
     ///
-    /// - Parameter parent: the span that it is part of.
-    /// - Returns: the span in which the server answers.
+    /// - Parameter parent: The enclosing span.
+    /// - Returns: The new span's id.
     func runs(parent: UInt64, now: UInt64) -> UInt64 {
         let id = newID()
         run = (id, parent, now)
         return id
     }
 
-    /// The server has answered, or not.
+    /// Closes the span of the server call, whatever its outcome.
     func ran(_ request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
         guard let run else { return }
         self.run = nil
@@ -72,7 +72,7 @@ final class SpanRecorder {
         add(span)
     }
 
-    /// The request is over.
+    /// Adds the root span when the request ends.
     func end(status: Int, isSecure: Bool, now: UInt64, requestID: String, route: InferenceRoute, user: String?) {
         let route = route.path.description
         var span = TraceSpan("POST \(route)", id: root, parent: parent, began: began, ended: now)
@@ -93,7 +93,7 @@ final class SpanRecorder {
 }
 
 extension TraceSpan {
-    /// How a try ended, in a word: why it did may name people.
+    /// Records an attempt's outcome as one word. The reason is omitted because it may name people.
     mutating func ends(_ end: ReceiptTrail.End?) {
         guard let end else { return }
         let word = String(end.text.prefix { $0 != ":" })
@@ -108,12 +108,90 @@ extension TraceSpan {
 }
 
 extension InferenceRoute {
-    /// As OpenTelemetry's conventions for generative AI name what is asked for, where they have a name for it.
+    /// The operation name in OpenTelemetry's generative AI conventions, where they define one.
     fileprivate var operation: String {
         switch self {
         case .chat, .responses, .messages: "chat"
         case .completions: "text_completion"
         default: "\(self)"
+        }
+    }
+}
+
+/// One step of a request at one node, following OpenTelemetry's data model. Never contains prompt or response content.
+public struct TraceSpan: Sendable {
+    /// The raw values are OTLP's.
+    public enum Kind: Int, Sendable {
+        case inner = 1
+        case server = 2
+        case client = 3
+    }
+
+    public enum Value: Sendable, Equatable {
+        case text(String)
+        case texts([String])
+        case number(Int)
+    }
+
+    public var id: UInt64
+    /// The parent span's id; 0 for the root of the trace.
+    public var parent: UInt64
+    public var name: String
+    public var kind = Kind.inner
+    /// Monotonic nanoseconds.
+    public var began: UInt64
+    public var ended: UInt64
+    /// When the first chunk of the response arrived, in monotonic nanoseconds; 0 if not recorded.
+    public var firstTokenAt: UInt64 = 0
+    public var hasFailed = false
+    public private(set) var attributes: [(name: String, value: Value)] = []
+
+    init(_ name: String, id: UInt64, parent: UInt64, began: UInt64, ended: UInt64) {
+        self.id = id
+        self.parent = parent
+        self.name = name
+        self.began = began
+        self.ended = max(began, ended)
+    }
+
+    mutating func set(_ name: String, _ text: String?) {
+        if let text, !text.isEmpty { attributes.append((name, .text(text))) }
+    }
+
+    mutating func set(_ name: String, _ texts: [String]) { if !texts.isEmpty { attributes.append((name, .texts(texts))) } }
+
+    mutating func set(_ name: String, _ number: Int?) { if let number { attributes.append((name, .number(number))) } }
+}
+
+/// One node's part of a request's trace.
+public struct RecordedTrace: Sendable {
+    public var traceID: String
+    public var spans: [TraceSpan]
+    /// The offset that converts monotonic nanoseconds to nanoseconds since 1970.
+    public var epoch: UInt64
+}
+
+/// A request's routing as spans: each choice, including the wait before it, and each attempt.
+extension ReceiptTrail {
+    func addSpans(to recorder: SpanRecorder) {
+        var since = began
+        for (number, mark) in marks.enumerated() {
+            var choice = TraceSpan("choose", id: recorder.newID(), parent: recorder.root, began: since, ended: mark.now)
+            choice.set("gen_ai.request.model", model)
+            choice.set("meshnode.candidates", among(mark.leg).count)
+            recorder.add(choice)
+            since = max(since, mark.endedAt)
+            guard let node = mark.direct ?? mark.picked.map({ among(mark.leg)[$0.index].node }) else { continue }
+            var span = TraceSpan(
+                "try", id: recorder.id(ofTry: number), parent: recorder.root, began: mark.now,
+                ended: max(mark.now, mark.endedAt))
+            span.kind = node == entry || mark.direct != nil ? .inner : .client
+            span.set("meshnode.site", node.siteName)
+            span.set("meshnode.node", node.node)
+            let reason: RouteReason? = mark.isHedge ? .hedged : mark.direct == nil ? mark.picked?.reason : .direct
+            span.set("meshnode.reason", reason?.rawValue)
+            span.ends(mark.ended)
+            recorder.add(span)
         }
     }
 }

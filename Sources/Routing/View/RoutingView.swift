@@ -1,5 +1,5 @@
-public import Gossip
-public import Transport
+import Gossip
+import Transport
 
 /// Where a candidate's requests go.
 public enum RouteTarget: Sendable {
@@ -8,19 +8,19 @@ public enum RouteTarget: Sendable {
     case peer(Upstream)
 }
 
-/// One model name and all that can serve it: the candidates and, at the same index, where each is. An object, since every request holds it.
+/// All candidates for one model and, at the same indices, their targets. A class, because every request holds it.
 public final class ModelRoutes: Sendable {
-    /// The id in the catalog; the name asked for may be an alias.
+    /// The model's ID in the catalog. The requested name may be an alias.
     public let id: String
     public let candidates: [Candidate]
     public let targets: [RouteTarget]
-    /// Endpoints that may be used while their site's nodes are away.
+    /// Endpoints that may be used directly while their site's nodes are down.
     public let directs: [DirectRoute]
-    /// Tokens, of the variant that holds the most; the largest number where one does not tell.
+    /// The longest context of any variant in tokens, or `Int.max` if one is unknown.
     let longestContext: Int
-    /// Whose vectors a caller gets who does not say; nil: all are of one variant.
+    /// The default variant for embeddings, or nil if there is only one.
     public let embeddingVariant: VariantKey?
-    /// Whether any of its sites has set a date for its end, or has retired it already.
+    /// Whether any site has scheduled the model's retirement or has retired it.
     public let isRetiring: Bool
 
     public init(
@@ -31,33 +31,33 @@ public final class ModelRoutes: Sendable {
         self.candidates = candidates
         self.targets = targets
         self.directs = directs
-        longestContext = candidates.lazy.map(\.mostContextTokens).max() ?? 0
+        longestContext = candidates.lazy.map(\.maxContextTokens).max() ?? 0
         embeddingVariant = VariantKey.ofEmbeddings(among: candidates)
         isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
     }
 }
 
-/// What all workers route by: an immutable snapshot, swapped as one reference.
+/// The routing table of all workers: an immutable snapshot that is replaced atomically.
 public final class RoutingView: Sendable {
     /// By id and by alias.
     public let routes: [String: ModelRoutes]
-    /// Ids alone, sorted.
+    /// Model IDs without aliases, sorted.
     public let models: [String]
-    /// Offers that have ended, by id and by alias. They are not in `routes`.
+    /// Retired offers, by ID and by alias. They are not in `routes`.
     public let retired: [String: [Candidate]]
     public let mesh: MeshView
-    /// Nodes of linked federations that have something for us.
+    /// Nodes of linked federations that offer us models.
     public let linked: [LinkedNode]
-    /// Nodes that offer models and can be reached, as far as links to them are kept ready.
+    /// The reachable nodes with models whose links are kept warm.
     public let links: [MeshLink]
-    private let upstreams: [NodeID: (place: MeshPlace, upstream: Upstream)]
+    private let upstreams: [NodeID: (place: MeshLocation, upstream: Upstream)]
 
     /// The mesh port of another node; nil where that is not known.
     public func upstream(of node: NodeID) -> Upstream? { upstreams[node]?.upstream }
 
     public init(
         routes: [String: ModelRoutes], models: [String], mesh: MeshView, links: [MeshLink] = [], linked: [LinkedNode] = [],
-        upstreams: [NodeID: (place: MeshPlace, upstream: Upstream)] = [:], retired: [String: [Candidate]] = [:]
+        upstreams: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:], retired: [String: [Candidate]] = [:]
     ) {
         self.retired = retired
         self.upstreams = upstreams
@@ -72,7 +72,7 @@ public final class RoutingView: Sendable {
         routes: [:], models: [], mesh: MeshView(at: Instant(nanoseconds: 0), nodes: []))
 }
 
-/// Makes routing views from mesh views, keeping what outlives them: connections' upstreams and live loads.
+/// Builds routing views from mesh views. Upstreams and live loads are carried over from one view to the next.
 public struct RoutingViewBuilder {
     private struct LoadKey: Hashable {
         let node: NodeID
@@ -82,23 +82,23 @@ public struct RoutingViewBuilder {
     public let me: NodeID
     /// What this node serves itself.
     public var local: [LocalModel]
-    private let makeUpstream: (MeshPlace, Upstream?) -> Upstream?
+    private let makeUpstream: (MeshLocation, Upstream?) -> Upstream?
     private let makeDirect: (NodeID, Variant, DirectOffer) -> LocalModel?
     private let vouches: (String) -> [String]?
     private let federation: String
     private var directs: [LoadKey: (offer: DirectOffer, model: LocalModel)] = [:]
-    private var upstreams: [NodeID: (place: MeshPlace, upstream: Upstream)] = [:]
+    private var upstreams: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:]
     private var loads: [LoadKey: LiveLoad] = [:]
     private var loadVersions: [NodeID: Version] = [:]
     private var linkedHeard: [NodeID: UInt64] = [:]
 
     /// - Parameters:
-    ///   - makeUpstream: from where a node is, given what was made for where it was before; nil if that is no address.
-    ///   - makeDirect: what runs requests at another site's endpoint; nil where this node cannot.
-    ///   - federation: this node's own, as linked ones know it.
-    ///   - vouches: domains of users for whom a site's word is taken, by its admission; nil: it has none.
+    ///   - makeUpstream: makes the upstream for a node's location, given its previous upstream. Returns nil for an invalid address.
+    ///   - makeDirect: makes the model that runs requests at another site's endpoint, or returns nil if this node cannot.
+    ///   - federation: this node's federation, as linked ones know it.
+    ///   - vouches: returns the user domains that a site may vouch for by its admission, or nil if it has none.
     public init(
-        me: NodeID, local: [LocalModel], makeUpstream: @escaping (MeshPlace, Upstream?) -> Upstream?,
+        me: NodeID, local: [LocalModel], makeUpstream: @escaping (MeshLocation, Upstream?) -> Upstream?,
         makeDirect: @escaping (NodeID, Variant, DirectOffer) -> LocalModel? = { _, _, _ in nil },
         federation: String = "", vouches: @escaping (String) -> [String]? = { _ in [Vouching.any] }
     ) {
@@ -111,12 +111,12 @@ public struct RoutingViewBuilder {
     }
 
     /// - Parameters:
-    ///   - linked: nodes of linked federations that have something for us.
+    ///   - linked: nodes of linked federations that offer us models.
     ///   - now: monotonic nanoseconds.
     public mutating func build(_ mesh: MeshView, linked: [LinkedNode] = [], now: UInt64) -> RoutingView {
         var found: [String: (candidates: [Candidate], targets: [RouteTarget])] = [:]
         var aliases: [String: String] = [:]
-        // What this site calls its own models.
+        // This site's aliases for its own models.
         var ownNames: [String: String] = [:]
         var offers: [String: [DirectRoute]] = [:]
         var retired: [String: [Candidate]] = [:]
@@ -128,9 +128,9 @@ public struct RoutingViewBuilder {
                 }
                 return
             }
-            // A mask over candidates is one word.
+            // A candidate mask must fit in one word.
             guard found[id]?.candidates.count ?? 0 < 64 else { return }
-            // A node that lists a model again and again must not leave others no room.
+            // A node that lists a model repeatedly must not crowd out others.
             if !candidate.isLocal, found[id]?.candidates.last?.node == candidate.node { return }
             found[id, default: ([], [])].candidates.append(candidate)
             found[id, default: ([], [])].targets.append(target)
@@ -153,8 +153,10 @@ public struct RoutingViewBuilder {
             else {
                 continue
             }
-            hear(node, now: now)
-            if !catalog.models.isEmpty, node.state == .alive || node.state == .suspect, links.count < MeshLink.mostKept {
+            applyLoad(node, now: now)
+            if !catalog.models.isEmpty, node.state == .alive || node.state == .suspect,
+                links.count < MeshLink.maxWarmConnections
+            {
                 links.append(MeshLink(node: node.id, upstream: upstream))
             }
             let vouching = Vouching(
@@ -170,8 +172,8 @@ public struct RoutingViewBuilder {
             }
         }
         for node in linked {
-            guard let upstream = upstream(MeshPlace(node: node.id, address: node.mesh)) else { continue }
-            hear(node)
+            guard let upstream = upstream(MeshLocation(node: node.id, address: node.mesh)) else { continue }
+            applyLoad(node)
             let vouching = Vouching(
                 site: NodeID(federation: federation, site: me.site, node: me.node).siteName, admitted: admitted,
                 narrowed: node.vouches)
@@ -183,7 +185,7 @@ public struct RoutingViewBuilder {
             }
         }
         forget(allBut: mesh, linked)
-        // No other site takes a name from this one's models by giving it to its own.
+        // Another site cannot take over one of this site's aliases by using it as a model ID.
         for name in ownNames.keys where found[name]?.candidates.contains(where: { $0.node.siteName == me.siteName }) == false
         {
             found[name] = nil
@@ -205,7 +207,7 @@ public struct RoutingViewBuilder {
             retired: retired)
     }
 
-    /// Drops what was kept of nodes and models that are no more: peers could otherwise fill our memory with new names.
+    /// Drops the state of nodes and models that no longer exist. Otherwise peers could fill our memory with new names.
     private mutating func forget(allBut mesh: MeshView, _ linked: [LinkedNode]) {
         let nodes = Set(mesh.nodes.map(\.id) + linked.map(\.id))
         upstreams = upstreams.filter { nodes.contains($0.key) }
@@ -221,8 +223,8 @@ public struct RoutingViewBuilder {
         directs = directs.filter { models.contains($0.key) }
     }
 
-    /// Hands what a linked federation told of its load.
-    private mutating func hear(_ node: LinkedNode) {
+    /// Applies a linked federation's load report to the live loads.
+    private mutating func applyLoad(_ node: LinkedNode) {
         guard linkedHeard[node.id] != node.heardAt else { return }
         linkedHeard[node.id] = node.heardAt
         for model in node.load {
@@ -231,8 +233,8 @@ public struct RoutingViewBuilder {
         }
     }
 
-    /// Hands a load record that is new to the live loads.
-    private mutating func hear(_ node: NodeView, now: UInt64) {
+    /// Applies a new load record to the live loads.
+    private mutating func applyLoad(_ node: NodeView, now: UInt64) {
         guard let load = node.load, let version = node.loadVersion, loadVersions[node.id] != version else { return }
         loadVersions[node.id] = version
         let heardAt = node.loadHeardAt?.nanoseconds ?? now
@@ -247,14 +249,14 @@ public struct RoutingViewBuilder {
 
     private mutating func direct(_ node: NodeView, _ variant: Variant, _ vouching: Vouching) -> DirectRoute? {
         if variant.isRetired(nowSeconds: Router.nowSeconds) { return nil }
-        // What we heard from the node itself: others' word of it may be as old as they like.
+        // Use the time of our own last exchange with the node. Records relayed by others may be arbitrarily old.
         guard let offer = node.directOffer(of: variant, to: me.site), let exchangedAt = node.exchangedAt else { return nil }
         let key = LoadKey(node: node.id, model: variant.id)
         if directs[key]?.offer != offer {
             directs[key] = makeDirect(node.id, variant, offer).map { (offer, $0) }
         }
         guard let model = directs[key]?.model else { return nil }
-        // Whatever its site says of the way that data takes: this one goes through Globus Compute.
+        // A direct request goes through Globus Compute, whatever data path the site declares.
         var submitted = variant
         submitted.path = .globusCloud
         return DirectRoute(
@@ -274,11 +276,50 @@ public struct RoutingViewBuilder {
         return made
     }
 
-    private mutating func upstream(_ place: MeshPlace) -> Upstream? {
+    private mutating func upstream(_ place: MeshLocation) -> Upstream? {
         let known = upstreams[place.node]
         if let known, known.place == place { return known.upstream }
         guard let made = makeUpstream(place, known?.upstream) else { return nil }
         upstreams[place.node] = (place, made)
         return made
+    }
+}
+
+/// A model at another site's endpoint, to which this node may submit requests itself while that site's nodes are down.
+public struct DirectRoute: Sendable {
+    public let node: NodeID
+    /// Runs requests at the site's endpoint, with this node's own client and callbacks.
+    public let model: LocalModel
+    /// The model as the site published it, with its node treated as reachable. The hard constraints are applied to this.
+    public let candidate: Candidate
+    /// The node's last known state.
+    public let nodeState: NodeState
+    /// Monotonic nanoseconds when this node last exchanged records with it.
+    public let heardAt: UInt64
+    /// How long after `heardAt` the site's rules may be applied here, in nanoseconds.
+    public let maximumAge: UInt64
+
+    public init(
+        node: NodeID, model: LocalModel, candidate: Candidate, nodeState: NodeState, heardAt: UInt64, maximumAge: UInt64
+    ) {
+        self.node = node
+        self.model = model
+        self.candidate = candidate
+        self.nodeState = nodeState
+        self.heardAt = heardAt
+        self.maximumAge = maximumAge
+    }
+
+    /// Whether the site's rules are recent enough.
+    func isFresh(now: UInt64) -> Bool { now <= heardAt || now - heardAt <= maximumAge }
+}
+
+extension NodeView {
+    /// The variant's direct offer to the nodes of `site`. Nil if the node is draining or has left, or the model is not running.
+    func directOffer(of variant: Variant, to site: String) -> DirectOffer? {
+        guard let offer = variant.direct, offer.entrySites.contains(site), state != .left, identity?.left != true,
+            identity?.draining != true, variant.state == .running, offer.maxAgeSeconds > 0, offer.maxAgeSeconds <= 86_400
+        else { return nil }
+        return offer
     }
 }

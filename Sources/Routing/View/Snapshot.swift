@@ -1,6 +1,6 @@
-public import Base
+import Base
 
-/// A value that many read and few replace, always as a whole: what an operator may change while the node runs.
+/// A value that is read often and replaced rarely, always as a whole. Used for settings that an operator can change at run time.
 public final class Snapshot<Value: Sendable>: Sendable {
     @usableFromInline
     let held: Locked<Value>

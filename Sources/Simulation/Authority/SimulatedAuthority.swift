@@ -1,16 +1,16 @@
 import Gossip
 
-/// One node's key, certificate and trust, as its machine is lent them for one event.
+/// One node's key, certificate and trusted roots, passed to its machine for one event.
 struct SimulatedAuthority: RecordAuthority {
     let registry: Registry
     let certificate: Certificate
     let trust: RootTrust
-    /// Bytes of a token, by kind.
+    /// The token size for each record kind.
     let sizes: RecordModel
-    /// By the node's own clock.
+    /// The time on the node's own clock.
     let wallSeconds: UInt64
 
-    /// Leeway for clocks at a certificate's end, as the real authority has it.
+    /// Allowed clock skew at a certificate's expiry, as in the real authority.
     static let leewaySeconds: UInt64 = 300
 
     func sign(_ record: Record) throws(SigningFailure) -> [UInt8] {
@@ -25,7 +25,7 @@ struct SimulatedAuthority: RecordAuthority {
         try open(token, shown: identity?.certificate)
     }
 
-    /// - Parameter shown: the certificate in the origin's identity; nil: not known.
+    /// - Parameter shown: the certificate in the origin's identity; nil if unknown.
     private func open(_ token: [UInt8], shown: String?) throws(RecordRefusal) -> SignedRecord {
         let opened = try registry.open(token)
         let signer = opened.token.certificate
@@ -50,5 +50,184 @@ extension RecordModel {
         case .catalog: catalogBytes
         case .load: loadBytes
         }
+    }
+}
+
+/// Tracks who has signed what in the simulation, and caches verified tokens. Confined to its world's single thread.
+final class Registry {
+    /// A verified token and its record.
+    final class Opened {
+        let token: Token
+        /// Shared by all machines that verify the token.
+        let signed: SignedRecord
+
+        init(token: Token, signed: SignedRecord) {
+            self.token = token
+            self.signed = signed
+        }
+    }
+
+    let secrets: Secrets
+    let names: [NodeID]
+    private(set) var signed: [SignedVersions]
+    private var cache: [Opened?]
+    private var next: UInt64 = 0
+    /// The earliest tokens of all nodes, for replay attacks; nil if they are not stored.
+    private(set) var old: [[UInt8]]?
+    private static let oldTokens = 4096
+
+    /// - Parameter keepsOld: whether to store tokens for a scenario with replay attacks.
+    init(seed: UInt64, names: [NodeID], keepsOld: Bool) {
+        self.secrets = Secrets(seed: mix64(seed ^ 0x7365_6372_6574))
+        self.names = names
+        self.signed = Array(repeating: SignedVersions(), count: names.count)
+        var slots = 1024
+        while slots < names.count * 8, slots < 1 << 17 { slots *= 2 }
+        self.cache = Array(repeating: nil, count: slots)
+        self.old = keepsOld ? [] : nil
+    }
+
+    /// Creates a valid token and records that its version was signed.
+    func sign(_ record: Record, by certificate: Certificate, byteCount: Int) -> [UInt8] {
+        let key = secrets.key(of: certificate.node, number: certificate.key)
+        let (bytes, token) = make(record, by: certificate, key: key, byteCount: byteCount)
+        cache[slot(of: token.number)] = Opened(token: token, signed: SignedRecord(record: record, token: bytes))
+        signed[Int(certificate.node)].add(record.body.kind, record.version)
+        if let count = old?.count, count < Registry.oldTokens { old?.append(bytes) }
+        return bytes
+    }
+
+    /// Creates a token with an arbitrary key. Whether it is valid is up to the verifier.
+    func make(
+        _ record: Record, by certificate: Certificate, key: UInt64, byteCount: Int
+    ) -> (bytes: [UInt8], token: Token) {
+        next += 1
+        let token = Token(
+            certificate: certificate, certification: secrets.signature(on: certificate), number: next, record: record)
+        return (token.bytes(signedWith: key, byteCount: byteCount), token)
+    }
+
+    /// Verifies the signatures on a token and its certificate, and returns its contents.
+    func open(_ bytes: [UInt8]) throws(RecordRefusal) -> Opened {
+        guard let number = Token.number(in: bytes) else { throw .malformed }
+        if let opened = cache[slot(of: number)], opened.signed.token == bytes { return opened }
+        let (token, signature) = try Token.read(bytes)
+        let certificate = token.certificate
+        guard Int(certificate.node) < names.count, token.certification == secrets.signature(on: certificate) else {
+            throw .badSignature
+        }
+        let key = secrets.key(of: certificate.node, number: certificate.key)
+        guard Token.signature(of: bytes, key: key) == signature else { throw .badSignature }
+        let opened = Opened(token: token, signed: SignedRecord(record: token.record, token: bytes))
+        cache[slot(of: number)] = opened
+        return opened
+    }
+
+    private func slot(of number: UInt64) -> Int { Int(number & UInt64(cache.count - 1)) }
+}
+
+/// The highest sequences that one node has signed, by generation.
+struct SignedVersions {
+    private var heights: [DigestEntry] = []
+
+    /// The highest generation signed.
+    var highest: UInt64 { heights.last?.generation ?? 0 }
+
+    mutating func add(_ kind: RecordKind, _ version: Version) {
+        let index = heights.lastIndex { $0.generation <= version.generation }
+        if let index, heights[index].generation == version.generation {
+            heights[index][kind] = max(heights[index][kind], version.sequence)
+            return
+        }
+        var height = DigestEntry(origin: 0, generation: version.generation)
+        height[kind] = version.sequence
+        heights.insert(height, at: index.map { $0 + 1 } ?? 0)
+    }
+
+    /// Whether the node has signed all versions in `held`.
+    func covers(_ held: DigestEntry) -> Bool {
+        guard let height = heights.last(where: { $0.generation <= held.generation }),
+            height.generation == held.generation
+        else { return false }
+        return held.identity <= height.identity && held.catalog <= height.catalog && held.load <= height.load
+    }
+}
+
+/// A certificate authority root in the simulation.
+enum Root: UInt8, Sendable {
+    case old = 0
+    case new = 1
+    /// The root of another federation.
+    case foreign = 2
+}
+
+/// A simulated certificate: node, key number, root and expiry.
+struct Certificate: Hashable, Sendable {
+    var node: UInt32
+    var key: UInt32
+    var root: Root
+    /// Seconds since 1970.
+    var notAfter: UInt64
+
+    /// The certificate's text form in an identity record.
+    var text: String { "\(node).\(key).\(root.rawValue)" }
+}
+
+/// The roots that a node trusts.
+struct RootTrust: Hashable, Sendable {
+    var old = true
+    var new = false
+
+    func trusts(_ root: Root) -> Bool {
+        switch root {
+        case .old: old
+        case .new: new
+        case .foreign: false
+        }
+    }
+}
+
+/// A 64-bit keyed hash that stands in for signatures. No run will find a valid token without the key.
+struct KeyedHash {
+    private var state: UInt64
+
+    init(key: UInt64) { state = mix64(key ^ 0x7369_676e_6564_2062) }
+
+    mutating func add(_ word: UInt64) { state = mix64(state ^ word) &* 0x9e37_79b9_7f4a_7c15 }
+
+    /// Hashes eight bytes at a time, then the remainder with its length.
+    mutating func add(_ bytes: ArraySlice<UInt8>) {
+        var word: UInt64 = 0
+        var filled = 0
+        for byte in bytes {
+            word = word << 8 | UInt64(byte)
+            filled += 1
+            if filled == 8 {
+                add(word)
+                word = 0
+                filled = 0
+            }
+        }
+        add(word ^ UInt64(filled) << 56)
+    }
+
+    var value: UInt64 { mix64(state) }
+}
+
+/// The simulation's signing keys, derived from a seed. Code that creates a token must be given the key explicitly.
+struct Secrets: Sendable {
+    let seed: UInt64
+
+    func key(of node: UInt32, number: UInt32) -> UInt64 {
+        mix64(seed ^ mix64(UInt64(node) << 32 | UInt64(number)))
+    }
+
+    func key(of root: Root) -> UInt64 { mix64(seed ^ 0x726f_6f74 ^ UInt64(root.rawValue) << 56) }
+
+    func signature(on certificate: Certificate) -> UInt64 {
+        var hash = KeyedHash(key: key(of: certificate.root))
+        hash.add(UInt64(certificate.node) << 32 | UInt64(certificate.key))
+        hash.add(certificate.notAfter)
+        return hash.value
     }
 }

@@ -1,11 +1,11 @@
 import Gossip
 
 extension Scenario {
-    /// Adds trouble that the seed decides, as steps and groups like any others, and the peace after it.
+    /// Adds the seed's random faults, and the recovery after them, as ordinary steps and groups.
     mutating func add(_ chaos: ChaosModel, seed: UInt64, members: inout [String: [Int]]) {
         var script = ChaosScript(self, chaos, seed: seed)
-        script.makeTrouble()
-        script.makePeace()
+        script.addFaults()
+        script.addRecovery()
         groups += script.groups
         steps += script.steps
         for group in script.groups { if case .nodes(let indices) = group.members { members[group.name] = indices } }
@@ -19,7 +19,7 @@ extension Scenario {
     }
 }
 
-/// Draws troubles and writes them down as steps.
+/// Generates random faults as scenario steps.
 struct ChaosScript {
     private let scenario: Scenario
     private let chaos: ChaosModel
@@ -34,15 +34,15 @@ struct ChaosScript {
         random = SeededGenerator(seed: mix64(seed ^ 0x6368_616f_73))
     }
 
-    mutating func makeTrouble() {
+    mutating func addFaults() {
         for _ in 0..<chaos.count {
             let at = chaos.fromSeconds + (chaos.toSeconds - chaos.fromSeconds) * random.unit()
-            make(Trouble.drawn(&random), at: at)
+            make(ChaosFault.drawn(&random), at: at)
         }
     }
 
-    /// All is mended: whoever can run runs, but for a hostile one, which is shown the door.
-    mutating func makePeace() {
+    /// Ends all faults and restarts every node, except that a hostile node is crashed.
+    mutating func addRecovery() {
         let at = chaos.toSeconds
         let honest = group((0..<scenario.nodes).filter { $0 != hostile })
         add(at, .heal)
@@ -56,7 +56,7 @@ struct ChaosScript {
         add(at, .mark(ChaosModel.peace))
     }
 
-    private mutating func make(_ trouble: Trouble, at: Double) {
+    private mutating func make(_ trouble: ChaosFault, at: Double) {
         let until = min(at + duration(), chaos.toSeconds)
         switch trouble {
         case .crash:
@@ -80,7 +80,7 @@ struct ChaosScript {
             add(at, .slow(one, seconds: 0.05...(0.1 + 2 * random.unit())))
             add(until, .slow(one, seconds: nil))
         case .clock:
-            // Ahead only as far as records may be; back as far as it likes.
+            // Run ahead only within the leeway for records, but arbitrarily far behind.
             let offset = chance(0.5) ? 250 * random.unit() : -86_400 * random.unit()
             add(at, .clock(oneNode(), offsetSeconds: offset, driftPartsPerMillion: 400 * (random.unit() - 0.5)))
         case .split:
@@ -129,14 +129,14 @@ struct ChaosScript {
         }
     }
 
-    // MARK: - Draws
+    // MARK: - Random choices
 
-    /// Seeds stay honest, so that the rest can find each other again.
+    /// The nodes that may turn hostile. Seeds stay honest, so that the others can find each other again.
     private var candidates: [Int] { (0..<scenario.nodes).filter { !scenario.seeds.contains($0) } }
 
     private mutating func chance(_ share: Double) -> Bool { random.unit() < share }
 
-    /// Seconds: mostly short, now and then longer than a suspicion lasts.
+    /// A fault's duration in seconds: usually short, sometimes longer than a suspicion lasts.
     private mutating func duration() -> Double { chance(0.7) ? 0.1 + 8 * random.unit() : 8 + 40 * random.unit() }
 
     private mutating func disk() -> Step.Disk { chance(0.7) ? .kept : chance(0.5) ? .lost : .restored }
@@ -167,5 +167,30 @@ struct ChaosScript {
 
     private mutating func add(_ at: Double, _ action: Step.Action) {
         steps.append(Step(at: min(at, chaos.toSeconds), action))
+    }
+}
+
+/// A kind of fault that chaos can inject.
+enum ChaosFault: CaseIterable {
+    case crash, restart, leave, pause, slow, clock, split, cut, clog, weather, publish, storm, fullDisk, damagedDisk, renewal
+    case everyoneRestarts, hostility, downgrade
+
+    /// The fault's relative probability.
+    var weight: Int {
+        switch self {
+        case .crash, .restart, .publish: 4
+        case .pause, .split, .weather, .cut: 3
+        case .leave, .slow, .clock, .clog, .renewal: 2
+        case .storm, .fullDisk, .damagedDisk, .everyoneRestarts, .hostility, .downgrade: 1
+        }
+    }
+
+    static func drawn(_ random: inout SeededGenerator) -> ChaosFault {
+        var rest = Int.random(in: 0..<allCases.reduce(0) { $0 + $1.weight }, using: &random)
+        for trouble in allCases {
+            rest -= trouble.weight
+            if rest < 0 { return trouble }
+        }
+        return .publish
     }
 }

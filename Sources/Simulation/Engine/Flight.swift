@@ -1,29 +1,29 @@
 import Gossip
 
-/// One exchange on its way, from its sender's directive to the reply or failure that the sender is told of.
+/// An exchange in flight, from the sender's directive until the sender receives the reply or failure.
 struct Flight {
     var from: Int32
     var to: Int32
-    /// The sender's life in which it was begun: a later one is told nothing of it.
+    /// The sender's epoch when the exchange began. A restarted sender gets no result.
     var epoch: UInt32
-    /// Rises with each use of the slot, so that late events miss it.
+    /// Incremented each time the slot is reused, so that stale events are ignored.
     var tag: UInt32 = 0
     /// The request, then the reply.
     var message: Message
-    /// Names it to the sender's machine; nil: sent by a hostile member past its machine.
+    /// The sender's id for the exchange; nil if a hostile node sent it without its machine.
     var exchange: ExchangeID?
     /// When the sender gives up.
     var deadline: UInt64
-    /// The sender is still to be told.
+    /// Whether the sender still awaits the result.
     var isAwaited = true
-    /// The receiver has still to handle it.
+    /// Whether the receiver has yet to handle the request.
     var isUnderway = true
     var hasTimeout = false
-    /// The connection was open already, to this life of the receiver.
-    var keptEpoch: UInt32?
+    /// The receiver's epoch, if the exchange uses an existing connection.
+    var connectionEpoch: UInt32?
 }
 
-/// Slots for flights, used again and again.
+/// A pool of reusable slots for flights.
 struct Flights {
     private(set) var slots: [Flight] = []
     private var free: [Int32] = []
@@ -44,10 +44,10 @@ struct Flights {
         _modify { yield &slots[slot] }
     }
 
-    /// Whether the event is still about the flight in this slot.
+    /// Whether the event still refers to the flight in its slot.
     func holds(_ event: Event) -> Bool { event.flight >= 0 && slots[Int(event.flight)].tag == event.tag }
 
-    /// How many a sender awaits whose time is not over.
+    /// The number of unexpired exchanges that a sender awaits.
     func awaited(by node: Int, epoch: UInt32, at now: UInt64) -> Int {
         slots.reduce(0) { count, flight in
             let counts = flight.isAwaited && flight.exchange != nil && flight.from == node && flight.epoch == epoch
@@ -55,7 +55,7 @@ struct Flights {
         }
     }
 
-    /// Gives the slot back once neither end has anything to come.
+    /// Frees the slot once neither side has anything pending.
     mutating func settle(_ slot: Int) {
         guard !slots[slot].isAwaited, !slots[slot].isUnderway else { return }
         slots[slot].message = Message(.ack)

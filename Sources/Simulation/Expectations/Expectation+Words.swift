@@ -1,7 +1,7 @@
 import Gossip
 
 extension Expectation.Kind {
-    /// As a sentence's end: "expected …".
+    /// A description that completes the sentence "expected …".
     var words: String {
         switch self {
         case .converged(let after, let seconds): "all views equal within \(seconds) s\(since(after))"

@@ -1,6 +1,6 @@
-/// A site's inference server with continuous batching: what runs shares its speed, what finds no slot waits in line.
+/// A site's inference server with continuous batching. Running requests share its throughput, and the rest are queued.
 struct InferenceSite {
-    /// A request that runs, and how far the server's work has come when it is done.
+    /// A running request, and the value of `done` at which it completes.
     private struct Running: Comparable {
         var request: Int
         var end: Double
@@ -9,17 +9,17 @@ struct InferenceSite {
     }
 
     let slots: Int
-    /// Seconds a token where nothing else runs.
+    /// Seconds per token when nothing else is running.
     let tokenSeconds: Double
     let prefillTokensPerSecond: Double
-    /// How much longer a token takes where all slots are taken: 0.5 for half as long again.
+    /// The relative increase in time per token when all slots are busy: 0.5 means 50 % longer.
     let slowdown: Double
-    /// What it has read before.
+    /// The cache of prompts already processed.
     var cache: PrefixCache
     private var running = Heap<Running>()
     private(set) var queue: [Int] = []
     private var queueStart = 0
-    /// Seconds of work that each running request has been given so far.
+    /// Cumulative seconds of service per running request.
     private var done = 0.0
     private var doneAt = 0.0
     private(set) var isDown = false
@@ -36,7 +36,7 @@ struct InferenceSite {
     var waitingCount: Int { queue.count - queueStart }
     var hasRoom: Bool { running.count < slots && waitingCount == 0 }
 
-    /// Seconds of work a second that each request is given while so many run.
+    /// The service rate of each request, relative to running alone.
     private func speed(_ running: Int) -> Double {
         guard slots > 1, running > 1 else { return 1 }
         return 1 / (1 + slowdown * Double(running - 1) / Double(slots - 1))
@@ -45,10 +45,10 @@ struct InferenceSite {
     /// Seconds of work in one request.
     func work(input: Double, output: Double) -> Double { input / prefillTokensPerSecond + output * tokenSeconds }
 
-    /// Requests a second that it can serve at most, each of so many seconds of work.
+    /// Maximum requests per second, given the mean seconds of work per request.
     func capacity(meanWork: Double) -> Double { Double(slots) * speed(slots) / meanWork }
 
-    /// Seconds until one more request would run, after all that wait and so many that are on their way, as expected.
+    /// The expected wait in seconds for one more request, behind those queued and `coming` others in transit.
     func expectedWait(meanWork: Double, coming: Int) -> Double {
         let behind = running.count + waitingCount + coming + 1 - slots
         return behind <= 0 ? 0 : Double(behind) / capacity(meanWork: meanWork)
@@ -59,7 +59,7 @@ struct InferenceSite {
         doneAt = now
     }
 
-    /// Starts a request; the caller has seen that there is room.
+    /// Starts a request. The caller must have checked for a free slot.
     mutating func start(_ request: Int, work: Double, now: Double) {
         advance(to: now)
         running.push(Running(request: request, end: done + work))
@@ -67,7 +67,7 @@ struct InferenceSite {
 
     mutating func wait(_ request: Int) { queue.append(request) }
 
-    /// The next in line, if there is room.
+    /// Dequeues the next request if a slot is free.
     mutating func next() -> Int? {
         guard running.count < slots, queueStart < queue.count else { return nil }
         let request = queue[queueStart]
@@ -79,20 +79,20 @@ struct InferenceSite {
         return request
     }
 
-    /// When the first of the running ones is done, if nothing else comes.
+    /// When the next running request completes, if no other starts.
     var nextEnd: Double? {
         running.first.map { doneAt + max($0.end - done, 0) / speed(running.count) }
     }
 
-    /// Ends the first of the running ones.
+    /// Completes the request that finishes first.
     mutating func finish(now: Double) -> Int? {
         advance(to: now)
         return running.pop()?.request
     }
 
-    /// It ends, with all that it had.
+    /// Stops the server and discards its state.
     ///
-    /// - Returns: the requests that ran or waited there.
+    /// - Returns: the requests that were running or queued.
     mutating func stop() -> [Int] {
         isDown = true
         var lost = Array(queue[queueStart...])
@@ -103,9 +103,57 @@ struct InferenceSite {
         return lost
     }
 
-    /// It runs again, and remembers nothing.
+    /// Restarts the server with an empty cache.
     mutating func restart(now: Double) {
         isDown = false
         doneAt = now
+    }
+}
+
+/// An inference server's LRU cache of prompt prefixes, by conversation.
+struct PrefixCache: Sendable {
+    private struct Held {
+        var conversation: Int
+        var tokens: Double
+    }
+
+    /// The capacity in tokens.
+    let capacity: Double
+    /// The entries, most recently used last.
+    private var held: [Held] = []
+    private(set) var tokens = 0.0
+
+    init(capacity: Double) { self.capacity = capacity }
+
+    /// Returns how many of a prompt's leading tokens are cached, and marks the entry as used.
+    mutating func use(_ conversation: Int, prefix: Double) -> Double {
+        guard let index = held.lastIndex(where: { $0.conversation == conversation }) else { return 0 }
+        let one = held.remove(at: index)
+        held.append(one)
+        return min(one.tokens, prefix)
+    }
+
+    /// Caches at least the given number of a conversation's tokens.
+    mutating func keep(_ conversation: Int, tokens least: Double) {
+        var count = least
+        if let index = held.lastIndex(where: { $0.conversation == conversation }) {
+            let before = held.remove(at: index).tokens
+            tokens -= before
+            count = max(count, before)
+        }
+        guard count <= capacity else { return }
+        held.append(Held(conversation: conversation, tokens: count))
+        tokens += count
+        var gone = 0
+        while tokens > capacity {
+            tokens -= held[gone].tokens
+            gone += 1
+        }
+        held.removeFirst(gone)
+    }
+
+    mutating func empty() {
+        held = []
+        tokens = 0
     }
 }

@@ -1,7 +1,7 @@
 import Glibc
 import Gossip
 
-/// What a seed gives a study: sites, their distances, their ends, and requests. The same for every way to choose.
+/// A study's inputs, generated from a seed: sites, latencies, failures and requests. The same for every policy.
 struct StudySetting {
     /// A user's request.
     struct Request {
@@ -9,9 +9,9 @@ struct StudySetting {
         var entry: Int
         var input: Double
         var output: Double
-        /// Tokens that its prompt begins with and that a request of the same conversation had before; 0: it is the first.
+        /// Leading prompt tokens shared with an earlier request of the same conversation; 0 for the first turn.
         var prefix = 0.0
-        /// -1: of none.
+        /// The conversation id; -1 for none.
         var conversation = -1
         var isCounted: Bool
     }
@@ -20,7 +20,7 @@ struct StudySetting {
     private(set) var sites: [InferenceSite] = []
     /// One-way seconds between sites.
     private(set) var paths: [[Double]] = []
-    /// Seconds of work in a request, in the mean, by site.
+    /// Mean seconds of work per request, by site.
     private(set) var meanWorks: [Double] = []
     /// Requests a second that each site can serve.
     private(set) var capacities: [Double] = []
@@ -32,7 +32,7 @@ struct StudySetting {
 
     init(_ study: RoutingStudy, seed: UInt64) {
         self.study = study
-        // Each has its own source, so that one may change and the rest stays.
+        // Each part has its own generator, so that changing one leaves the others unchanged.
         var random = SeededGenerator(seed: mix64(seed))
         drawSites(&random)
         random = SeededGenerator(seed: mix64(seed ^ 0xdea7))
@@ -46,7 +46,7 @@ struct StudySetting {
     private mutating func drawSites(_ random: inout SeededGenerator) {
         for group in study.sites {
             for _ in 0..<group.count {
-                // Sizes are spread evenly over their magnitudes.
+                // Sizes are log-uniform.
                 let slots = exp(
                     log(group.slots.lowerBound) + random.unit() * log(group.slots.upperBound / group.slots.lowerBound))
                 sites.append(
@@ -79,7 +79,7 @@ struct StudySetting {
         jobs = Array(repeating: [], count: sites.count)
         guard let model = study.walltimes, let last = requests.last?.arrivedAt else { return }
         for site in sites.indices {
-            // Its first job is somewhere in its midst.
+            // The first job is already partway through.
             var end = random.within(model.jobSeconds) * random.unit()
             while end < last {
                 let start = end + random.within(model.startSeconds)
@@ -91,7 +91,7 @@ struct StudySetting {
 
     private mutating func drawRequests(_ random: inout SeededGenerator) {
         let total = study.requests + study.requests / 5
-        // 1. How much a request is, and so how many can be served.
+        // 1. Sample the request sizes, which determine the capacities.
         var lengths: [(input: Double, output: Double)] = []
         for _ in 0..<total {
             lengths.append((study.workload.input.draw(&random), study.workload.output.draw(&random)))
@@ -100,7 +100,7 @@ struct StudySetting {
         let output = lengths.reduce(0) { $0 + $1.output } / Double(total)
         meanWorks = sites.map { $0.work(input: input, output: output) }
         capacities = zip(sites, meanWorks).map { $0.capacity(meanWork: $1) }
-        // 2. When they come, and where: sizes of sites and of their users have nothing to do with each other.
+        // 2. Sample arrival times and entry sites. A site's demand is independent of its size.
         var weights = sites.indices.map { 1 / pow(Double($0 + 1), study.skew) }
         weights.shuffle(using: &random)
         let rate = capacities.reduce(0, +) * study.load / weights.reduce(0, +)
@@ -117,7 +117,7 @@ struct StudySetting {
         }
     }
 
-    /// Users whose own node is dead come in at another's.
+    /// Users whose own node is dead enter through another site's node.
     private func entry(_ site: Int, _ at: Double, _ random: inout SeededGenerator) -> Int {
         func isDead(_ site: Int) -> Bool { deaths[site].map { $0 <= at } ?? false }
         guard isDead(site) else { return site }

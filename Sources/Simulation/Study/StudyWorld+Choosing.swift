@@ -4,7 +4,7 @@ import Routing
 extension StudyWorld {
     /// Chooses a site and sends the request there.
     mutating func choose(_ request: Int) {
-        if placement == .best { return follow(request) }
+        if placement == .best { return chooseAsNode(request) }
         let entry = setting.requests[request].entry
         let failures = ways[request].journey.failures
         guard failures <= ways[request].journey.limits.failovers, let site = place(request, entry) else {
@@ -13,8 +13,8 @@ extension StudyWorld {
         send(request, to: site, queues: true)
     }
 
-    /// The way that nodes go.
-    private mutating func follow(_ request: Int) {
+    /// Chooses with the nodes' real routing policy.
+    private mutating func chooseAsNode(_ request: Int) {
         let entry = setting.requests[request].entry
         let loads = candidates[entry].loads
         let needs = needs(of: request)
@@ -35,29 +35,29 @@ extension StudyWorld {
         switch placement {
         case .best: return nil
         case .home:
-            // Its own users are served to the end.
-            return isOpen(entry, failed) || standings[entry] == .draining ? entry : nil
-        case .first: return sites.indices.first { isOpen($0, failed) }
-        case .random: return drawn(failed)
+            // A draining site still serves its own users.
+            return isEligible(entry, failed) || statuses[entry] == .draining ? entry : nil
+        case .first: return sites.indices.first { isEligible($0, failed) }
+        case .random: return weightedRandom(failed)
         case .roundRobin: return nextInTurn(failed)
-        case .leastLoaded: return least(sites.indices.filter { isOpen($0, failed) }, entry)
-        case .powerOfTwo: return least([drawn(failed), drawn(failed)].compactMap { $0 }, entry)
+        case .leastLoaded: return least(sites.indices.filter { isEligible($0, failed) }, entry)
+        case .powerOfTwo: return least([weightedRandom(failed), weightedRandom(failed)].compactMap { $0 }, entry)
         case .loadInterpretation: return interpreted(entry, failed)
         case .probing: return probed(entry, failed)
-        case .oracle: return seen(request, entry, failed)
+        case .oracle: return oracleChoice(request, entry, failed)
         }
     }
 
-    /// Whether it may be chosen, as far as is known.
-    private func isOpen(_ site: Int, _ failed: UInt64) -> Bool {
-        standings[site] == .running && failed & (1 << UInt64(site)) == 0
+    /// Whether a site is eligible, as far as is known.
+    private func isEligible(_ site: Int, _ failed: UInt64) -> Bool {
+        statuses[site] == .running && failed & (1 << UInt64(site)) == 0
     }
 
-    /// One by what it can serve.
-    private mutating func drawn(_ failed: UInt64) -> Int? {
-        var point = random.unit() * sites.indices.reduce(0) { $0 + (isOpen($1, failed) ? setting.capacities[$1] : 0) }
+    /// A random site, weighted by capacity.
+    private mutating func weightedRandom(_ failed: UInt64) -> Int? {
+        var point = random.unit() * sites.indices.reduce(0) { $0 + (isEligible($1, failed) ? setting.capacities[$1] : 0) }
         var last: Int?
-        for site in sites.indices where isOpen(site, failed) {
+        for site in sites.indices where isEligible(site, failed) {
             last = site
             point -= setting.capacities[site]
             if point < 0 { break }
@@ -65,11 +65,11 @@ extension StudyWorld {
         return last
     }
 
-    /// The one that has been passed over the most, for what it can serve (nginx's smooth weighted round robin).
+    /// The next site by nginx's smooth weighted round robin, weighted by capacity.
     private mutating func nextInTurn(_ failed: UInt64) -> Int? {
         var next: Int?
         var all = 0.0
-        for site in sites.indices where isOpen(site, failed) {
+        for site in sites.indices where isEligible(site, failed) {
             turns[site] += setting.capacities[site]
             all += setting.capacities[site]
             if turns[site] > next.map({ turns[$0] }) ?? -.infinity { next = site }
@@ -78,7 +78,7 @@ extension StudyWorld {
         return next
     }
 
-    /// By what gossip last said; in a tie at random.
+    /// The least loaded site by the last gossiped load. Ties are broken at random.
     private mutating func least(_ among: [Int], _ entry: Int) -> Int? {
         var best: Int?
         var bestLoad = Double.infinity
@@ -98,16 +98,16 @@ extension StudyWorld {
         return best
     }
 
-    /// Load levelling: as likely as it takes to bring all to one level in the time that the views are old.
+    /// Load levelling: picks sites with the probabilities that would equalize their load over the age of the views.
     private mutating func interpreted(_ entry: Int, _ failed: UInt64) -> Int? {
         var room = setting.capacities.reduce(0, +) * study.load * (view / 2 + study.viewDelaySeconds)
         var loads: [(site: Int, load: Double, slots: Double)] = []
-        for site in sites.indices where isOpen(site, failed) {
+        for site in sites.indices where isEligible(site, failed) {
             let load = views[entry][site].sample()
             loads.append((site, Double(load.running + load.waiting), Double(sites[site].slots)))
         }
         loads.sort { $0.load / $0.slots < $1.load / $1.slots }
-        // The level that so many arrivals would fill the emptiest up to.
+        // The level to which the expected arrivals would fill the least loaded sites.
         var level = 0.0
         var slots = 0.0
         for (index, one) in loads.enumerated() {
@@ -130,25 +130,26 @@ extension StudyWorld {
         return loads.first?.site
     }
 
-    /// Three probes, fresh but for the way back, of which the coldest and nearest is taken.
+    /// Probes three sites, with results fresh except for the return trip, and picks the least loaded or nearest.
     private mutating func probed(_ entry: Int, _ failed: UInt64) -> Int? {
         func load(_ site: Int) -> Double {
             Double(sites[site].runningCount + sites[site].waitingCount) / Double(sites[site].slots)
         }
-        let probed = [drawn(failed), drawn(failed), drawn(failed)].compactMap { $0 }
-        // A dead one does not answer.
+        let probed = [weightedRandom(failed), weightedRandom(failed), weightedRandom(failed)].compactMap { $0 }
+        // A dead site does not reply.
         return
             (probed.filter { !sites[$0].isDown }.min { a, b in
-                // Hot ones by their load, cold ones by their distance.
+                // Compare saturated sites by load, and the others by distance.
                 let (loadA, loadB) = (load(a), load(b))
                 if loadA >= 1 || loadB >= 1 { return loadA < loadB }
                 return setting.paths[entry][a] < setting.paths[entry][b]
             }) ?? probed.first
     }
 
-    /// The soonest of those that will answer to the end. One that cut answers off would be rid of their work, and make all others wait less.
-    private func seen(_ request: Int, _ entry: Int, _ failed: UInt64) -> Int? {
-        var open = sites.indices.filter { !sites[$0].isDown && isOpen($0, failed) }
+    /// The fastest site among those that will complete the response. An oracle that let responses be aborted would shed their work and understate
+    /// the waits.
+    private func oracleChoice(_ request: Int, _ entry: Int, _ failed: UInt64) -> Int? {
+        var open = sites.indices.filter { !sites[$0].isDown && isEligible($0, failed) }
         if study.walltimes != nil {
             let needs = needs(of: request)
             let lasting = open.filter { outlasts(needs, entry, $0) }
@@ -157,7 +158,7 @@ extension StudyWorld {
         return open.min { cost(entry, $0) < cost(entry, $1) }
     }
 
-    /// Whether a site's job lasts as long as nodes take the request for: how long its answer will be nobody can see.
+    /// Whether a site's job outlasts the request's estimated duration. Even the oracle does not know the response length.
     private func outlasts(_ needs: RequestNeeds, _ entry: Int, _ site: Int) -> Bool {
         switch choice.exclusion(of: candidates[entry][site], for: needs, now: moment(now)) {
         case .endsTooSoon: false

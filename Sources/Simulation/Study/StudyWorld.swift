@@ -1,12 +1,12 @@
 import Gossip
 import Routing
 
-/// One run of a study: sites and requests drawn from a seed, and one way to choose between them.
+/// One run of a study: sites and requests generated from a seed, and one selection policy.
 struct StudyWorld {
-    /// The way of a user's request.
-    struct Way {
-        var journey = Journey()
-        /// How often it was sent.
+    /// The progress of one request.
+    struct RequestProgress {
+        var journey = AttemptPlan()
+        /// Number of times the request was sent.
         var attempt = 0
         var startedAt = 0.0
         /// The first byte has reached the entry.
@@ -20,25 +20,25 @@ struct StudyWorld {
     let view: Double
     let setting: StudySetting
     var sites: [InferenceSite]
-    var ways: [Way]
-    var agenda = Heap<StudyHappening>()
+    var ways: [RequestProgress]
+    var agenda = Heap<StudyEvent>()
     var made = 0
     var now = 0.0
-    /// For the choices alone.
+    /// Used only for site selection.
     var random: SeededGenerator
-    /// Which plan of a site's next end is the last.
+    /// For each site, the serial number of its latest scheduled completion.
     var plans: [Int]
-    /// Requests on their way to each site.
+    /// Number of requests in transit to each site.
     var coming: [Int]
     var left: Int
-    /// Of `roundRobin`: how much each site is due.
+    /// Each site's current weight for `roundRobin`.
     var turns: [Double]
-    /// What is known of the sites by all.
-    var standings: [StudyStanding]
-    /// By entry, then by site.
+    /// The site statuses known to all nodes.
+    var statuses: [StudySiteStatus]
+    /// Each entry node's view of each site's load.
     var views: [[LiveLoad]] = []
     var candidates: [[Candidate]] = []
-    /// Where prompts that begin alike were served, by entry.
+    /// For each entry node, where prompts with the same prefix were served.
     var affinities: [AffinityTable] = []
     let choice = Choice()
     var outcome = StudyOutcome()
@@ -49,12 +49,12 @@ struct StudyWorld {
         self.view = view
         setting = StudySetting(study, seed: seed)
         sites = setting.sites
-        ways = Array(repeating: Way(), count: setting.requests.count)
+        ways = Array(repeating: RequestProgress(), count: setting.requests.count)
         plans = Array(repeating: 0, count: sites.count)
         coming = plans
         left = ways.count
         turns = Array(repeating: 0, count: sites.count)
-        standings = Array(repeating: .running, count: sites.count)
+        statuses = Array(repeating: .running, count: sites.count)
         random = SeededGenerator(seed: mix64(seed ^ 0x5157))
         prepareViews()
         prepareAgenda(seed)
@@ -71,7 +71,7 @@ struct StudyWorld {
             }
             show(entry)
         }
-        for site in sites.indices { tellJob(of: site) }
+        for site in sites.indices { publishJobEnd(of: site) }
     }
 
     private mutating func prepareAgenda(_ seed: UInt64) {
@@ -90,8 +90,8 @@ struct StudyWorld {
         if let first = setting.requests.first { schedule(.arrival, at: first.arrivedAt, request: 0) }
     }
 
-    mutating func schedule(_ kind: StudyHappening.Kind, at: Double, request: Int = -1, attempt: Int = 0) {
-        agenda.push(StudyHappening(at: at, order: made, kind: kind, request: request, attempt: attempt))
+    mutating func schedule(_ kind: StudyEvent.Kind, at: Double, request: Int = -1, attempt: Int = 0) {
+        agenda.push(StudyEvent(at: at, order: made, kind: kind, request: request, attempt: attempt))
         made += 1
     }
 
@@ -103,7 +103,7 @@ struct StudyWorld {
             case .reach(let site, let queues): reach(next.request, site, queues: queues)
             case .refusal(let site, let load): refused(next.request, by: site, load)
             case .answers(let site): answers(next.request, at: site, attempt: next.attempt)
-            case .head(let site, let load): headCame(next.request, from: site, load)
+            case .head(let site, let load): receivedHead(next.request, from: site, load)
             case .done(let site): done(site, plan: next.attempt)
             case .end(let site): ended(next.request, at: site)
             case .broke(let site, let isUnreached): broke(next.request, at: site, isUnreached: isUnreached)
@@ -124,6 +124,338 @@ struct StudyWorld {
         return outcome
     }
 
-    /// As the choice counts time; never 0, which is never.
+    /// Converts seconds to the router's clock. Avoids 0, which means "never" there.
     func moment(_ seconds: Double) -> UInt64 { 1_000_000_000 + UInt64(seconds * 1e9) }
+}
+
+/// A scheduled event in a routing study.
+struct StudyEvent: Comparable {
+    enum Kind {
+        case arrival
+        /// A request has reached a site.
+        case reach(site: Int, queues: Bool)
+        /// The site's refusal has reached the entry node, with the site's load at that time.
+        case refusal(site: Int, StudyLoad)
+        /// The first token is ready, and the response head leaves the site.
+        case answers(site: Int)
+        /// The response head has reached the entry node, with the site's load when it was sent.
+        case head(site: Int, StudyLoad)
+        /// A site's next running request completes, unless the completion was rescheduled since (`attempt`).
+        case done(site: Int)
+        /// The end of a response has reached the entry node.
+        case end(site: Int)
+        /// The entry node detects that a site has failed the request.
+        case broke(site: Int, isUnreached: Bool)
+        /// A site reports its load.
+        case report(site: Int)
+        case heard(site: Int, StudyLoad)
+        /// An entry node's load probe has reached a site, or its reply has reached the entry node.
+        case probe(site: Int, entry: Int)
+        case probeAnswer(site: Int, entry: Int, StudyLoad)
+        /// A site fails along with its node, or its job ends or starts.
+        case death(site: Int)
+        case jobEnd(site: Int)
+        case jobStart(site: Int)
+        /// A site's new status becomes known to all nodes.
+        case known(site: Int, StudySiteStatus)
+    }
+
+    var at: Double
+    var order: Int
+    var kind: Kind
+    var request: Int
+    /// The request attempt that the event belongs to. Events of earlier attempts are ignored.
+    var attempt: Int
+
+    static func < (a: StudyEvent, b: StudyEvent) -> Bool { a.at == b.at ? a.order < b.order : a.at < b.at }
+    static func == (a: StudyEvent, b: StudyEvent) -> Bool { a.order == b.order }
+}
+
+/// A site's reported load.
+struct StudyLoad {
+    var slots: Int
+    var running: Int
+    var waiting: Int
+    var at: Double
+}
+
+/// The state of a site's model as known to other sites.
+enum StudySiteStatus {
+    case running, draining, starting, dead
+}
+
+/// Event handling at a request's entry node.
+extension StudyWorld {
+    mutating func arrive(_ request: Int) {
+        if request + 1 < ways.count {
+            schedule(.arrival, at: setting.requests[request + 1].arrivedAt, request: request + 1)
+        }
+        choose(request)
+    }
+
+    /// Sends a request to a site, which may be the entry itself.
+    mutating func send(_ request: Int, to site: Int, queues: Bool) {
+        let entry = setting.requests[request].entry
+        if site != entry { views[entry][site].began(now: moment(now)) }
+        coming[site] += 1
+        ways[request].attempt += 1
+        schedule(.reach(site: site, queues: queues), at: now + setting.paths[entry][site], request: request)
+    }
+
+    /// Fails a request that has no site left to try.
+    mutating func fail(_ request: Int) {
+        finish(request)
+        if setting.requests[request].isCounted { outcome.failures += 1 }
+    }
+
+    mutating func finish(_ request: Int) {
+        ways[request].isOver = true
+        left -= 1
+    }
+
+    mutating func refused(_ request: Int, by site: Int, _ load: StudyLoad) {
+        guard !ways[request].isOver else { return }
+        let entry = setting.requests[request].entry
+        if setting.requests[request].isCounted { outcome.refusals += 1 }
+        if site != entry {
+            learn(entry, site, load)
+            views[entry][site].ended(reported: false)
+            views[entry][site].refused(now: moment(now))
+        }
+        ways[request].journey.refused(site)
+        choose(request)
+    }
+
+    mutating func receivedHead(_ request: Int, from site: Int, _ load: StudyLoad) {
+        guard !ways[request].isOver else { return }
+        let entry = setting.requests[request].entry
+        ways[request].isAnswered = true
+        if placement == .best { affinities[entry].served(affinity(request), by: candidates[entry][site].tag) }
+        guard site != entry else { return }
+        learn(entry, site, load)
+        views[entry][site].succeeded(now: moment(now))
+    }
+
+    mutating func ended(_ request: Int, at site: Int) {
+        guard !ways[request].isOver else { return }
+        let drawn = setting.requests[request]
+        if site != drawn.entry { views[drawn.entry][site].ended(reported: ways[request].isAnswered) }
+        finish(request)
+        guard drawn.isCounted else { return }
+        outcome.waits.append(ways[request].startedAt + setting.paths[drawn.entry][site] - drawn.arrivedAt)
+        outcome.completions.append(now - drawn.arrivedAt)
+        if site != drawn.entry { outcome.awayFromHome += 1 }
+    }
+
+    /// Before the first byte, retries at another site. After it, the response counts as interrupted.
+    mutating func broke(_ request: Int, at site: Int, isUnreached: Bool) {
+        guard !ways[request].isOver else { return }
+        let entry = setting.requests[request].entry
+        if site != entry {
+            views[entry][site].ended(reported: ways[request].isAnswered)
+            views[entry][site].failed(now: moment(now))
+        }
+        if ways[request].isAnswered {
+            finish(request)
+            if setting.requests[request].isCounted { outcome.interrupted += 1 }
+        } else {
+            ways[request].journey.failed(site, isUnreached: isUnreached)
+            choose(request)
+        }
+    }
+
+    // MARK: - Views
+
+    mutating func report(_ site: Int) {
+        guard !sites[site].isDown else {
+            // A site that is down sends no reports.
+            return schedule(.report(site: site), at: now + view)
+        }
+        schedule(.heard(site: site, load(of: site)), at: now + study.viewDelaySeconds)
+        schedule(.report(site: site), at: now + view)
+    }
+
+    mutating func heard(_ site: Int, _ load: StudyLoad) {
+        for entry in sites.indices where entry != site {
+            views[entry][site].update(
+                slots: load.slots, running: load.running, waiting: load.waiting, now: moment(load.at))
+        }
+    }
+
+    /// Responses and refusals carry the site's load. Only the nodes' real policy uses it.
+    private func learn(_ entry: Int, _ site: Int, _ load: StudyLoad) {
+        guard placement == .best else { return }
+        views[entry][site].update(slots: load.slots, running: load.running, waiting: load.waiting, now: moment(load.at))
+    }
+
+    /// Makes a site's status known to all nodes.
+    mutating func know(_ site: Int, _ standing: StudySiteStatus) {
+        guard statuses[site] != .dead else { return }
+        if standing == .draining, sites[site].isDown { return }
+        statuses[site] = standing
+        for entry in sites.indices { candidates[entry][site] = candidate(site, for: entry) }
+        publishJobEnd(of: site)
+    }
+
+    /// Publishes the end time of a site's job, which is known from its start.
+    func publishJobEnd(of site: Int) {
+        let end = setting.jobs[site].first { $0.end > now }?.end
+        let speed = 1 / (sites[site].tokenSeconds * (1 + sites[site].slowdown))
+        for entry in sites.indices {
+            views[entry][site].learn(walltimeEnds: end.map { moment($0) }, tokensPerSecond: speed)
+        }
+    }
+
+    /// What a node knows of a request from its head and body.
+    func needs(of request: Int) -> RequestNeeds {
+        var needs = RequestNeeds(model: Self.model)
+        needs.promptTokens = Int(setting.requests[request].input)
+        needs.answerTokens = Self.defaultAnswerTokens
+        needs.affinity = affinity(request)
+        if needs.affinity != 0, placement == .best {
+            needs.servedBy = affinities[setting.requests[request].entry].place(of: needs.affinity)
+        }
+        return needs
+    }
+
+    /// All turns of a conversation share a prefix.
+    private func affinity(_ request: Int) -> UInt64 {
+        let conversation = setting.requests[request].conversation
+        return conversation < 0 ? 0 : mix64(UInt64(conversation) + 1) | 1 << 63
+    }
+
+    /// The response length that nodes assume if a request sets no limit.
+    private static let defaultAnswerTokens = 512
+
+    func candidate(_ site: Int, for entry: Int) -> Candidate {
+        let standing = statuses[site]
+        return Candidate(
+            node: NodeID(site: "s\(site)", node: "n1"), isLocal: site == entry,
+            nodeState: standing == .dead ? .dead : .alive, isDraining: standing == .draining,
+            variant: Variant(id: Self.model, state: standing == .starting ? .starting : .running, backend: "simulated"),
+            load: views[entry][site])
+    }
+
+    static let model = "model"
+
+    // MARK: Event handling at a serving site
+
+    func load(of site: Int) -> StudyLoad {
+        StudyLoad(slots: sites[site].slots, running: sites[site].runningCount, waiting: sites[site].waitingCount, at: now)
+    }
+
+    mutating func answerProbe(of entry: Int, at site: Int) {
+        guard !sites[site].isDown else { return }
+        schedule(.probeAnswer(site: site, entry: entry, load(of: site)), at: now + setting.paths[entry][site])
+    }
+
+    mutating func reach(_ request: Int, _ site: Int, queues: Bool) {
+        let path = setting.paths[setting.requests[request].entry][site]
+        coming[site] -= 1
+        if sites[site].isDown {
+            lose(request, at: site, onArrival: true)
+        } else if sites[site].hasRoom {
+            start(request, site)
+        } else if queues {
+            sites[site].wait(request)
+        } else {
+            return schedule(.refusal(site: site, load(of: site)), at: now + path, request: request)
+        }
+        show(site)
+    }
+
+    private mutating func start(_ request: Int, _ site: Int) {
+        let drawn = setting.requests[request]
+        var cached = 0.0
+        if drawn.conversation >= 0 {
+            cached = sites[site].cache.use(drawn.conversation, prefix: drawn.prefix)
+            sites[site].cache.keep(drawn.conversation, tokens: drawn.input)
+        }
+        if drawn.isCounted {
+            outcome.inputTokens += drawn.input
+            outcome.cachedTokens += cached
+        }
+        let input = drawn.input - cached
+        sites[site].start(request, work: sites[site].work(input: input, output: drawn.output), now: now)
+        ways[request].startedAt = now
+        schedule(
+            .answers(site: site), at: now + input / sites[site].prefillTokensPerSecond, request: request,
+            attempt: ways[request].attempt)
+        plan(site)
+    }
+
+    mutating func answers(_ request: Int, at site: Int, attempt: Int) {
+        guard attempt == ways[request].attempt, !sites[site].isDown else { return }
+        let path = setting.paths[setting.requests[request].entry][site]
+        schedule(.head(site: site, load(of: site)), at: now + path, request: request)
+    }
+
+    /// Reschedules the site's next completion for its current load.
+    private mutating func plan(_ site: Int) {
+        plans[site] += 1
+        guard let end = sites[site].nextEnd else { return }
+        schedule(.done(site: site), at: max(end, now), attempt: plans[site])
+    }
+
+    mutating func done(_ site: Int, plan mark: Int) {
+        guard mark == plans[site], let request = sites[site].finish(now: now) else { return }
+        let drawn = setting.requests[request]
+        if drawn.conversation >= 0 {
+            sites[site].cache.keep(drawn.conversation, tokens: drawn.input + drawn.output)
+        }
+        schedule(.end(site: site), at: now + setting.paths[drawn.entry][site], request: request)
+        while let next = sites[site].next() { start(next, site) }
+        plan(site)
+        show(site)
+    }
+
+    /// Updates a site's view of its own load, which is always current.
+    mutating func show(_ site: Int) {
+        views[site][site].set(
+            slots: sites[site].slots, running: sites[site].runningCount, waiting: sites[site].waitingCount)
+    }
+
+    // MARK: - Failures and job changes
+
+    /// Notifies the entry node that a request found the site down or was lost there.
+    private mutating func lose(_ request: Int, at site: Int, onArrival: Bool = false) {
+        let path = setting.paths[setting.requests[request].entry][site]
+        let isGone = setting.deaths[site].map { $0 <= now } ?? false
+        let notice = isGone ? study.deaths?.noticedAfterSeconds ?? 0 : 0
+        schedule(.broke(site: site, isUnreached: isGone && onArrival), at: now + path + notice, request: request)
+    }
+
+    /// Stops a site, losing its running and queued requests.
+    private mutating func stop(_ site: Int) {
+        for request in sites[site].stop() {
+            ways[request].attempt += 1
+            lose(request, at: site)
+        }
+        plans[site] += 1
+        show(site)
+    }
+
+    /// Kills a site and its node. Requests that entered there get no response at all.
+    mutating func die(_ site: Int) {
+        stop(site)
+        for request in ways.indices where setting.requests[request].entry == site && !ways[request].isOver {
+            if setting.requests[request].arrivedAt > now { break }
+            finish(request)
+            if setting.requests[request].isCounted { outcome.orphaned += 1 }
+        }
+        schedule(.known(site: site, .dead), at: now + (study.deaths?.knownAfterSeconds ?? 0))
+    }
+
+    /// Ends a site's job. State changes are announced immediately.
+    mutating func endJob(_ site: Int) {
+        guard statuses[site] != .dead else { return }
+        stop(site)
+        know(site, .starting)
+    }
+
+    mutating func startJob(_ site: Int) {
+        guard statuses[site] != .dead, setting.deaths[site].map({ $0 > now }) ?? true else { return }
+        sites[site].restart(now: now)
+        know(site, .running)
+    }
 }

@@ -1,9 +1,9 @@
 import Glibc
 import Gossip
 
-/// Requests as users make them: when, where, and how long.
+/// The arrival pattern and sizes of users' requests.
 public struct Workload: Sendable, Equatable {
-    /// Of token counts: the natural logarithm is normal.
+    /// A log-normal distribution of token counts.
     public struct Lengths: Sendable, Equatable {
         public var mean: Double
         public var deviation: Double
@@ -20,7 +20,7 @@ public struct Workload: Sendable, Equatable {
         }
     }
 
-    /// Requests come in bursts: a source that is on or off, each for exponential times.
+    /// Bursty arrivals: a source alternates between on and off periods of exponentially distributed length.
     public struct Bursts: Sendable, Equatable {
         public var onSeconds: Double
         public var offSeconds: Double
@@ -31,13 +31,13 @@ public struct Workload: Sendable, Equatable {
         }
     }
 
-    /// Prompts that begin as others have: turns of conversations.
+    /// Prompts that share a prefix because they are turns of a conversation.
     public struct Prefixes: Sendable, Equatable {
-        /// The share of requests that go on with a conversation.
+        /// The fraction of requests that continue a conversation.
         public var share: Double
-        /// What of such a prompt was sent before.
+        /// The fraction of such a prompt that was sent before.
         public var part: ClosedRange<Double>
-        /// Conversations that may be gone on with at one time.
+        /// Maximum number of open conversations.
         public var conversations: Int
 
         public init(share: Double, part: ClosedRange<Double>, conversations: Int) {
@@ -87,12 +87,110 @@ public struct Workload: Sendable, Equatable {
 }
 
 extension SeededGenerator {
-    /// Normal, of mean 0 and deviation 1 (Box and Muller 1958).
+    /// Samples the standard normal distribution (Box and Muller 1958).
     mutating func normal() -> Double {
         let radius = sqrt(-2 * log(1 - unit()))
         return radius * cos(2 * .pi * unit())
     }
 
-    /// Exponential, of mean 1.
+    /// Samples the exponential distribution with mean 1.
     mutating func exponential() -> Double { -log(1 - unit()) }
+}
+
+/// Generates request arrival times and entry sites. Each site is an independent source, either Poisson or bursty.
+struct Arrivals {
+    private struct Source {
+        var rate: Double
+        var isOn = true
+        /// When the source next switches on or off.
+        var changesAt = Double.infinity
+        var nextAt = 0.0
+    }
+
+    private let bursts: Workload.Bursts?
+    private var sources: [Source]
+
+    /// - Parameter rates: each site's long-run mean of requests per second.
+    init(rates: [Double], bursts: Workload.Bursts?, _ random: inout SeededGenerator) {
+        self.bursts = bursts
+        sources = rates.map { Source(rate: $0) }
+        for index in sources.indices {
+            if let bursts {
+                sources[index].isOn = random.unit() * (bursts.onSeconds + bursts.offSeconds) < bursts.onSeconds
+                sources[index].changesAt = length(sources[index], bursts, &random)
+            }
+            advance(index, &random)
+        }
+    }
+
+    mutating func next(_ random: inout SeededGenerator) -> (at: Double, site: Int) {
+        var first = 0
+        for index in sources.indices where sources[index].nextAt < sources[first].nextAt { first = index }
+        let at = sources[first].nextAt
+        advance(first, &random)
+        return (at, first)
+    }
+
+    private func length(_ source: Source, _ bursts: Workload.Bursts, _ random: inout SeededGenerator) -> Double {
+        (source.isOn ? bursts.onSeconds : bursts.offSeconds) * random.exponential()
+    }
+
+    private mutating func advance(_ index: Int, _ random: inout SeededGenerator) {
+        var source = sources[index]
+        guard let bursts else {
+            sources[index].nextAt += random.exponential() / source.rate
+            return
+        }
+        let rate = source.rate * (bursts.onSeconds + bursts.offSeconds) / bursts.onSeconds
+        while true {
+            let step = source.isOn ? random.exponential() / rate : .infinity
+            if source.nextAt + step <= source.changesAt {
+                source.nextAt += step
+                break
+            }
+            // The exponential distribution is memoryless, so sampling can restart here.
+            source.nextAt = source.changesAt
+            source.isOn.toggle()
+            source.changesAt += length(source, bursts, &random)
+        }
+        sources[index] = source
+    }
+}
+
+/// Assigns requests to multi-turn conversations.
+struct Conversations {
+    private struct Conversation {
+        var id: Int
+        var entry: Int
+        /// Tokens in the conversation so far.
+        var tokens: Double
+    }
+
+    private let model: Workload.Prefixes?
+    private var open: [Conversation] = []
+    private var begun = 0
+
+    init(_ model: Workload.Prefixes?) { self.model = model }
+
+    /// Makes a request either the next turn of an open conversation, entering at that conversation's site, or the first turn of a new one.
+    ///
+    /// Lengths are left unchanged, so that they match the trace. The reused prefix is limited by the fraction that the trace's prompts share and
+    /// by the conversation's length.
+    mutating func assign(_ request: inout StudySetting.Request, _ random: inout SeededGenerator) {
+        guard let model else { return }
+        let continues = random.unit() < model.share
+        let part = random.within(model.part)
+        let index = open.isEmpty ? nil : Int.random(in: open.indices, using: &random)
+        if continues, let index {
+            request.conversation = open[index].id
+            request.prefix = min(request.input * part, open[index].tokens)
+            open[index].tokens = max(open[index].tokens, request.input + request.output)
+            request.entry = open[index].entry
+            return
+        }
+        request.conversation = begun
+        let one = Conversation(id: begun, entry: request.entry, tokens: request.input + request.output)
+        begun += 1
+        if open.count < model.conversations { open.append(one) } else if let index { open[index] = one }
+    }
 }

@@ -1,30 +1,30 @@
 import Gossip
 
-/// One node of the simulated world: its machine while it runs, and what stays when it does not.
+/// One simulated node: its machine while it runs, and the state that survives restarts.
 struct SimulatedNode {
     let id: NodeID
     let address: String
-    var life: Life?
-    /// Which of its lives this is.
+    var life: NodeProcess?
+    /// Incremented on each start.
     var epoch: UInt32 = 0
     var isRunning = false
-    /// It does not start by itself.
+    /// Whether the node waits for a step instead of starting automatically.
     var isHeld = false
-    /// It said that it leaves, and will end by itself.
+    /// Whether the node has announced that it is leaving and will exit.
     var hasLeft = false
-    /// It ended in a way that answers nobody, not even with a refusal.
+    /// Whether the node crashed silently, so that connections are not even refused.
     var isSilent = false
     var isPaused = false
-    /// What came while it stood still.
+    /// Events that arrived while the node was paused.
     var inbox: [Event] = []
-    /// Seconds that it takes for each message; nil: none worth counting.
+    /// Processing time per message in seconds; nil if negligible.
     var handlingSeconds: ClosedRange<Double>?
-    /// Messages that wait until it is done with those before.
+    /// Messages queued behind the one being processed.
     var waiting: [Event] = []
     var busyUntil: UInt64 = 0
-    /// When its machine is to be called; what is in the queue for another moment is not meant.
+    /// When the machine's next tick is due. Queued ticks for other times are stale.
     var tickAt = VirtualTime.never
-    /// Since when it has been running and reachable for all that were not cut off themselves.
+    /// Since when the node has been running and reachable by all nodes that were not themselves isolated.
     var reachableSince = VirtualTime.never
 
     var clock = WallClock()
@@ -34,17 +34,17 @@ struct SimulatedNode {
     var protocolVersion: UInt8?
     var misbehaviour: Step.Misbehaviour?
 
-    // What it publishes.
+    // The state that it publishes.
     var catalogNumber: UInt64 = 0
     var loadNumber = 0
     var isDraining = false
 
     var sent = Traffic()
-    /// When its line is free again, if that is narrow.
-    var lineFreeAt: UInt64 = 0
-    /// Exchanges that it began in this life and was not told the end of.
+    /// When the node's uplink is next free, if bandwidth is limited.
+    var uplinkFreeAt: UInt64 = 0
+    /// Number of exchanges begun since the last start whose outcome is still pending.
     var pending = 0
-    /// What its machines of earlier lives had counted.
+    /// Rejection counts from before the node's last restart.
     var pastRefusals: [RecordRefusal: UInt64] = [:]
 
     init(id: NodeID, index: Int, certificate: Certificate) {
@@ -55,7 +55,7 @@ struct SimulatedNode {
 
     static func address(of index: Int) -> String { "n\(index):8200" }
 
-    /// The index in an address as above; nil for any other.
+    /// Parses the node index from a simulated address; nil for any other address.
     static func index(in address: String) -> Int? {
         var value = 0
         var digits = 0
@@ -75,12 +75,12 @@ struct SimulatedNode {
 
 /// A clock that may be wrong.
 struct WallClock {
-    /// Seconds since 1970 at the world's beginning.
+    /// The time at which the simulation starts, in seconds since 1970.
     static let beginning: UInt64 = 1_760_000_000
 
     var offsetSeconds = 0.0
     var driftPartsPerMillion = 0.0
-    /// Since when it runs as it does.
+    /// When the offset and drift were set.
     var setAt: UInt64 = 0
 
     func seconds(at now: UInt64) -> UInt64 {
@@ -91,7 +91,7 @@ struct WallClock {
     }
 }
 
-/// What a node has stored, and the copies of it.
+/// A node's stored state and its backups.
 struct Disk {
     struct Contents {
         var generation: UInt64 = 0
@@ -100,18 +100,18 @@ struct Disk {
     }
 
     var contents = Contents()
-    /// As found at each start, the last two.
+    /// The contents at the last two starts.
     var copies: [Contents] = []
     var isFull = false
 
-    /// Addresses kept.
+    /// Maximum number of stored addresses.
     static let remembered = 64
 
     mutating func store(generation: UInt64) {
         if !isFull { contents.generation = generation }
     }
 
-    /// What the next start finds.
+    /// Returns the contents that a starting node finds.
     mutating func open(_ disk: Step.Disk) -> Contents {
         switch disk {
         case .kept: break
@@ -121,4 +121,42 @@ struct Disk {
         copies = Array((copies + [contents]).suffix(2))
         return contents
     }
+}
+
+/// One run of a node, from start to stop. It holds the machine, which is large and therefore accessed in place.
+final class NodeProcess {
+    /// For infrequent use only: each access copies the machine.
+    private(set) var machine: GossipMachine
+    /// When the machine's next tick is due.
+    private(set) var nextTick: UInt64
+    /// Number of rounds begun.
+    private(set) var rounds: UInt64 = 0
+
+    init(_ machine: GossipMachine) {
+        self.machine = machine
+        nextTick = machine.nextTick.nanoseconds
+    }
+
+    func handle(_ handler: (inout GossipMachine) -> [Directive]) -> [Directive] {
+        let directives = NodeProcess.inPlace(&machine, handler)
+        nextTick = NodeProcess.inPlace(&machine) { $0.nextTick.nanoseconds }
+        rounds = NodeProcess.inPlace(&machine) { $0.counters.ticks }
+        return directives
+    }
+
+    func sighting(of id: NodeID) -> NodeSnapshot? { NodeProcess.inPlace(&machine) { $0.sighting(of: id) } }
+
+    func heldRecord(_ kind: RecordKind, of id: NodeID) -> SignedRecord? {
+        NodeProcess.inPlace(&machine) { $0.heldRecord(kind, of: id) }
+    }
+
+    func recordBytes(of id: NodeID) -> Int { NodeProcess.inPlace(&machine) { $0.recordBytes(of: id) } }
+    var recordBytes: Int { NodeProcess.inPlace(&machine) { $0.recordBytes } }
+    var nodeCount: Int { NodeProcess.inPlace(&machine) { $0.nodeCount } }
+    var tombstoneCount: Int { NodeProcess.inPlace(&machine) { $0.tombstoneCount } }
+    var generation: UInt64 { NodeProcess.inPlace(&machine) { $0.generation } }
+
+    private static func inPlace<Result>(
+        _ machine: inout GossipMachine, _ body: (inout GossipMachine) -> Result
+    ) -> Result { body(&machine) }
 }

@@ -1,6 +1,6 @@
 import Gossip
 
-// One exchange from end to end: out, in, answered, and back, or not.
+// Simulates an exchange end to end: the request, its handling and the reply, or their failure.
 
 extension World {
     /// Sends a machine's request.
@@ -13,7 +13,7 @@ extension World {
         if exchange != nil {
             nodes[from].pending += 1
             if nodes[from].pending > scenario.settings.maximumPendingExchanges {
-                // A machine counts no longer what should have ended long ago, though its shell was held up and has not said so.
+                // A machine stops counting long-overdue exchanges, even if its delayed shell has not reported them.
                 nodes[from].pending = 1 + flights.awaited(by: from, epoch: nodes[from].epoch, at: now)
             }
             nodes[from].sent.exchanges += 1
@@ -32,13 +32,13 @@ extension World {
         dispatch(slot, bytes: bytes)
     }
 
-    /// Finds the way of a request.
+    /// Routes a request through the network.
     private mutating func dispatch(_ slot: Int, bytes: Int) {
         let from = Int(flights[slot].from)
         let to = Int(flights[slot].to)
         let path = network.pathSeconds(from, to, seed: seed)
         let pathTime = VirtualTime.nanoseconds(path)
-        // 1. A connection.
+        // 1. Establish a connection.
         guard wiring.canAsk(from, to), nodes[to].isRunning || !nodes[to].isSilent else {
             links.close(from, to)
             return lose(slot)
@@ -53,11 +53,11 @@ extension World {
                 links.close(from, to)
                 return refuse(slot, at: now + 4 * pathTime)
             }
-            let isKept = links.use(
-                from, to, dialler: nodes[from].epoch, listener: nodes[to].epoch, now: now,
+            let isReused = links.use(
+                from, to, dialer: nodes[from].epoch, listener: nodes[to].epoch, now: now,
                 keptFor: VirtualTime.nanoseconds(network.idleLinkSeconds))
-            if isKept {
-                flights[slot].keptEpoch = nodes[to].epoch
+            if isReused {
+                flights[slot].connectionEpoch = nodes[to].epoch
             } else {
                 countHandshake(from, to)
                 switch network.handshake(pathSeconds: path, &random) {
@@ -69,7 +69,7 @@ extension World {
                 }
             }
         }
-        // 2. The message.
+        // 2. Transmit the message.
         guard let taken = transmission(bytes, by: from, until: flights[slot].deadline) else { return lose(slot) }
         delay += taken
         count(bytes, by: from)
@@ -94,16 +94,16 @@ extension World {
         let to = Int(event.subject)
         let from = Int(flights[slot].from)
         guard wiring.canAsk(from, to) else { return lose(slot) }
-        let isOtherLife = flights[slot].keptEpoch.map { $0 != nodes[to].epoch } ?? false
-        guard nodes[to].isRunning, !isOtherLife else {
+        let hasRestarted = flights[slot].connectionEpoch.map { $0 != nodes[to].epoch } ?? false
+        guard nodes[to].isRunning, !hasRestarted else {
             if !nodes[to].isRunning, nodes[to].isSilent { return lose(slot) }
             links.close(from, to)
             return refuse(slot, at: now + VirtualTime.nanoseconds(network.pathSeconds(from, to, seed: seed)))
         }
-        flights[slot].keptEpoch = nodes[to].epoch
-        guard isItsTurn(event, to) else { return }
+        flights[slot].connectionEpoch = nodes[to].epoch
+        guard admitOrDefer(event, to) else { return }
         flights[slot].isUnderway = false
-        guard let message = reread(flights[slot].message) else {
+        guard let message = roundTrip(flights[slot].message) else {
             links.close(from, to)
             return refuse(slot, at: now + VirtualTime.nanoseconds(network.pathSeconds(from, to, seed: seed)))
         }
@@ -149,17 +149,17 @@ extension World {
         }
     }
 
-    /// A reply has reached the node that asked.
+    /// Handles a reply that has reached the requester.
     mutating func reply(_ event: Event) {
         guard flights.holds(event), flights[Int(event.flight)].isAwaited else { return }
         let slot = Int(event.flight)
         let from = Int(flights[slot].from)
-        guard isSameLife(slot) else { return end(slot) }
+        guard isSenderStillRunning(slot) else { return end(slot) }
         guard event.isServed || wiring.isOpen(Int(flights[slot].to), from) else { return lose(slot) }
-        guard isItsTurn(event, from) else { return }
+        guard admitOrDefer(event, from) else { return }
         let exchange = flights[slot].exchange
         let peer = nodes[Int(flights[slot].to)].id
-        let message = reread(flights[slot].message)
+        let message = roundTrip(flights[slot].message)
         end(slot)
         guard let exchange else { return }
         act(from) { machine, moment in
@@ -172,12 +172,12 @@ extension World {
         }
     }
 
-    /// The connection broke, or the time is up.
+    /// Handles a connection reset or a timeout.
     mutating func failed(_ event: Event) {
         guard flights.holds(event), flights[Int(event.flight)].isAwaited else { return }
         let slot = Int(event.flight)
         let from = Int(flights[slot].from)
-        guard isSameLife(slot) else { return end(slot) }
+        guard isSenderStillRunning(slot) else { return end(slot) }
         if nodes[from].isPaused { return nodes[from].inbox.append(event) }
         if nodes[from].busyUntil > now, !event.isServed { return postpone(event, to: nodes[from].busyUntil, isServed: true) }
         links.close(from, Int(flights[slot].to))
@@ -190,14 +190,14 @@ extension World {
         }
     }
 
-    // MARK: - Ends
+    // MARK: - Completion
 
-    private func isSameLife(_ slot: Int) -> Bool {
+    private func isSenderStillRunning(_ slot: Int) -> Bool {
         let from = Int(flights[slot].from)
         return nodes[from].isRunning && nodes[from].epoch == flights[slot].epoch
     }
 
-    /// The sender has been told, or cannot be told any more.
+    /// Completes an exchange whose sender has been notified or is gone.
     private mutating func end(_ slot: Int) {
         let from = Int(flights[slot].from)
         if flights[slot].exchange != nil, nodes[from].epoch == flights[slot].epoch {
@@ -207,7 +207,7 @@ extension World {
         flights.settle(slot)
     }
 
-    /// Nothing comes back: the sender learns by its own patience.
+    /// Drops the message, so that the sender times out.
     private mutating func lose(_ slot: Int) {
         flights[slot].isUnderway = false
         expectTimeout(slot)
@@ -239,7 +239,7 @@ extension World {
             Event(.timeout, at: deadline, subject: Int(flights[slot].from), flight: slot, tag: flights[slot].tag))
     }
 
-    /// The same request once more: its answer interests nobody.
+    /// Delivers a duplicate of the request, whose reply is discarded.
     private mutating func duplicate(_ slot: Int, after delay: UInt64) {
         var copy = flights[slot]
         copy.isAwaited = false
@@ -248,22 +248,22 @@ extension World {
             Event(.request, at: now + delay, subject: Int(copy.to), flight: other, tag: flights[other].tag))
     }
 
-    // MARK: - Parts
+    // MARK: - Helpers
 
-    /// Whether one node takes the other's certificate.
+    /// Whether one node accepts the other's certificate.
     func accepts(_ node: Int, _ other: Int) -> Bool {
         let certificate = nodes[other].certificate
         return nodes[node].trust.trusts(certificate.root)
             && certificate.notAfter + SimulatedAuthority.leewaySeconds >= nodes[node].clock.seconds(at: now)
     }
 
-    /// A message as it is after the wire; nil where it cannot be written or read.
-    private mutating func reread(_ message: Message) -> Message? {
+    /// Round-trips a message through the wire format; nil if it cannot be encoded or decoded.
+    private mutating func roundTrip(_ message: Message) -> Message? {
         guard encodes else { return message }
         guard message.canBeEncoded else { return nil }
         let bytes = message.encode()
         if bytes.count != message.encodedByteCount {
-            fail(.codec, "a message has \(bytes.count) bytes and said \(message.encodedByteCount)")
+            fail(.codec, "a message has \(bytes.count) bytes but predicted \(message.encodedByteCount)")
         }
         do throws(CodecError) {
             let decoded = try Message.decode(bytes)
@@ -275,19 +275,19 @@ extension World {
         }
     }
 
-    /// Nanoseconds until the line has taken so many bytes; nil if the asker gives up before: what has not left by then never does.
+    /// Nanoseconds until the uplink has sent the bytes; nil if that is after the requester's deadline, in which case nothing is sent.
     private mutating func transmission(_ bytes: Int, by node: Int, until deadline: UInt64) -> UInt64? {
         guard let bandwidth = network.bandwidthBytesPerSecond, bandwidth > 0 else { return 0 }
-        let free = max(now, nodes[node].lineFreeAt) + VirtualTime.nanoseconds(Double(bytes) / bandwidth)
+        let free = max(now, nodes[node].uplinkFreeAt) + VirtualTime.nanoseconds(Double(bytes) / bandwidth)
         guard free <= deadline else { return nil }
-        nodes[node].lineFreeAt = free
+        nodes[node].uplinkFreeAt = free
         return free - now
     }
 
     private mutating func count(_ bytes: Int, by node: Int) {
         nodes[node].sent.payload += UInt64(bytes)
         nodes[node].sent.wire += UInt64(bytes + network.wireBytesPerMessage)
-        court.traffic += UInt64(bytes)
+        tracker.traffic += UInt64(bytes)
     }
 
     private mutating func countHandshake(_ from: Int, _ to: Int) {
@@ -300,14 +300,14 @@ extension World {
 }
 
 extension Message {
-    /// Whether the wire has a form for it at all: what a hostile member makes up may not.
+    /// Whether the message fits the wire format. One made by a hostile member may not.
     var canBeEncoded: Bool {
         guard claims.count <= WireLimits.claims, encodedByteCount <= WireLimits.messageBytes else { return false }
         guard case .delta(let delta) = body else { return true }
         return delta.items.count <= WireLimits.items && delta.items.allSatisfy { $0.token.count <= WireLimits.tokenBytes }
     }
 
-    /// The same without the records.
+    /// The message with its records removed.
     var withholding: Message {
         guard case .delta(var delta) = body else { return self }
         var message = self

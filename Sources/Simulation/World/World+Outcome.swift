@@ -1,16 +1,16 @@
 import Gossip
 
-// The end: what was measured, and whether it was enough.
+// Evaluates the expectations at the end of a run.
 
 extension World {
     /// Called once, when the run is over.
     mutating func finish() {
         let sent = nodes.map(\.sent)
-        for index in court.windows.indices { court.windows[index].close(at: now, total: court.traffic) { sent } }
+        for index in tracker.windows.indices { tracker.windows[index].close(at: now, total: tracker.traffic) { sent } }
         measures = scenario.expectations.indices.map { measure($0) }
         guard failure == nil, let broken = measures.firstIndex(where: { !$0.isHeld }) else { return }
         var measured = measures[broken].measured.map { "\(rounded($0)) \(measures[broken].unit)" } ?? "it never was"
-        if court.trials[broken].isConvergence, let difference { measured += "; in the end \(difference)" }
+        if tracker.trials[broken].isConvergence, let difference { measured += "; in the end \(difference)" }
         failure = Failure(
             kind: .expectation(broken), manner: manner(of: broken), text: "expected \(measures[broken].text): \(measured)",
             step: lastStep,
@@ -20,11 +20,11 @@ extension World {
     private func manner(of index: Int) -> Failure.Manner {
         let measure = measures[index]
         let subject = Set(scenario.expectations[index].kind.subject.map { members($0) } ?? [])
-        guard nodes.indices.contains(where: { court.convergence.voters[$0] && !subject.contains($0) }) else {
+        guard nodes.indices.contains(where: { tracker.convergence.voters[$0] && !subject.contains($0) }) else {
             return .unasked
         }
         guard let measured = measure.measured else { return .never }
-        guard court.trials[index].isTimed else { return .beyond }
+        guard tracker.trials[index].isTimed else { return .beyond }
         return measured > measure.aim ? .late : .passing
     }
 
@@ -52,7 +52,7 @@ extension World {
         let kind = scenario.expectations[index].kind
         let text = kind.words
         func within(_ aim: Double, isHeldAtEnd: Bool = true) -> Measure {
-            let trial = court.trials[index]
+            let trial = tracker.trials[index]
             let seconds = trial.metAt.flatMap { met in trial.beganAt.map { VirtualTime.seconds(met - $0) } }
             return Measure(
                 text: text, measured: seconds, aim: aim, unit: "s",
@@ -64,14 +64,15 @@ extension World {
         func atLeast(_ measured: Double, _ aim: Double, _ unit: String) -> Measure {
             Measure(text: text, measured: measured, aim: aim, unit: unit, isHeld: measured >= aim)
         }
-        let window = court.windows[index]
+        let window = tracker.windows[index]
         switch kind {
         case .converged(_, let seconds):
-            let latest = court.convergence.holds ? now : court.convergence.heldAt ?? 0
+            let latest = tracker.convergence.holds ? now : tracker.convergence.heldAt ?? 0
             return within(seconds, isHeldAtEnd: VirtualTime.seconds(now - latest) <= seconds)
         case .seen(_, _, let seconds), .detected(_, _, _, _, let seconds): return within(seconds)
         case .atEnd(let group, let states): return atMost(Double(exceptions(members(group), states)), 0, "exceptions")
-        case .falseDeaths(let most, _, _, _): return atMost(Double(court.falseDeaths[index].count), Double(most), "verdicts")
+        case .falseDeaths(let most, _, _, _):
+            return atMost(Double(tracker.falseDeaths[index].count), Double(most), "verdicts")
         case .bytesPerSecond(let group, _, _, let most):
             let nodes = members(group)
             let bytes = window.seconds.map { Double(window.sum(nodes).counted) / $0 / Double(max(nodes.count, 1)) }
@@ -83,40 +84,40 @@ extension World {
         case .bytesFor(_, _, let most): return atMost(window.beyondIdle, most, "B")
         case .refused(let cause, let least): return atLeast(Double(refusals(cause)), Double(least), "records")
         case .greylisted(let group, let share): return atLeast(greylisted(members(group)), share, "of the others")
-        case .recordBytes(let most): return atMost(Double(court.mostRecordBytes), Double(most), "B")
+        case .recordBytes(let most): return atMost(Double(tracker.mostRecordBytes), Double(most), "B")
         }
     }
 
-    /// How the views of two nodes that should be equal differ, in words; nil: they do not.
+    /// Describes how two views that should be equal differ; nil if none do.
     private var difference: String? {
-        let voters = nodes.indices.filter { court.convergence.voters[$0] }
-        guard let first = voters.first else { return "nobody was there" }
+        let voters = nodes.indices.filter { tracker.convergence.voters[$0] }
+        guard let first = voters.first else { return "no node was running" }
         func words(_ observer: Int, _ origin: Int) -> String {
-            let sight = sights[observer, origin]
+            let sight = observations[observer, origin]
             let versions = "\(sight.generation).\(sight.identity).\(sight.catalog).\(sight.load)"
             return "\(nodes[observer].id) has \(nodes[origin].id) \(sight.state?.rawValue ?? "not at all") \(versions)"
         }
-        let withLoad = court.convergence.withLoad
+        let withLoad = tracker.convergence.withLoad
         for other in voters.dropFirst() {
             for origin in nodes.indices
-            where sights[first, origin].fingerprint(of: origin, withLoad: withLoad)
-                != sights[other, origin].fingerprint(of: origin, withLoad: withLoad)
+            where observations[first, origin].fingerprint(of: origin, withLoad: withLoad)
+                != observations[other, origin].fingerprint(of: origin, withLoad: withLoad)
             {
                 return "\(words(first, origin)), \(words(other, origin))"
             }
         }
-        let wrong = nodes.indices.first { sights[first, $0].isAlive != court.convergence.isPresent[$0] }
+        let wrong = nodes.indices.first { observations[first, $0].isAlive != tracker.convergence.isPresent[$0] }
         return wrong.map { "all agree that \(words(first, $0))" }
     }
 
-    /// How often a node of the group is not shown as it should be, by nodes outside it.
+    /// Counts the cases in which a node outside the group sees a member in an unexpected state.
     private func exceptions(_ group: [Int], _ states: [NodeState]) -> Int {
         let isMember = Set(group)
         let maybeGone = states.contains(.dead) || states.contains(.left)
         var count = 0
-        for observer in nodes.indices where court.convergence.voters[observer] && !isMember.contains(observer) {
+        for observer in nodes.indices where tracker.convergence.voters[observer] && !isMember.contains(observer) {
             for member in group {
-                let state = sights[observer, member].state
+                let state = observations[observer, member].state
                 if state.map(states.contains) ?? maybeGone { continue }
                 count += 1
             }
@@ -131,7 +132,7 @@ extension World {
     /// The smallest share of the others that has a member of the group greylisted.
     private func greylisted(_ group: [Int]) -> Double {
         let isMember = Set(group)
-        let others = nodes.indices.filter { court.convergence.voters[$0] && !isMember.contains($0) }
+        let others = nodes.indices.filter { tracker.convergence.voters[$0] && !isMember.contains($0) }
         guard !others.isEmpty, !group.isEmpty else { return 0 }
         return group.map { member in
             let agreeing = others.filter { nodes[$0].life?.machine.isGreylisted(nodes[member].id) ?? false }
@@ -140,4 +141,42 @@ extension World {
     }
 
     private func rounded(_ value: Double) -> Double { (value * 1000).rounded() / 1000 }
+}
+
+// Detects false verdicts against reachable nodes.
+
+extension World {
+    /// The time after a node becomes reachable during which verdicts against it are not counted as false. It covers a direct and an indirect
+    /// probe.
+    static let graceNanoseconds: UInt64 = 10_000_000_000
+
+    mutating func judgeVerdict(_ observer: Int, _ origin: Int, from: NodeState?, to: NodeState, _ old: ObservedNode) {
+        guard observer != origin, to == .unreachable || to == .dead, from != .unreachable else { return }
+        guard isActive(origin), !nodes[observer].hasLeft, old.generation >= nodes[origin].life?.generation ?? 0 else {
+            return
+        }
+        let since =
+            max(nodes[origin].reachableSince, nodes[observer].reachableSince, connectivityChangedAt) + World.graceNanoseconds
+        let suspectAt = from == .suspect ? UInt64(old.suspectAt) * 100_000_000 : now
+        guard suspectAt >= since, canReach(observer, origin) else { return }
+        for index in tracker.falseDeaths.indices { tracker.falseDeaths[index].verdict(by: observer, about: origin) }
+    }
+
+    private func isActive(_ node: Int) -> Bool {
+        nodes[node].isRunning && !nodes[node].isPaused && !nodes[node].hasLeft
+    }
+
+    /// Whether one node can reach another, directly or through a helper.
+    private func canReach(_ observer: Int, _ origin: Int) -> Bool {
+        if canTalk(observer, origin) { return true }
+        return nodes.indices.contains { helper in
+            helper != observer && helper != origin && isActive(helper) && canTalk(observer, helper)
+                && canTalk(helper, origin)
+        }
+    }
+
+    /// Whether either node can send requests to the other.
+    private func canTalk(_ a: Int, _ b: Int) -> Bool {
+        (wiring.canAsk(a, b) || wiring.canAsk(b, a)) && accepts(a, b) && accepts(b, a)
+    }
 }

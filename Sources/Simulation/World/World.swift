@@ -1,12 +1,11 @@
 import Gossip
 
-/// A federation of real machines under a virtual clock and in a virtual network: everything that happens follows from the
-/// scenario and the seed.
+/// A federation of real gossip machines with a virtual clock and network. The scenario and the seed determine everything that happens.
 struct World: ~Copyable {
     let scenario: Scenario
     let seed: UInt64
     let registry: Registry
-    /// Steps in the order of their times, those that chaos adds among them.
+    /// The steps in time order, including those added by chaos.
     let steps: [Step]
     let groups: [String: [Int]]
 
@@ -15,14 +14,14 @@ struct World: ~Copyable {
     var random: SeededGenerator
     var nodes: [SimulatedNode]
     var network: NetworkModel
-    var wiring: Wiring
-    /// When ways were last closed or opened.
-    var wiredAt: UInt64 = 0
+    var wiring: Connectivity
+    /// When connectivity last changed.
+    var connectivityChangedAt: UInt64 = 0
     var links = Links()
     var flights = Flights()
-    var sights: Sights
-    var court: Court
-    var guards: Guards
+    var observations: ObservationTable
+    var tracker: ExpectationTracker
+    var guards: SendLimitChecker
     var storms: [Storm] = []
     /// Events handled.
     var handled = 0
@@ -30,15 +29,15 @@ struct World: ~Copyable {
     var lastStep: Int?
     var failure: Failure?
     var measures: [Measure] = []
-    /// One number for everything that happened.
+    /// A hash of all events so far.
     var fingerprint = Fingerprint()
-    /// Messages go through their wire form.
+    /// Whether messages are encoded and decoded in transit.
     let encodes: Bool
     let trace: ((borrowing TraceLine) -> Void)?
 
-    /// Meshes of up to so many nodes have each message written and read again; above it only its length is counted.
+    /// The largest mesh in which every message is encoded and decoded. Larger meshes only count its length.
     static let encodedNodes = 64
-    /// Events at one moment after which time stands still, besides so many for each node.
+    /// Number of events at one instant, plus an allowance per node, after which the simulation counts as stalled.
     static let eventsAtOnce = 200_000
     static let eventsAtOnceEach = 20
 
@@ -52,8 +51,8 @@ struct World: ~Copyable {
         self.groups = resolved.groups
         self.random = SeededGenerator(seed: mix64(seed ^ 0x776f_726c_64))
         self.network = scenario.network
-        self.wiring = Wiring(nodes: scenario.nodes)
-        self.sights = Sights(nodes: scenario.nodes)
+        self.wiring = Connectivity(nodes: scenario.nodes)
+        self.observations = ObservationTable(nodes: scenario.nodes)
         self.encodes = scenario.nodes <= World.encodedNodes
         let replays = resolved.scenario.steps.contains { if case .misbehave(_, .replay) = $0.action { true } else { false } }
         self.registry = Registry(seed: seed, names: names, keepsOld: replays)
@@ -62,8 +61,8 @@ struct World: ~Copyable {
             let certificate = Certificate(node: UInt32(index), key: 1, root: .old, notAfter: notAfter)
             return SimulatedNode(id: id, index: index, certificate: certificate)
         }
-        self.court = Court(resolved.scenario, groups: resolved.groups)
-        self.guards = Guards(scenario.settings, nodes: scenario.nodes)
+        self.tracker = ExpectationTracker(resolved.scenario, groups: resolved.groups)
+        self.guards = SendLimitChecker(scenario.settings, nodes: scenario.nodes)
         for index in steps.indices {
             queue.push(Event(.step, at: VirtualTime.nanoseconds(steps[index].at), subject: index))
         }
@@ -72,10 +71,10 @@ struct World: ~Copyable {
             let at = scenario.nodes > 1 ? UInt64(Double(spread) * Double(index) / Double(scenario.nodes)) : 0
             queue.push(Event(.boot, at: at, subject: index))
         }
-        queue.push(Event(.audit, at: Guards.auditNanoseconds, subject: 0))
+        queue.push(Event(.audit, at: SendLimitChecker.auditNanoseconds, subject: 0))
     }
 
-    /// Runs to the end, or to the first broken invariant.
+    /// Runs to the end, or to the first violated invariant.
     mutating func run(progress: ((Double) -> Void)?) {
         mark(nil)
         let end = VirtualTime.nanoseconds(scenario.runSeconds)
@@ -83,7 +82,7 @@ struct World: ~Copyable {
         while failure == nil, let event = queue.pop(until: end) {
             atOnce = event.at > now ? 0 : atOnce + 1
             if atOnce > World.eventsAtOnce + World.eventsAtOnceEach * nodes.count {
-                fail(.timeStands, "time stands still: \(event.kind) of \(event.subject) again and again")
+                fail(.timeStands, "time stands still: \(event.kind) of \(event.subject) keeps repeating")
             }
             now = max(now, event.at)
             handled += 1
@@ -108,7 +107,7 @@ struct World: ~Copyable {
         case .renewal: renewIfDue(event)
         case .load: changeLoad(event)
         case .storm: storm(event)
-        case .mischief: makeMischief(event)
+        case .mischief: performAttack(event)
         case .audit: audit()
         }
     }
@@ -118,7 +117,7 @@ struct World: ~Copyable {
         failure = Failure(kind: kind, text: text, step: lastStep, seconds: VirtualTime.seconds(now))
     }
 
-    /// Moves to another moment of the same kind.
+    /// Reschedules an event.
     mutating func postpone(_ event: Event, to moment: UInt64, isServed: Bool? = nil) {
         var event = event
         event.at = moment
@@ -127,7 +126,7 @@ struct World: ~Copyable {
     }
 }
 
-/// One number for all events in their order.
+/// A running hash of all events in order.
 struct Fingerprint {
     private(set) var value: UInt64 = 0x6d65_7368
 
@@ -135,4 +134,191 @@ struct Fingerprint {
         value = mix64(
             value ^ event.at &* 31 ^ UInt64(event.kind.rawValue) << 56 ^ UInt64(UInt32(bitPattern: event.subject)) << 24)
     }
+}
+
+// Calls the machines and executes their directives.
+
+/// The time and authority passed to a machine with each event.
+struct EventContext {
+    let now: Instant
+    let wallSeconds: UInt64
+    let authority: SimulatedAuthority
+}
+
+extension World {
+    func moment(of node: Int) -> EventContext {
+        let wall = nodes[node].clock.seconds(at: now)
+        return EventContext(
+            now: Instant(nanoseconds: now), wallSeconds: wall,
+            authority: SimulatedAuthority(
+                registry: registry, certificate: nodes[node].certificate, trust: nodes[node].trust,
+                sizes: scenario.records, wallSeconds: wall))
+    }
+
+    /// Runs a handler of a node's machine and carries out its directives.
+    mutating func act(_ node: Int, _ handler: (inout GossipMachine, EventContext) -> [Directive]) {
+        let moment = moment(of: node)
+        guard let life = nodes[node].life else { return }
+        let directives = life.handle { handler(&$0, moment) }
+        var hasChanged = false
+        for directive in directives {
+            switch directive {
+            case .exchange(let id, let contact, let message, let timeoutSeconds):
+                send(message, from: node, exchange: id, to: contact, timeoutSeconds: timeoutSeconds)
+            case .changed(let change):
+                hasChanged = true
+                note(change, at: node)
+            case .persistGeneration(let generation): nodes[node].disk.store(generation: generation)
+            case .log(let notice): note(notice, at: node)
+            }
+        }
+        if hasChanged {
+            checkHoldings(node)
+            tracker.settle(node, at: now)
+        }
+        scheduleTick(node)
+    }
+
+    private mutating func scheduleTick(_ node: Int) {
+        guard let next = nodes[node].life?.nextTick, next < nodes[node].tickAt else { return }
+        nodes[node].tickAt = next
+        queue.push(Event(.tick, at: max(next, now), subject: node, tag: nodes[node].epoch))
+    }
+
+    mutating func tick(_ event: Event) {
+        let node = Int(event.subject)
+        guard nodes[node].isRunning, nodes[node].epoch == event.tag, event.isServed || nodes[node].tickAt <= event.at else {
+            return
+        }
+        if nodes[node].isPaused { return nodes[node].inbox.append(event) }
+        if nodes[node].busyUntil > now, !event.isServed {
+            return postpone(event, to: nodes[node].busyUntil, isServed: true)
+        }
+        nodes[node].tickAt = VirtualTime.never
+        guard let next = nodes[node].life?.nextTick, next <= now else { return scheduleTick(node) }
+        let rounds = nodes[node].life?.rounds
+        act(node) { machine, moment in
+            machine.onTick(now: moment.now, wallSeconds: moment.wallSeconds, authority: moment.authority)
+        }
+        if nodes[node].life?.rounds != rounds { guards.endRound(node) }
+    }
+
+    /// Records a change in a node's view and checks the invariants.
+    private mutating func note(_ change: Change, at observer: Int) {
+        if let trace { trace(TraceLine(at: now, .change(nodes[observer].id, change))) }
+        let id =
+            switch change {
+            case .nodeState(let id, _, _): id
+            case .record(let id, _): id
+            case .forgotten(let id): id
+            }
+        guard let origin = scenario.index(of: id) else {
+            return fail(.forged, "\(nodes[observer].id) shows \(id), which does not exist")
+        }
+        let old = observations[observer, origin]
+        let sighting = nodes[observer].life?.sighting(of: id)
+        observations[observer, origin].take(sighting, at: UInt32(truncatingIfNeeded: now / 100_000_000))
+        let new = observations[observer, origin]
+        if let broken = checkObservation(observer, origin, old, new) { fail(broken.kind, broken.text) }
+        if case .record(_, let kind) = change, let held = nodes[observer].life?.heldRecord(kind, of: id),
+            let text = checkRecord(held, of: origin, at: observer)
+        {
+            fail(.forged, text)
+        }
+        if case .nodeState(_, let from, let to) = change { judgeVerdict(observer, origin, from: from, to: to, old) }
+        tracker.note(observer, origin, old, new)
+    }
+
+    private mutating func note(_ notice: Notice, at observer: Int) {
+        if let trace { trace(TraceLine(at: now, .notice(nodes[observer].id, notice))) }
+    }
+}
+
+// The scenario's steps.
+
+extension World {
+    mutating func perform(_ index: Int) {
+        let step = steps[index]
+        let before =
+            lastStep.map { VirtualTime.nanoseconds(steps[$0].at) } ?? VirtualTime.nanoseconds(scenario.startWithinSeconds)
+        lastStep = index
+        if let trace { trace(TraceLine(at: now, .step(index, step.action))) }
+        switch step.action {
+        case .start(let group, let disk): for node in members(group) { start(node, disk) }
+        case .crash(let group, let isSilent): for node in members(group) { stop(node, isSilent: isSilent) }
+        case .leave(let group): for node in members(group) { leave(node) }
+        case .pause(let group): for node in members(group) { pause(node) }
+        case .resume(let group): for node in members(group) { resume(node) }
+        case .slow(let group, let seconds): for node in members(group) { slow(node, seconds) }
+        case .clock(let group, let offset, let drift):
+            for node in members(group) {
+                nodes[node].clock = WallClock(offsetSeconds: offset, driftPartsPerMillion: drift, setAt: now)
+            }
+        case .publish(let group, let publication, let mark):
+            if let mark { self.mark(mark, since: before) }
+            publish(publication, by: members(group), mark: mark)
+            tracker.look(at: now)
+        case .storm(let group, let every, let duration): beginStorm(index, members(group), every, duration)
+        case .partition(let groups):
+            wiring.split(groups.map { members($0) })
+            connectivityChangedAt = now
+        case .cut(let from, let to):
+            wiring.cut(from: members(from), to: members(to))
+            connectivityChangedAt = now
+        case .clog(let group, let isOn):
+            wiring.clog(members(group), isOn)
+            connectivityChangedAt = now
+        case .heal:
+            wiring.heal()
+            connectivityChangedAt = now
+        case .network(let model): network = model
+        case .diskFull(let group, let isFull): for node in members(group) { nodes[node].disk.isFull = isFull }
+        case .damageDisk(let group): for node in members(group) { nodes[node].disk.contents = Disk.Contents() }
+        case .renew(let group, let underNewRoot):
+            for node in members(group) { renew(node, underNewRoot ? .new : .old) }
+        case .trust(let group, let old, let new):
+            for node in members(group) { nodes[node].trust = RootTrust(old: old, new: new) }
+            connectivityChangedAt = now
+        case .version(let group, let version): for node in members(group) { setVersion(node, version) }
+        case .misbehave(let group, let misbehaviour): for node in members(group) { misbehave(node, misbehaviour) }
+        case .mark(let name): mark(name, since: before)
+        }
+    }
+
+    func members(_ group: String) -> [Int] { groups[group] ?? [] }
+
+    mutating func mark(_ name: String?, since lastStep: UInt64 = 0) {
+        let sent = nodes.map(\.sent)
+        tracker.mark(name, at: now, since: lastStep) { sent }
+    }
+
+    /// Changes the software version. A running node is restarted; otherwise it applies at the next start.
+    private mutating func setVersion(_ node: Int, _ version: UInt8) {
+        nodes[node].protocolVersion = version
+        guard nodes[node].isRunning else { return }
+        stop(node, isSilent: false)
+        start(node, .kept)
+    }
+
+    // MARK: - Storms
+
+    private mutating func beginStorm(_ step: Int, _ group: [Int], _ every: Double, _ duration: Double) {
+        guard every > 0 else { return }
+        storms.append(Storm(nodes: group, everySeconds: every, endsAt: now + VirtualTime.nanoseconds(duration)))
+        queue.push(Event(.storm, at: now, subject: storms.count - 1))
+    }
+
+    mutating func storm(_ event: Event) {
+        let storm = storms[Int(event.subject)]
+        guard now <= storm.endsAt else { return }
+        publish(.catalog, by: storm.nodes, mark: nil)
+        postpone(event, to: now + VirtualTime.nanoseconds(storm.everySeconds))
+    }
+}
+
+/// A period of repeated catalog changes.
+struct Storm {
+    let nodes: [Int]
+    let everySeconds: Double
+    let endsAt: UInt64
 }

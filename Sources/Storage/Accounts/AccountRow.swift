@@ -1,39 +1,39 @@
-/// One request in a node's books: who asked for what, where it came to and where it ran, what it took and how it ended. Nothing of
-/// what was said.
+/// The usage record of one request: who requested what, where it arrived and ran, what it consumed and how it ended. It holds no prompt or
+/// response content.
 public struct AccountRow: Sendable, Equatable, Codable {
-    /// Unique at the node that it came to.
+    /// Unique per entry node.
     public var requestID: String
-    /// The node that it came to, and the one that ran it; nil: none did.
+    /// The node where the request arrived, and the node that ran it (nil if none did).
     public var entry: String
     public var server: String?
-    /// Milliseconds since 1970 when it came.
+    /// Arrival time, in milliseconds since 1970.
     public var at: UInt64
-    /// The name of who asked, and the identity provider's own for it.
+    /// The user's name, and the identity provider's subject for that user.
     public var user: String
     public var subject: String
-    /// Id of the API key that it came with.
+    /// ID of the API key used.
     public var key: String?
     public var project: String?
     public var model: String
     public var variant: String
     public var route: String
-    /// It ran at the endpoint of a site whose nodes were away: none of them has a row of it.
+    /// The request ran directly on the endpoint of a site whose nodes were unreachable, so none of them has a record of it.
     public var isDirect = false
-    /// It went on with the answer of another site: its input is counted with the first part, at the node that it came to.
+    /// The request continued another site's response. Its input is counted with the first part, at the entry node.
     public var isContinuation = false
-    /// 1; 0 where another site went on with it, whose row counts.
+    /// 1, or 0 if another site continued the request and that site's record counts instead.
     public var requests = 1
-    /// 1 where it failed.
+    /// 1 if the request failed.
     public var failures = 0
     public var inputTokens = 0
     public var outputTokens = 0
-    /// Of the input, what the server did not have to read anew.
+    /// Input tokens that the server took from its cache.
     public var cachedTokens = 0
     public var isEstimated = false
     public var firstTokenMilliseconds: Int?
     public var milliseconds = 0
     public var outcome: String
-    /// Of HTTP, as the client had it.
+    /// The HTTP status that the client received.
     public var status: Int
 
     public init(
@@ -55,22 +55,22 @@ public struct AccountRow: Sendable, Equatable, Codable {
         self.status = status
     }
 
-    /// The domain of the user's name, in lower case; empty: it has none.
-    var institution: String {
+    /// The lowercased domain of the user name; empty if there is none.
+    public var institution: String {
         guard let at = user.lastIndex(of: "@") else { return "" }
         return user[user.index(after: at)...].lowercased()
     }
 }
 
-/// A request seen from one node: it came there, or ran there, or both.
+/// A node's role in a request: it received the request, ran it, or both.
 public enum AccountScope: String, Sendable, CaseIterable {
     case entered, served
 
-    /// As the tables have it.
-    var bit: Int64 { self == .entered ? 1 : 2 }
+    /// The bit for this scope in the `scope` column.
+    public var bit: Int64 { self == .entered ? 1 : 2 }
 }
 
-/// What two nodes that had part in a request think of what the other has written of it.
+/// Whether the two nodes involved in a request agree on its usage record.
 public enum AccountState: Int64, Sendable {
     /// Not compared yet.
     case open

@@ -1,8 +1,8 @@
 import Glibc
 import Trust
 
-/// Whose log it is: what its chain begins with.
-struct AuditKeeper: Sendable, Equatable {
+/// The node that owns an audit log. It determines the genesis hash.
+struct AuditOwner: Sendable, Equatable {
     let federation: String
     let site: String
     let node: String
@@ -10,21 +10,21 @@ struct AuditKeeper: Sendable, Equatable {
     var genesis: SHA256Digest { AuditChain.genesis(federation: federation, site: site, node: node) }
 }
 
-/// The file that the log is written to, open, and how far the chain in it has come.
+/// The open, current audit log file and the position of its chain.
 struct AuditFile: ~Copyable {
     let database: Database
-    /// What the first entry in this file hangs on.
+    /// The chain head that precedes this file's first entry.
     let start: ChainHead
     let head: ChainHead
-    /// What the log itself has to say of how it was opened; nil: nothing happened.
+    /// Anything notable that happened while opening the file, to be written to the audit log.
     var notice: String?
 
     static let name = "audit.db"
-    /// Of the file that takes its place while that changes.
+    /// Name of the successor file during rotation.
     static let nextName = "audit.db.next"
 
-    /// `chain`: whose log it is and what its first entry hangs on. `entries` can be added to at its end, and that alone.
-    /// `witnesses`: heads of other nodes' chains as they told them.
+    /// `chain`: the log's owner and the head that precedes the first entry. `entries`: append-only. `witnesses`: chain heads reported by other
+    /// nodes.
     static let migrations = [
         """
         CREATE TABLE chain (
@@ -50,13 +50,13 @@ struct AuditFile: ~Copyable {
         """
     ]
 
-    /// Opens the log of a directory, or begins it: after the last file that was set aside, if there is one.
-    static func open(_ directory: String, _ keeper: AuditKeeper, nowSeconds: UInt64) throws(StorageError) -> AuditFile {
+    /// Opens or creates the log in a directory. A new log continues from the last archive, if there is one.
+    static func open(_ directory: String, _ keeper: AuditOwner, nowSeconds: UInt64) throws(StorageError) -> AuditFile {
         let path = "\(directory)/\(name)"
-        // A change of files that was interrupted is carried on.
+        // Complete or discard an interrupted rotation.
         if access(path, F_OK) != 0 { rename("\(directory)/\(nextName)", path) } else { unlink("\(directory)/\(nextName)") }
         let database = try DatabaseFile.open(path, migrations: migrations, nowSeconds: nowSeconds)
-        // What was told to others as written must be there after a loss of power too.
+        // Entries reported to peers as written must survive a power failure.
         try database.execute("PRAGMA synchronous=FULL")
         let damaged = database.damagedFile
         var notice: String?
@@ -71,7 +71,7 @@ struct AuditFile: ~Copyable {
     }
 
     private static func read(
-        _ database: consuming Database, _ keeper: AuditKeeper, _ notice: String?
+        _ database: consuming Database, _ keeper: AuditOwner, _ notice: String?
     ) throws(StorageError) -> AuditFile {
         let (found, start) = try chain(database)
         try found.check(is: keeper, path: database.path)
@@ -79,7 +79,7 @@ struct AuditFile: ~Copyable {
         return AuditFile(database: database, start: start, head: head, notice: notice)
     }
 
-    static func begin(_ database: borrowing Database, _ keeper: AuditKeeper, after head: ChainHead) throws(StorageError) {
+    static func begin(_ database: borrowing Database, _ keeper: AuditOwner, after head: ChainHead) throws(StorageError) {
         var statement = try database.prepare("INSERT INTO chain VALUES (1, ?, ?, ?, ?, ?)")
         try statement.bind(1, keeper.federation)
         try statement.bind(2, keeper.site)
@@ -89,13 +89,13 @@ struct AuditFile: ~Copyable {
         try statement.run()
     }
 
-    /// Whose log a file is, and what its first entry hangs on.
-    static func chain(_ database: borrowing Database) throws(StorageError) -> (keeper: AuditKeeper, start: ChainHead) {
+    /// The file's owner and the chain head that precedes its first entry.
+    static func chain(_ database: borrowing Database) throws(StorageError) -> (keeper: AuditOwner, start: ChainHead) {
         var statement = try database.prepare("SELECT federation, site, node, sequence, hash FROM chain")
         guard try statement.step(), let hash = SHA256Digest(hex: statement.text(4) ?? "") else {
             throw StorageError(.damaged, "\(database.path) does not say whose audit log it is")
         }
-        let keeper = AuditKeeper(
+        let keeper = AuditOwner(
             federation: statement.text(0) ?? "", site: statement.text(1) ?? "", node: statement.text(2) ?? "")
         return (keeper, ChainHead(sequence: UInt64(clamping: statement.integer(3)), hash: hash))
     }
@@ -109,9 +109,9 @@ struct AuditFile: ~Copyable {
         return ChainHead(sequence: UInt64(clamping: statement.integer(0)), hash: hash)
     }
 
-    /// Entries in order.
+    /// Entries in sequence order.
     ///
-    /// - Parameter limit: of rows.
+    /// - Parameter limit: maximum number of entries.
     static func entries(
         _ database: borrowing Database, after sequence: UInt64, limit: Int
     ) throws(StorageError) -> [AuditEntry] {
@@ -152,5 +152,74 @@ struct AuditFile: ~Copyable {
             try statement.run()
             statement.reset()
         }
+    }
+}
+
+/// A full audit log file that has been rotated out.
+struct AuditArchive: Sendable, Equatable {
+    let path: String
+    let first: UInt64
+    let last: UInt64
+
+    static func path(_ directory: String, first: UInt64, last: UInt64) -> String { "\(directory)/audit-\(first)-\(last).db" }
+
+    /// The archives in a directory, oldest first.
+    static func list(_ directory: String) -> [AuditArchive] {
+        var found: [AuditArchive] = []
+        for name in DirectoryNames.all(in: directory) where name.hasPrefix("audit-") && name.hasSuffix(".db") {
+            let numbers = name.dropFirst(6).dropLast(3).split(separator: "-", omittingEmptySubsequences: false)
+            guard numbers.count == 2, let first = UInt64(numbers[0]), let last = UInt64(numbers[1]), first <= last else {
+                continue
+            }
+            found.append(AuditArchive(path: "\(directory)/\(name)", first: first, last: last))
+        }
+        return found.sorted { $0.first < $1.first }
+    }
+
+    func head() throws(StorageError) -> ChainHead {
+        let database = try Database(path: path, creates: false)
+        let (_, start) = try AuditFile.chain(database)
+        return try AuditFile.head(database, start)
+    }
+
+    func entries(after sequence: UInt64, limit: Int) throws(StorageError) -> [AuditEntry] {
+        let database = try Database(path: path, creates: false)
+        return try AuditFile.entries(database, after: sequence, limit: limit)
+    }
+}
+
+/// Blocking queries on the audit log of a state directory, which a running node may be writing to.
+public enum AuditFiles {
+    /// Throws if the log belongs to another node. A missing or corrupt log passes, because the node starts a new one.
+    public static func checkOwner(of directory: String, federation: String, site: String, node: String) throws(StorageError)
+    {
+        let path = "\(directory)/\(AuditFile.name)"
+        guard access(path, R_OK | W_OK) == 0, let found = try? AuditFile.chain(Database(path: path, creates: false)).keeper
+        else { return }
+        try found.check(is: AuditOwner(federation: federation, site: site, node: node), path: path)
+    }
+
+    /// Whether any file has an entry of the given kind and subject after the given time.
+    public static func contain(_ kind: AuditKind, about subject: String, sinceSeconds: Int64, in directory: String)
+        throws(StorageError) -> Bool
+    {
+        for path in ["\(directory)/\(AuditFile.name)"] + AuditArchive.list(directory).map(\.path) {
+            let database = try Database(path: path, creates: false)
+            var query = try database.prepare(
+                "SELECT 1 FROM entries WHERE kind = ? AND subject = ? AND at / 1000 > ? LIMIT 1")
+            try query.bind(1, kind.rawValue)
+            try query.bind(2, subject)
+            try query.bind(3, sinceSeconds)
+            if try query.step() { return true }
+        }
+        return false
+    }
+}
+
+extension AuditOwner {
+    func check(is expected: AuditOwner, path: String) throws(StorageError) {
+        guard self != expected else { return }
+        throw StorageError(
+            .file, "\(path) is the audit log of \(site)/\(node) in \(federation), not of this node: move it away")
     }
 }

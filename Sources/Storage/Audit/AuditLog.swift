@@ -2,25 +2,25 @@ import Base
 import CLinux
 import Trust
 
-/// Takes entries once they are written: the system's journal, a syslog server. Must not wait.
+/// Receives entries after they are written, such as the system journal or a syslog server. Must not block.
 public protocol AuditSink: Sendable {
     func take(_ entries: [AuditEntry])
 }
 
-/// How the audit log is kept.
+/// Rotation and retention settings of the audit log.
 public struct AuditSettings: Sendable, Equatable {
-    /// Entries in one file; a full one is set aside as `audit-FIRST-LAST.db`, and the chain goes on in a new one.
+    /// Entries per file. A full file is archived as `audit-FIRST-LAST.db`, and the chain continues in a new one.
     public var entriesInFile: UInt64 = 100_000
-    /// Files set aside that are kept; the oldest beyond are removed, which is itself written down.
+    /// Number of archives to retain. Older ones are deleted, and the deletion is itself logged.
     public var filesKept = 50
 
     public init() {}
 }
 
-/// What happened at this node that somebody may have to answer for: append-only, hash-chained, kept in `audit.db`.
+/// The append-only, hash-chained log of security-relevant events at this node, stored in `audit.db`.
 ///
-/// Events are handed over without waiting, and written in batches on the storage's thread. What finds no room is counted, and the
-/// count written.
+/// Events are queued without blocking and written in batches on the storage thread. Events that overflow the queue are counted, and the count is
+/// logged.
 public final class AuditLog: Sendable {
     private struct State {
         var waiting: [AuditEvent] = []
@@ -31,30 +31,30 @@ public final class AuditLog: Sendable {
         var head: ChainHead
     }
 
-    /// Events that wait to be written.
+    /// Maximum number of events waiting to be written.
     static let queueLimit = 4096
 
-    let shelf: AuditShelf
+    let shelf: AuditStore
     let witnessed = Locked(WitnessedHeads())
     let log: @Sendable (String) -> Void
     private let state: Locked<State>
     private let sinks: [any AuditSink]
 
-    /// Opens the log, or begins it.
+    /// Opens or creates the log.
     ///
     /// - Parameters:
     ///   - directory: the node's state directory.
-    ///   - sinks: told of each entry once it is written.
-    ///   - log: takes what goes wrong, for the node's own log.
-    /// - Throws: a file that cannot be used, with what to do.
+    ///   - sinks: receive each entry after it is written.
+    ///   - log: receives error messages for the node's regular log.
+    /// - Throws: if the file is unusable; the error says what to do.
     public init(
         directory: String, federation: String, site: String, node: String, settings: AuditSettings = AuditSettings(),
         thread: StorageThread, sinks: [any AuditSink] = [], log: @escaping @Sendable (String) -> Void = { _ in }
     ) throws(StorageError) {
-        let keeper = AuditKeeper(federation: federation, site: site, node: node)
+        let keeper = AuditOwner(federation: federation, site: site, node: node)
         let opened = try AuditFile.open(directory, keeper, nowSeconds: mesh_realtime_ns() / 1_000_000_000)
         let (head, notice) = (opened.head, opened.notice)
-        shelf = AuditShelf(opened, directory: directory, keeper: keeper, settings: settings, thread: thread)
+        shelf = AuditStore(opened, directory: directory, keeper: keeper, settings: settings, thread: thread)
         state = Locked(State(head: head))
         self.sinks = sinks
         self.log = log
@@ -64,12 +64,12 @@ public final class AuditLog: Sendable {
         }
     }
 
-    /// Writes something down, soon. Cheap, callable from anywhere, never waits.
+    /// Queues an event. Cheap, thread-safe and non-blocking.
     ///
     /// - Parameters:
-    ///   - actor: who did it: an operator's name, a node, a network address. 256 bytes at most, like `subject`.
+    ///   - actor: who did it: an operator's name, a node, a network address. At most 256 bytes, like `subject`.
     ///   - subject: what it was done to.
-    ///   - detail: one line for people, 1024 bytes at most. Never a secret.
+    ///   - detail: a human-readable line of at most 1024 bytes. Must not contain secrets.
     public func record(_ kind: AuditKind, actor: String, subject: String = "", detail: String = "") {
         record(kind, actor: actor, subject: subject, detail: detail, at: mesh_realtime_ns() / 1_000_000)
     }
@@ -93,10 +93,10 @@ public final class AuditLog: Sendable {
         if state.waiting.count < queueLimit { state.waiting.append(event) } else { state.lost += event.count }
     }
 
-    /// The newest entry that is written.
+    /// The newest written entry.
     public var head: ChainHead { state.withLock { $0.head } }
 
-    /// Writes what waits, with what was counted so far; for the end of the program, and for tests. Gives up after 2 s.
+    /// Writes all queued and coalesced events, for shutdown and tests. Gives up after 2 s.
     public func flush() async {
         settle(now: .max)
         for _ in 0..<400 where hasWork {
@@ -107,12 +107,12 @@ public final class AuditLog: Sendable {
 
     // MARK: Writing
 
-    /// Writes until nothing waits.
+    /// Writes until the queue is empty.
     private func drain() async {
         while let batch = nextBatch() {
             let outcome = await shelf.append(batch)
-            guard took(outcome, of: batch) else {
-                // The disk is full, or worse: kept, and tried again.
+            guard handleOutcome(outcome, of: batch) else {
+                // The write failed, for example on a full disk. The batch was requeued; retry later.
                 try? await Task.sleep(for: .seconds(Self.retrySeconds))
                 continue
             }
@@ -124,7 +124,7 @@ public final class AuditLog: Sendable {
     private func nextBatch() -> [AuditEvent]? {
         state.withLock { state in
             if state.lost > 0, state.waiting.count < Self.queueLimit {
-                let detail = "\(state.lost) events found no room in the queue and are lost"
+                let detail = "\(state.lost) events were lost because the queue was full"
                 state.waiting.append(
                     AuditEvent(
                         .audit, actor: "this node", subject: "audit.db", detail: detail, at: mesh_realtime_ns() / 1_000_000))
@@ -139,8 +139,8 @@ public final class AuditLog: Sendable {
         }
     }
 
-    /// False: nothing of the batch was written, and it waits again.
-    private func took(_ outcome: AuditShelf.Outcome, of batch: [AuditEvent]) -> Bool {
+    /// Handles the outcome of a write. Returns false if the batch failed and was requeued.
+    private func handleOutcome(_ outcome: AuditStore.Outcome, of batch: [AuditEvent]) -> Bool {
         switch outcome {
         case .written(let entries, let head, let notices):
             state.withLock { $0.head = head }
@@ -163,12 +163,12 @@ public final class AuditLog: Sendable {
 
     private var hasWork: Bool { state.withLock { !$0.waiting.isEmpty || $0.lost > 0 || $0.isDraining } }
 
-    /// That wait to be written.
+    /// Number of events waiting to be written.
     var waiting: Int { state.withLock { $0.waiting.count } }
 
-    // MARK: Counted refusals
+    // MARK: Coalesced refusals
 
-    /// Sees that what was counted is told when its minute is over.
+    /// Flushes coalesced refusals when their one-minute window ends.
     private func tick() async {
         repeat {
             try? await Task.sleep(for: .milliseconds(RefusalCounter.windowMilliseconds + 100))
@@ -197,4 +197,85 @@ public final class AuditLog: Sendable {
 extension AuditLog: DatabaseWriter {
     public var databaseName: String { AuditFile.name }
     public var waitingCount: Int { waiting }
+}
+
+/// Coalesces repeated refusals so that a persistent attacker cannot fill the disk. The first refusal of a kind is written at once, and repeats
+/// within the next minute become one entry with a count. Only a few kinds are tracked separately; the rest share one window.
+///
+/// It produces at most `2 * (kindsToldApart + 1)` entries a minute, whatever the input.
+struct RefusalCounter: Sendable {
+    private struct Key: Hashable, Sendable {
+        let kind: AuditKind
+        let actor: String
+        let subject: String
+    }
+
+    private struct Window: Sendable {
+        var until: UInt64
+        /// The coalesced repeats after the first event.
+        var later: AuditEvent?
+    }
+
+    static let windowMilliseconds: UInt64 = 60_000
+    static let maxDistinctKeys = 8
+
+    private var windows: [Key: Window] = [:]
+    private var others: Window?
+
+    /// Whether no window is open, so that no count is pending.
+    var isEmpty: Bool { windows.isEmpty && others == nil }
+
+    /// Counts a refusal.
+    ///
+    /// - Returns: the events to write now.
+    mutating func take(_ event: AuditEvent) -> [AuditEvent] {
+        var due = settle(now: event.at)
+        let key = Key(kind: event.kind, actor: event.actor, subject: event.subject)
+        if var window = windows[key] {
+            Self.count(event, in: &window)
+            windows[key] = window
+        } else if windows.count < Self.maxDistinctKeys {
+            windows[key] = Window(until: event.at + Self.windowMilliseconds)
+            due.append(event)
+        } else if var window = others {
+            Self.count(event, in: &window)
+            window.later?.actor = "others"
+            window.later?.subject = ""
+            others = window
+        } else {
+            others = Window(until: event.at + Self.windowMilliseconds)
+            due.append(event)
+        }
+        return due
+    }
+
+    /// Closes expired windows.
+    ///
+    /// - Parameter now: milliseconds since 1970; `.max` closes all windows.
+    /// - Returns: the events to write, in a deterministic order.
+    mutating func settle(now: UInt64) -> [AuditEvent] {
+        var due: [AuditEvent] = []
+        // A window also expires if the clock was set back, so that none stays open too long.
+        func isOver(_ window: Window) -> Bool { now >= window.until || window.until - now > Self.windowMilliseconds }
+        for (key, window) in windows where isOver(window) {
+            windows[key] = nil
+            if let later = window.later { due.append(later) }
+        }
+        if let window = others, isOver(window) {
+            others = nil
+            if let later = window.later { due.append(later) }
+        }
+        return due.sorted { ($0.firstAt, $0.actor) < ($1.firstAt, $1.actor) }
+    }
+
+    private static func count(_ event: AuditEvent, in window: inout Window) {
+        guard var later = window.later else {
+            window.later = event
+            return
+        }
+        later.count += 1
+        later.at = max(later.at, event.at)
+        later.detail = event.detail
+        window.later = later
+    }
 }

@@ -1,11 +1,11 @@
 import Glibc
 import Trust
 
-/// What a check of a node's audit log found.
+/// The result of verifying a node's audit log.
 public struct AuditVerification: Sendable, Equatable {
-    /// Where the log is not what was written.
+    /// The point at which the log differs from what was written.
     public struct Fault: Sendable, Equatable {
-        /// Of the first entry that is wrong or missing.
+        /// Sequence number of the first wrong or missing entry.
         public var sequence: UInt64
         public var message: String
     }
@@ -13,21 +13,21 @@ public struct AuditVerification: Sendable, Equatable {
     public var federation: String
     public var site: String
     public var node: String
-    /// What the oldest entry hangs on; a sequence above 0: older files were removed.
+    /// The head that precedes the oldest entry. A sequence above 0 means that older files were deleted.
     public var start: ChainHead
     public var head: ChainHead
     public var fault: Fault?
-    /// Heads that were held against it.
+    /// Number of witnessed heads checked against the log.
     public var witnesses = 0
 
-    /// Reads entries in pieces of this many.
-    private static let pieceEntries = 1000
+    /// Number of entries read at a time.
+    private static let pageSize = 1000
 
-    /// Checks the files of a directory: that each entry follows from the one before, from the first that is still there to the last,
-    /// and that what others witnessed is in it.
+    /// Verifies the files in a directory: each entry must follow from the previous one, from the oldest remaining to the newest, and every
+    /// witnessed head must be present.
     ///
-    /// - Parameter witnessed: heads of this log, kept by others.
-    /// - Throws: files that cannot be read at all.
+    /// - Parameter witnessed: heads of this log that other nodes stored.
+    /// - Throws: if a file cannot be read.
     public static func check(
         directory: String, witnessed: [ChainHead] = []
     ) throws(StorageError) -> AuditVerification {
@@ -39,7 +39,8 @@ public struct AuditVerification: Sendable, Equatable {
         var report = AuditVerification(
             federation: keeper.federation, site: keeper.site, node: keeper.node, start: start, head: start)
         if start.sequence == 0, start.hash != keeper.genesis {
-            report.fault = Fault(sequence: 1, message: "the log does not begin as that of \(keeper.site)/\(keeper.node)")
+            report.fault = Fault(
+                sequence: 1, message: "the log does not start with the genesis hash of \(keeper.site)/\(keeper.node)")
         }
         var wanted = Dictionary(grouping: witnessed, by: \.sequence)
         report.witnesses = witnessed.count
@@ -54,7 +55,7 @@ public struct AuditVerification: Sendable, Equatable {
     }
 
     private mutating func walk(
-        _ path: String, _ keeper: AuditKeeper, _ wanted: inout [UInt64: [ChainHead]]
+        _ path: String, _ keeper: AuditOwner, _ wanted: inout [UInt64: [ChainHead]]
     ) throws(StorageError) {
         let database = try Database(path: path, creates: false)
         let (found, begins) = try AuditFile.chain(database)
@@ -63,7 +64,7 @@ public struct AuditVerification: Sendable, Equatable {
             return
         }
         while true {
-            let piece = try AuditFile.entries(database, after: head.sequence, limit: Self.pieceEntries)
+            let piece = try AuditFile.entries(database, after: head.sequence, limit: Self.pageSize)
             for entry in piece {
                 guard entry.sequence == head.sequence + 1 else {
                     fault = Fault(sequence: head.sequence + 1, message: "entry \(head.sequence + 1) is missing")
@@ -82,7 +83,7 @@ public struct AuditVerification: Sendable, Equatable {
                     return
                 }
             }
-            if piece.count < Self.pieceEntries { return }
+            if piece.count < Self.pageSize { return }
         }
     }
 }

@@ -1,6 +1,8 @@
+import Base
+import CLinux
 import Trust
 
-/// What a node said of its own audit log, kept by another: a log that was cut or written anew later contradicts it.
+/// A node's audit chain head, stored by another node. A log that is later truncated or rewritten contradicts it.
 public struct AuditWitness: Sendable, Equatable {
     /// Whose log it is.
     public var site: String
@@ -16,22 +18,22 @@ public struct AuditWitness: Sendable, Equatable {
         self.heardAt = heardAt
     }
 
-    /// Heads kept of one node; of more, `leastMissed` goes.
-    static let keptOfNode = 256
-    /// Nodes of which heads are kept.
+    /// Maximum heads stored per node. Beyond that, `evictionIndex` selects one to delete.
+    static let maxHeadsPerNode = 256
+    /// Maximum number of nodes whose heads are stored.
     static let nodesKept = 1024
 
-    /// What it says that cannot be true together with what was said before.
+    /// Describes how this head contradicts earlier ones; nil if it does not.
     func contradiction(to known: [AuditWitness]) -> String? {
         if known.contains(where: { $0.head.sequence == head.sequence && $0.head.hash != head.hash }) {
             return "its entry \(head.sequence) is another than the one it told of before: the log was written anew"
         }
         guard let highest = known.map(\.head.sequence).max(), head.sequence < highest else { return nil }
         return
-            "it tells of entry \(head.sequence) as its last, and told of entry \(highest) before: the log was cut or set back"
+            "it reports entry \(head.sequence) as its last, but reported entry \(highest) before: the log was cut or set back"
     }
 
-    /// In order of their sequence.
+    /// The stored heads, in sequence order.
     static func all(
         _ database: borrowing Database, site: String? = nil, node: String? = nil, limit: Int = .max
     ) throws(StorageError) -> [AuditWitness] {
@@ -65,11 +67,11 @@ public struct AuditWitness: Sendable, Equatable {
         try statement.run()
     }
 
-    /// Which of a node's heads goes where there are too many: the one that leaves the smallest gap for its age, so that old times stay
-    /// known, only coarser. What contradicts another is kept longest; the first and the last always.
+    /// Selects the head to delete when a node has too many: the one that leaves the smallest gap relative to its age, so that old history thins
+    /// out but stays covered. Contradicting heads are deleted last, and the first and last heads never.
     ///
-    /// - Parameter heads: at least three, in order of their sequence.
-    static func leastMissed(_ heads: [AuditWitness]) -> Int {
+    /// - Parameter heads: at least three, in sequence order.
+    static func evictionIndex(_ heads: [AuditWitness]) -> Int {
         let last = heads[heads.count - 1].head.sequence
         var best = 1
         var least = Double.infinity
@@ -92,5 +94,64 @@ public struct AuditWitness: Sendable, Equatable {
         try statement.bind(3, Int64(clamping: head.sequence))
         try statement.bind(4, head.hash.hex)
         try statement.run()
+    }
+}
+
+/// The most recently stored chain head of each other node, used to rate-limit writes.
+struct WitnessedHeads: Sendable {
+    private struct Last: Sendable {
+        var head: ChainHead
+        var at: UInt64
+    }
+
+    private var heads: [String: Last] = [:]
+
+    /// Minimum interval between two stored heads of one node.
+    static let pauseMilliseconds: UInt64 = 1000
+
+    /// Whether the head is new and should be stored.
+    mutating func takes(_ witness: AuditWitness) -> Bool {
+        let name = "\(witness.site)/\(witness.node)"
+        if let last = heads[name] {
+            guard last.head != witness.head, witness.heardAt >= last.at + Self.pauseMilliseconds else { return false }
+        } else if heads.count >= AuditWitness.nodesKept {
+            return false
+        }
+        heads[name] = Last(head: witness.head, at: witness.heardAt)
+        return true
+    }
+}
+
+extension AuditLog {
+    /// Stores another node's chain head asynchronously; never blocks. A head that contradicts that node's earlier heads is recorded in the audit
+    /// log.
+    public func witness(site: String, node: String, head: ChainHead) {
+        let witness = AuditWitness(site: site, node: node, head: head, heardAt: mesh_realtime_ns() / 1_000_000)
+        guard witnessed.withLock({ $0.takes(witness) }) else { return }
+        Task {
+            do throws(StorageError) {
+                guard let contradiction = try await shelf.keep(witness) else { return }
+                record(.refusal, actor: "\(site)/\(node)", subject: "its audit log", detail: contradiction)
+                log("the audit log of \(site)/\(node): \(contradiction)")
+            } catch { log("cannot store another node's audit log head: \(error)") }
+        }
+    }
+
+    /// The stored chain heads of other nodes, in order.
+    ///
+    /// - Parameters:
+    ///   - site, node: filters; nil matches all.
+    ///   - limit: maximum number of heads. At most `AuditWitness.maxHeadsPerNode` are stored per node.
+    public func witnesses(site: String?, node: String?, limit: Int = .max) async throws(StorageError) -> [AuditWitness] {
+        try await shelf.witnesses(site: site, node: node, limit: limit)
+    }
+
+    /// Written entries in sequence order.
+    ///
+    /// - Parameters:
+    ///   - sequence: return entries after this one.
+    ///   - limit: maximum number of entries.
+    public func entries(after sequence: UInt64, limit: Int) async throws(StorageError) -> [AuditEntry] {
+        try await shelf.entries(after: sequence, limit: limit)
     }
 }

@@ -2,13 +2,13 @@ import CLinux
 import Glibc
 import Trust
 
-/// A file system that several machines use at once. A node's databases must not be there: SQLite's write-ahead log is shared by memory,
-/// which machines do not have in common, and locks are not kept everywhere (sqlite.org/wal.html, §3).
+/// A network or cluster file system. A node's databases must not be on one: SQLite's write-ahead log needs shared memory, which does not span
+/// machines, and not every such file system honors locks (sqlite.org/wal.html, §3).
 public struct SharedFileSystem: Equatable, Sendable {
-    /// As people call it: `NFS`.
+    /// The common name, such as `NFS`.
     public let name: String
 
-    /// The one that a path is on, or would be on where there is nothing yet; nil: the disk or memory of this machine, as far as can be told.
+    /// The shared file system that holds a path, or its nearest existing ancestor; nil if it appears to be local.
     public static func under(_ path: String) -> SharedFileSystem? {
         var place = path
         while access(place, F_OK) != 0, let slash = place.lastIndex(of: "/") {
@@ -20,7 +20,7 @@ public struct SharedFileSystem: Equatable, Sendable {
 
     /// - Parameters:
     ///   - magic: `f_type` of statfs(2).
-    ///   - mountedType: as /proc/self/mountinfo has it, such as `fuse.sshfs`; asked for only where the number does not tell.
+    ///   - mountedType: the type in /proc/self/mountinfo, such as `fuse.sshfs`; only called if `magic` is inconclusive.
     static func of(magic: UInt32, mountedType: () -> String?) -> SharedFileSystem? {
         if let name = names[magic] { return SharedFileSystem(name: name) }
         guard magic == fuse, let type = mountedType(), overFUSE.contains(where: { type.hasPrefix("fuse.\($0)") }) else {
@@ -29,14 +29,14 @@ public struct SharedFileSystem: Equatable, Sendable {
         return SharedFileSystem(name: String(type.dropFirst("fuse.".count)))
     }
 
-    /// linux/magic.h, and the sources of those that the kernel does not bring.
+    /// From linux/magic.h and the sources of out-of-tree file systems.
     private static let names: [UInt32: String] = [
         0x6969: "NFS", 0x0bd0_0bd0: "Lustre", 0x4750_4653: "GPFS", 0x1983_0326: "BeeGFS", 0xaad7_aaea: "PanFS",
         0xff53_4d42: "SMB", 0xfe53_4d42: "SMB", 0x517b: "SMB", 0x5346_414f: "AFS", 0x6b41_4653: "AFS", 0x00c3_6400: "Ceph",
         0x2003_0528: "OrangeFS", 0x7461_636f: "OCFS2", 0x0116_1970: "GFS2", 0x7375_7245: "Coda",
     ]
     private static let fuse: UInt32 = 0x6573_5546
-    /// How the types begin under which they are mounted through FUSE. What else is there, such as rootless containers' overlays, is local.
+    /// Type prefixes of shared FUSE file systems. Other FUSE mounts, such as the overlays of rootless containers, count as local.
     private static let overFUSE = [
         "sshfs", "nfs", "gluster", "ceph", "beegfs", "lustre", "daos", "dfuse", "s3fs", "gcsfuse", "rclone", "juicefs",
         "mfs",
@@ -52,7 +52,7 @@ public struct SharedFileSystem: Equatable, Sendable {
 
     /// - Parameters:
     ///   - device: `MAJOR:MINOR`.
-    ///   - table: /proc/self/mountinfo (proc_pid_mountinfo(5)): the type follows a dash of its own.
+    ///   - table: /proc/self/mountinfo (proc_pid_mountinfo(5)); the type follows the `-` separator field.
     static func mountedType(of device: String, in table: String) -> String? {
         for line in table.split(separator: "\n") {
             let columns = line.split(separator: " ")

@@ -1,7 +1,7 @@
 import CLinux
 import Glibc
 
-/// Opens a TCP connection to a host: its name is resolved and its addresses are tried, all within the deadline.
+/// Opens a TCP connection to a host. Name resolution and all connection attempts share the deadline.
 public func connect(
     _ loop: Loop, to target: HostPort, for client: RequestCancellation? = nil, deadline: UInt64
 ) async throws(TransportError) -> Stream {
@@ -13,7 +13,7 @@ public func connect(
 
 /// Opens a TCP connection.
 ///
-/// - Parameter client: the attempt is given up when nobody waits for it any more.
+/// - Parameter client: cancels the attempt when the request is cancelled.
 public func connect(
     _ loop: Loop, to address: SocketAddress, for client: RequestCancellation? = nil, deadline: UInt64
 ) async throws(TransportError) -> Stream {
@@ -34,7 +34,7 @@ public func connect(
     return stream
 }
 
-/// Races addresses as RFC 8305 says: the families alternate, and the next attempt begins after 250 ms or when one fails.
+/// Races addresses as in RFC 8305 (Happy Eyeballs): families alternate, and the next attempt starts after 250 ms or when one fails.
 func connect(toFirstOf addresses: [SocketAddress], for client: RequestCancellation, deadline: UInt64)
     async throws(TransportError) -> Stream
 {
@@ -53,7 +53,7 @@ func connect(toFirstOf addresses: [SocketAddress], for client: RequestCancellati
                 continue
             }
         }
-        let parking = Parking()
+        let parking = OneShotWaiter()
         for attempt in attempts { attempt.waiter = parking }
         _ = await parking.wait(for: client, deadline: untried.isEmpty ? deadline : min(deadline, loop.now &+ 250_000_000))
         if let reason = client.reason { throw reason }
@@ -79,7 +79,7 @@ func connect(toFirstOf addresses: [SocketAddress], for client: RequestCancellati
 
 private final class ConnectAttempt: Source {
     let address: SocketAddress
-    var waiter: Parking?
+    var waiter: OneShotWaiter?
     private(set) var hasEnded = false
     private let loop: Loop
 
@@ -117,7 +117,7 @@ private func beginConnecting(to address: SocketAddress) throws(TransportError) -
         close(descriptor)
         throw TransportError(.connectionLost, "cannot connect to \(address): \(reason)")
     }
-    // Firewalls forget idle connections.
+    // Firewalls drop idle connections.
     _ = mesh_setsockopt(descriptor, SOL_SOCKET, SO_KEEPALIVE, 1)
     _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 25)
     _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_KEEPINTVL, 10)

@@ -1,11 +1,11 @@
 import Base
 
-/// An HTTP CONNECT proxy (RFC 9110 §9.3.6): what it is asked with, and for whom it is not.
+/// An HTTP CONNECT proxy (RFC 9110 §9.3.6), with its credentials and bypass list.
 public final class HTTPProxy: Sendable {
     public let address: HostPort
     /// Credentials for Basic authentication (RFC 7617); nil: none.
     public let credentials: Credentials?
-    /// Hosts that are reached without it.
+    /// Hosts that are reached without the proxy.
     public let bypass: [Bypass]
 
     public struct Credentials: Sendable, Equatable {
@@ -24,13 +24,13 @@ public final class HTTPProxy: Sendable {
         self.bypass = bypass
     }
 
-    /// For errors: without the credentials.
+    /// The proxy's URL without credentials, for error messages.
     public var name: String { "http://\(address)" }
 
-    /// How a host is reached where this proxy is set.
-    public func way(to host: String) -> Way { covers(host) ? .proxy(self) : .direct }
+    /// How to reach a host: through this proxy or directly.
+    public func way(to host: String) -> DialPath { covers(host) ? .proxy(self) : .direct }
 
-    /// Whether connections to a host, a name or an address, go through the proxy. Names are not resolved for that.
+    /// Whether connections to a host name or address use the proxy. Names are not resolved.
     public func covers(_ host: String) -> Bool { !bypass.contains { $0.matches(host) } }
 
     /// The value of `Proxy-Authorization`.
@@ -38,16 +38,16 @@ public final class HTTPProxy: Sendable {
         credentials.map { "Basic \(base64Encoded(Array("\($0.user):\($0.password)".utf8)))" }
     }
 
-    /// Hosts that need no proxy.
+    /// A pattern for hosts that bypass the proxy.
     public enum Bypass: Sendable, Hashable {
-        /// One name or address, as written.
+        /// An exact host name or address.
         case host(String)
-        /// All names that end in it; begins with a dot.
+        /// A domain suffix, starting with a dot.
         case domain(String)
-        /// A block of addresses.
+        /// A CIDR block.
         case block(bytes: [UInt8], prefixBits: Int)
 
-        /// This machine itself.
+        /// The local machine.
         public static let loopback: [Bypass] = [
             .block(bytes: [127, 0, 0, 0], prefixBits: 8), .host("::1"), .host("localhost"),
         ]
@@ -82,6 +82,78 @@ public final class HTTPProxy: Sendable {
                     (address.bytes[bit / 8] ^ bytes[bit / 8]) & (0x80 >> UInt8(bit % 8)) == 0
                 }
             }
+        }
+    }
+}
+
+/// Maximum size of a proxy's response to CONNECT.
+private let maxProxyResponseBytes = 16_384
+
+extension Stream {
+    /// Requests a tunnel to `target` from the proxy on this connection. Afterwards the stream behaves like a direct connection.
+    ///
+    /// - Parameter deadline: monotonic nanoseconds.
+    /// - Throws: a one-line error that names the proxy, the target and what to do.
+    func openTunnel(to target: HostPort, by proxy: HTTPProxy, deadline: UInt64) async throws(TransportError) {
+        output.append("CONNECT \(target) HTTP/1.1\r\nHost: \(target)\r\n")
+        if let authorization = proxy.authorization { output.append("Proxy-Authorization: \(authorization)\r\n") }
+        output.append("\r\n")
+        readDeadline = deadline
+        defer { readDeadline = .max }
+        var head = HTTPHead(.response)
+        do throws(TransportError) {
+            try await flush()
+            while true {
+                do throws(HTTPSyntaxError) {
+                    if !input.isEmpty, try head.parse(input.readable, limits: HTTPLimits()) {
+                        if head.status >= 200 { break }
+                        input.consume(head.length)
+                        head.reset()
+                        continue
+                    }
+                } catch {
+                    throw TransportError(
+                        .proxy, "proxy \(proxy.name) did not respond with valid HTTP: \(error.reason)")
+                }
+                guard input.count < maxProxyResponseBytes else {
+                    throw TransportError(.proxy, "proxy \(proxy.name) sent an oversized response")
+                }
+                if try await fill() == 0 {
+                    throw TransportError(
+                        .proxy, "proxy \(proxy.name) closed the connection when asked for \(target)")
+                }
+            }
+        } catch {
+            guard error.code == .timedOut else { throw error }
+            throw TransportError(.proxy, "proxy \(proxy.name) did not answer in time when asked for \(target)")
+        }
+        guard head.status < 300 else { throw refusal(head.status, target, proxy) }
+        input.consume(head.length)
+        // In TLS the client speaks first, so any bytes here cannot be from the target.
+        guard input.isEmpty else {
+            throw TransportError(.proxy, "proxy \(proxy.name) sent unexpected bytes into a new tunnel")
+        }
+    }
+
+    private func refusal(_ status: Int, _ target: HostPort, _ proxy: HTTPProxy) -> TransportError {
+        switch status {
+        case 407 where proxy.credentials == nil:
+            TransportError(
+                .proxy,
+                "proxy \(proxy.name) asks for credentials (407): set proxy.userFile and proxy.passwordFile")
+        case 407:
+            TransportError(
+                .proxy,
+                "proxy \(proxy.name) does not take our credentials (407): look at proxy.userFile and proxy.passwordFile")
+        case 401, 403, 405:
+            TransportError(
+                .proxy,
+                "proxy \(proxy.name) refuses connections to \(target) (\(status)): ask who runs it to allow CONNECT there")
+        case 502, 503, 504:
+            TransportError(
+                .proxy,
+                "proxy \(proxy.name) cannot reach \(target) (\(status)): is it up, and may the proxy connect to it?")
+        default: TransportError(.proxy, "proxy \(proxy.name) answered \(status) when asked for \(target)")
         }
     }
 }

@@ -1,10 +1,10 @@
 import CLinux
 import Glibc
 
-/// One worker's connections to upstreams: kept alive, taken newest first, dialled when none is left.
+/// One worker's keep-alive connections to upstreams. It reuses the newest idle connection and dials if there is none.
 public final class ConnectionPool {
     private final class Sweeper: TimerNode {
-        /// Gone with its owner, while the loop still holds the timer.
+        /// Weak, because the loop may hold the timer after the pool is gone.
         weak var pool: ConnectionPool?
         init(pool: ConnectionPool) {
             self.pool = pool
@@ -14,26 +14,26 @@ public final class ConnectionPool {
     }
 
     public let loop: Loop
-    /// Opens connections that are not for the pool.
-    public let dialler: Dialler
-    private var shelves: [ObjectIdentifier: ConnectionShelf] = [:]
+    /// Also used to open connections that are not pooled.
+    public let dialer: Dialer
+    private var shelves: [ObjectIdentifier: UpstreamConnections] = [:]
     private lazy var sweeper = Sweeper(pool: self)
     private var isSweeping = false
-    var pace = HandshakePace()
-    /// Connections made, ever.
+    var pace = HandshakePacer()
+    /// Total number of connections dialed.
     public private(set) var dialled = 0
 
     /// For use on `loop` only.
     public init(loop: Loop) {
         self.loop = loop
-        dialler = Dialler(loop: loop)
+        dialer = Dialer(loop: loop)
     }
 
-    /// A connection ready for a request. Give it back with `release`.
+    /// Returns a connection that is ready for a request. Return it with `release`.
     ///
     /// - Parameters:
-    ///   - fresh: never one that was used before: the retry after a stale one.
-    ///   - client: given up when nobody waits for it any more.
+    ///   - fresh: always dial a new connection; used to retry after a stale one.
+    ///   - client: cancels the attempt when the request is cancelled.
     ///   - deadline: monotonic nanoseconds.
     public func acquire(
         _ upstream: Upstream, fresh: Bool = false, for client: RequestCancellation? = nil, deadline: UInt64 = .max
@@ -46,7 +46,7 @@ public final class ConnectionPool {
         let security = upstream.security
         dialled += 1
         let limit = min(deadline, loop.now &+ upstream.settings.connectTimeout)
-        let stream = try await dialler.open(upstream, tls: security.tls, for: client, deadline: limit)
+        let stream = try await dialer.open(upstream, tls: security.tls, for: client, deadline: limit)
         if let session = stream.tls { pace.onHandshake(nanoseconds: session.handshakeNanoseconds) }
         let connection = HTTPClientConnection(
             stream: stream, upstream: upstream, generation: security.generation, retireAt: loop.now &+ upstream.settings.life
@@ -58,7 +58,7 @@ public final class ConnectionPool {
         return connection
     }
 
-    /// The newest idle connection that can be used; those that cannot are closed on the way.
+    /// Takes the newest usable idle connection, closing unusable ones along the way.
     private func takeIdle(_ upstream: Upstream) -> HTTPClientConnection? {
         guard let shelf = shelves[ObjectIdentifier(upstream)] else { return nil }
         let security = upstream.security
@@ -74,10 +74,10 @@ public final class ConnectionPool {
         return nil
     }
 
-    /// 1 while connections of the generation before may still be used: only where new ones are made in the background, only until
-    /// the first of them is there, and not for long. The certificate before is good until its end; what is no longer trusted at
-    /// all is ended at once by `Worker.endConnections`.
-    private func grace(of shelf: ConnectionShelf, _ security: TLSSource.Current) -> UInt64 {
+    /// Returns 1 while connections of the previous TLS generation may still be used: only for upstreams that are kept warm, only until a new
+    /// connection is ready, and only briefly. The previous certificate stays valid until it expires; `Worker.endConnections` immediately closes
+    /// connections that are no longer trusted.
+    private func grace(of shelf: UpstreamConnections, _ security: TLSSource.Current) -> UInt64 {
         guard shelf.upstream.settings.isKeptWarm, security.since &+ Self.graceNanoseconds > loop.now,
             !shelf.idle.contains(where: { $0.isOf(generation: security.generation) })
         else { return 0 }
@@ -86,9 +86,9 @@ public final class ConnectionPool {
 
     private static let graceNanoseconds: UInt64 = 10_000_000_000
 
-    func shelf(of upstream: Upstream) -> ConnectionShelf {
+    func shelf(of upstream: Upstream) -> UpstreamConnections {
         if let known = shelves[ObjectIdentifier(upstream)] { return known }
-        let made = ConnectionShelf(upstream)
+        let made = UpstreamConnections(upstream)
         shelves[ObjectIdentifier(upstream)] = made
         armSweeper()
         return made
@@ -100,7 +100,7 @@ public final class ConnectionPool {
         loop.arm(sweeper, at: loop.now &+ 1_000_000_000)
     }
 
-    /// Takes a connection back after a request: kept if its answer was read to the end and both sides would go on.
+    /// Returns a connection after a request. It is pooled if its response was fully read and both sides allow keep-alive.
     public func release(_ connection: HTTPClientConnection, for client: RequestCancellation? = nil) {
         client?.attempts.0 = nil
         let security = connection.upstream.security
@@ -113,7 +113,7 @@ public final class ConnectionPool {
         shelf.idle.append(connection)
     }
 
-    /// Closes what the other side closed, what is too old, and forgets upstreams without connections.
+    /// Closes idle connections that expired or that the peer closed, and removes upstreams without connections.
     private func sweep() {
         isSweeping = false
         for (key, shelf) in shelves {
@@ -132,11 +132,208 @@ public final class ConnectionPool {
         if !shelves.isEmpty { armSweeper() }
     }
 
-    /// Calls `action` once when the newest idle connection to `upstream` is closed by the other side; not after its next use.
+    /// Calls `action` once if the peer closes the newest idle connection to `upstream` before its next use.
     public func onceIdleCloses(_ upstream: Upstream, _ action: @escaping () -> Void) {
         shelves[ObjectIdentifier(upstream)]?.idle.last?.stream.hangUpAction = action
     }
 
-    /// Idle connections kept just now.
+    /// Current number of idle connections.
     public var idleCount: Int { shelves.values.reduce(0) { $0 + $1.idle.count } }
+}
+
+/// A small, fully buffered response.
+public struct BufferedHTTPResponse: Sendable {
+    public let status: Int
+    public let body: [UInt8]
+}
+
+extension ConnectionPool {
+    /// Sends a small request and buffers the response, for health polls, gossip and commands between nodes. Not for the request path.
+    ///
+    /// If a reused connection turns out to be closed, retries once on a new one.
+    ///
+    /// - Parameters:
+    ///   - host: overrides the `Host` header, for peers that are identified only by certificate.
+    ///   - limit: maximum size of the response body in bytes; a larger one throws `.limitExceeded`.
+    ///   - deadline: monotonic nanoseconds for the whole exchange.
+    ///   - checkPeer: inspects the connection before anything is sent, and throws to reject the peer.
+    ///   - identify: returns headers that depend on the connection.
+    public func request(
+        _ upstream: Upstream, method: StaticString = "GET", target: String, fields: [(StaticString, String)] = [],
+        body: [UInt8] = [], host: StaticString? = nil, limit: Int, deadline: UInt64,
+        checkPeer: (Stream) throws(TransportError) -> Void = { (_) throws(TransportError) in },
+        identify: (Stream) -> [(StaticString, String)] = { _ in [] }
+    ) async throws(TransportError) -> BufferedHTTPResponse {
+        var fresh = false
+        while true {
+            let connection = try await acquire(upstream, fresh: fresh, deadline: deadline)
+            do throws(TransportError) {
+                try checkPeer(connection.stream)
+                connection.startRequest(method, target, host: host)
+                for (name, value) in fields { connection.field(name, value) }
+                for (name, value) in identify(connection.stream) { connection.field(name, value) }
+                if !body.isEmpty || method.description == "POST" { connection.field("Content-Length", body.count) }
+                connection.endFields()
+                connection.stream.output.append(body)
+                try await connection.stream.flush()
+                let status = try await connection.readHead(deadline: deadline)
+                var answer: [UInt8] = []
+                while let part = try await connection.nextBodyPart(deadline: deadline) {
+                    guard answer.count + part.count <= limit else {
+                        throw TransportError(.limitExceeded, "the answer is larger than \(limit) bytes")
+                    }
+                    answer.append(contentsOf: part)
+                }
+                release(connection)
+                return BufferedHTTPResponse(status: status, body: answer)
+            } catch {
+                connection.stream.close()
+                guard connection.isReused, !connection.sawFirstByte, !fresh,
+                    error.code == .endOfStream || error.code == .connectionLost
+                else { throw error }
+                fresh = true
+            }
+        }
+    }
+
+    /// How connections are kept warm.
+    public struct KeepWarmPolicy: Sendable {
+        /// Idle time before a connection is pinged, in nanoseconds.
+        public var pingAfter: UInt64 = 25_000_000_000
+        /// Maximum connections kept warm. Up to this limit, the pool keeps as many as the recent peak needed.
+        public var maxWarmConnections = 32
+        /// A connection with less remaining lifetime than this is replaced early, in nanoseconds.
+        public var ahead: UInt64 = 60_000_000_000
+
+        public init() {}
+    }
+
+    /// Pings idle connections and dials a new one if needed, so that a request finds one ready. Runs in the background, never for a request.
+    ///
+    /// - Parameter ping: performs a small request, which also verifies the peer.
+    /// - Throws: if no connection could be made ready.
+    public func tend(
+        _ upstream: Upstream, _ warmth: KeepWarmPolicy, deadline: UInt64,
+        ping: (HTTPClientConnection) async throws(TransportError) -> Void
+    ) async throws(TransportError) {
+        for connection in takeConnectionsToPing(upstream, warmth) {
+            do throws(TransportError) {
+                connection.begin(isReused: true)
+                try await ping(connection)
+                release(connection)
+            } catch { connection.stream.close() }
+        }
+        guard !hasReady(upstream, warmth) else { return }
+        try await awaitTurn(for: upstream, deadline: deadline)
+        let connection = try await acquire(upstream, fresh: true, deadline: deadline)
+        do throws(TransportError) {
+            try await ping(connection)
+            release(connection)
+        } catch {
+            connection.stream.close()
+            throw error
+        }
+    }
+
+    /// Takes the connections to keep warm that have been idle long enough to need a ping.
+    private func takeConnectionsToPing(_ upstream: Upstream, _ warmth: KeepWarmPolicy) -> [HTTPClientConnection] {
+        let shelf = shelf(of: upstream)
+        let kept = min(max(1, shelf.peak(now: loop.now)), warmth.maxWarmConnections)
+        let generation = upstream.security.generation
+        var taken: [HTTPClientConnection] = []
+        // The list is oldest first. Connections beyond the warm count are left to expire.
+        for connection in shelf.idle.suffix(kept)
+        where connection.idleSince &+ warmth.pingAfter <= loop.now
+            && connection.canServe(generation: generation, now: loop.now &+ warmth.ahead)
+        {
+            taken.append(connection)
+        }
+        shelf.idle.removeAll { idle in taken.contains { $0 === idle } }
+        return taken
+    }
+
+    /// Whether there is an idle connection with enough remaining lifetime.
+    private func hasReady(_ upstream: Upstream, _ warmth: KeepWarmPolicy) -> Bool {
+        let generation = upstream.security.generation
+        return shelf(of: upstream).idle.contains {
+            $0.canServe(generation: generation, now: loop.now &+ warmth.ahead)
+        }
+    }
+}
+
+/// One worker's connections to one upstream.
+final class UpstreamConnections {
+    /// Retained so that its object identity is not reused while it has connections.
+    let upstream: Upstream
+    /// Idle connections, most recently used last.
+    var idle: [HTTPClientConnection] = []
+    /// Number of open connections, idle or in use.
+    var living = 0
+
+    private var recentPeak = 0
+    private var peakBefore = 0
+    private var peakSince: UInt64 = 0
+    /// Length of each of the two windows over which the peak is measured.
+    private static let peakNanoseconds: UInt64 = 300_000_000_000
+
+    init(_ upstream: Upstream) { self.upstream = upstream }
+
+    /// Updates the peak after a connection is acquired.
+    func noteUse(now: UInt64) {
+        rotate(now: now)
+        recentPeak = max(recentPeak, living - idle.count)
+    }
+
+    /// The peak number of connections in use over the last five to ten minutes.
+    func peak(now: UInt64) -> Int {
+        rotate(now: now)
+        return max(recentPeak, peakBefore)
+    }
+
+    private func rotate(now: UInt64) {
+        guard now &- peakSince >= Self.peakNanoseconds else { return }
+        peakBefore = now &- peakSince < 2 * Self.peakNanoseconds ? recentPeak : 0
+        recentPeak = 0
+        peakSince = now
+    }
+}
+
+/// Paces background handshakes so that they use at most an eighth of a loop's time.
+///
+/// When a whole federation starts, every node dials every other. Unpaced, the handshakes compete for CPU until they all time out and restart.
+/// Their cost is measured in wall time, so the pace slows when other processes use the CPU.
+struct HandshakePacer {
+    /// Number of handshakes that may start at once after an idle period.
+    static let burst: UInt64 = 8
+    /// Upper bound on the interval, in nanoseconds, so that a process suspended during a handshake does not stall afterwards.
+    static let longestInterval: UInt64 = 1_000_000_000
+
+    /// Nanoseconds between two handshakes.
+    private(set) var interval: UInt64 = 10_000_000
+    private var turns = burst
+    private var refilledAt: UInt64 = 0
+
+    /// - Parameter nanoseconds: the time that the loop spent computing a handshake.
+    mutating func onHandshake(nanoseconds: UInt64) {
+        interval = max(1_000_000, (interval + min(nanoseconds &* 8, Self.longestInterval)) / 2)
+    }
+
+    /// Takes a token if another handshake may start now.
+    mutating func takeTurn(now: UInt64) -> Bool {
+        let earned = (now &- refilledAt) / interval
+        if earned > 0 { (turns, refilledAt) = (min(turns + earned, Self.burst), now) }
+        guard turns > 0 else { return false }
+        turns -= 1
+        return true
+    }
+}
+
+extension ConnectionPool {
+    /// Waits until background work may acquire a connection: either one is idle or the pacer allows a new one.
+    public func awaitTurn(for upstream: Upstream, deadline: UInt64) async throws(TransportError) {
+        while shelf(of: upstream).idle.isEmpty, !pace.takeTurn(now: loop.now) {
+            guard loop.now < deadline else { throw TransportError(.timedOut, "this node is busy with other handshakes") }
+            await Alarm(loop: loop).sleep(nanoseconds: min(pace.interval, 100_000_000))
+        }
+    }
 }

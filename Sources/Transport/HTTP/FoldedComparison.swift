@@ -1,10 +1,10 @@
-/// Compares with a text in lower case, ASCII letters folded.
+/// Compares bytes with a lowercase string, ignoring ASCII case.
 @inlinable
 public func equalsFolded(_ bytes: UnsafeRawBufferPointer, _ lowercased: StaticString) -> Bool {
     bytes.count == lowercased.utf8CodeUnitCount && beginsFolded(bytes, lowercased)
 }
 
-/// Whether the bytes begin with a text in lower case, ASCII letters folded.
+/// Whether the bytes start with a lowercase string, ignoring ASCII case.
 public func beginsFolded(_ bytes: UnsafeRawBufferPointer, _ lowercased: StaticString) -> Bool {
     guard bytes.count >= lowercased.utf8CodeUnitCount else { return false }
     for index in 0..<lowercased.utf8CodeUnitCount {

@@ -1,51 +1,50 @@
 import Glibc
 
-/// Takes the pieces of a response body straight from the event loop, while the task that reads the response sleeps.
+/// Receives response body chunks directly from the event loop, without waking the task that reads the response.
 public protocol BodyForwarder: AnyObject {
-    /// Monotonic nanoseconds by which the next piece must come.
+    /// Deadline for the next chunk, in monotonic nanoseconds.
     var nextDeadline: UInt64 { get }
     /// - Parameter part: valid during the call only.
     func forward(_ part: UnsafeRawBufferPointer) -> Forwarding
 }
 
-/// What a `BodyForwarder` did with a piece.
+/// What a `BodyForwarder` did with a chunk.
 public enum Forwarding {
     case done
-    /// It took the piece, but has to wait before it can take another.
+    /// The forwarder took the chunk but must wait before taking another.
     case blocked
-    /// The task gets the piece from `nextBodyPart`.
+    /// The forwarder did not take the chunk; the task gets it from `nextBodyPart`.
     case declined
 }
 
-/// One connection in the role of HTTP client, whoever dialled it.
+/// The HTTP client side of a connection, regardless of which side dialed it.
 ///
-/// A request is written to `stream.output` head first (`startRequest`, `field`, `endFields`), then `stream.flush()`; its answer is
-/// read with `readHead` and `nextBodyPart`.
+/// Write a request to `stream.output`, head first (`startRequest`, `field`, `endFields`), then call `stream.flush()`. Read the response with
+/// `readHead` and `nextBodyPart`.
 public final class HTTPClientConnection {
     public let stream: Stream
     public let upstream: Upstream
-    /// The answer's head; its ranges are offsets into `headBytes`.
+    /// The response head. Its ranges are offsets into `headBytes`.
     public private(set) var head = HTTPHead(.response)
-    /// True when the connection carried a request before this one: a reset before the first byte is then the server's idle
-    /// time-out, not a failure.
+    /// Whether the connection carried an earlier request. If so, a reset before the first byte is the server's idle timeout, not a failure.
     public private(set) var isReused = false
-    /// True once any byte of this answer has come.
+    /// Whether any byte of this response has arrived.
     public private(set) var sawFirstByte = false
 
     private let generation: UInt64
     private let retireAt: UInt64
     var idleSince: UInt64 = 0
-    /// Counts it among the living; nil outside of a pool.
-    var shelf: ConnectionShelf? { didSet { shelf?.living += 1 } }
+    /// The pool entry that counts this connection; nil if it is not pooled.
+    var shelf: UpstreamConnections? { didSet { shelf?.living += 1 } }
 
     private enum Body { case none, length(Int), chunked, untilClose, complete }
     private var body = Body.none
     private var decoder = ChunkDecoder()
-    /// Bytes at the front of the input that were handed out and are done with at the next call.
+    /// Bytes at the front of the input that were returned to the caller. The next call consumes them.
     private var handedOut = 0
     private var answered = false
     private var forwarder: (any BodyForwarder)?
-    /// Where a piece stands in the input that the forwarder has declined.
+    /// The input range of a chunk that the forwarder declined.
     private var declined: Range<Int>?
 
     /// Takes over a connected stream.
@@ -59,8 +58,8 @@ public final class HTTPClientConnection {
     deinit { shelf?.living -= 1 }
 
     /// - Parameters:
-    ///   - generation: of the TLS in force.
-    ///   - grace: how many generations older its own may be.
+    ///   - generation: the current TLS generation.
+    ///   - grace: how many generations older the connection may be.
     func canServe(generation: UInt64, grace: UInt64 = 0, now: UInt64) -> Bool {
         stream.isOpen && !stream.hasFailed && !stream.peerHungUp && stream.input.isEmpty
             && self.generation &+ grace >= generation && now < retireAt
@@ -68,7 +67,7 @@ public final class HTTPClientConnection {
 
     func isOf(generation: UInt64) -> Bool { self.generation == generation }
 
-    /// Gets ready for a request.
+    /// Resets the state for a new request.
     func begin(isReused: Bool) {
         self.isReused = isReused
         stream.hangUpAction = nil
@@ -79,7 +78,7 @@ public final class HTTPClientConnection {
         head.reset()
     }
 
-    /// True when the answer was read to its end and the server keeps the connection.
+    /// Whether the response was fully read and the server allows keep-alive.
     var isReusable: Bool {
         guard answered, head.keepAlive, case .complete = body, stream.input.count == handedOut else { return false }
         consumeHandedOut()
@@ -94,7 +93,7 @@ public final class HTTPClientConnection {
 
     // MARK: Request
 
-    /// - Parameter host: what stands as `Host` in the place of the server's name: for peers that go by the certificate alone.
+    /// - Parameter host: overrides the `Host` header, for peers that are identified only by certificate.
     public func startRequest(_ method: StaticString, _ target: UnsafeRawBufferPointer, host: StaticString? = nil) {
         stream.output.append(method)
         stream.output.append(" ")
@@ -132,18 +131,18 @@ public final class HTTPClientConnection {
 
     public func endFields() { stream.output.append("\r\n") }
 
-    // MARK: Answer
+    // MARK: Response
 
     public var headBytes: UnsafeRawBufferPointer { stream.input.readable }
 
-    /// Reads the answer's head, passing over 1xx answers but, where asked for, 100.
+    /// Reads the response head, skipping 1xx responses unless asked to stop at them.
     ///
     /// - Parameters:
-    ///   - toHead: the request was HEAD: the answer has no body.
-    ///   - stopAtContinue: return at `100 Continue` too.
-    ///   - switching: return at `101` too: it was asked for.
-    ///   - patience: nanoseconds that each interim answer puts the deadline off to.
-    ///   - interim: called at each interim answer.
+    ///   - toHead: the request was HEAD, so the response has no body.
+    ///   - stopAtContinue: also return on `100 Continue`.
+    ///   - switching: also return on `101`, because an upgrade was requested.
+    ///   - patience: each interim response resets the deadline to this many nanoseconds from now.
+    ///   - interim: called for each interim response.
     ///   - deadline: monotonic nanoseconds for the whole head.
     /// - Returns: the status.
     public func readHead(
@@ -154,51 +153,51 @@ public final class HTTPClientConnection {
         defer { stream.readDeadline = .max }
         while true {
             if !stream.input.isEmpty, try parse() {
-                if let status = try settleHead(toHead, stopAtContinue, switching) { return status }
+                if let status = try handleHead(toHead, stopAtContinue, switching) { return status }
                 interim()
                 if let patience { stream.readDeadline = stream.now &+ patience }
                 continue
             }
-            if try await stream.fill() == 0 { throw endWithinHead }
+            if try await stream.fill() == 0 { throw prematureCloseError }
             sawFirstByte = true
         }
     }
 
-    /// Takes what has come of an answer, without waiting for more.
+    /// Processes the response bytes received so far, without waiting.
     ///
-    /// - Returns: the status, once the head is there and, of a stream of events that goes well, the first byte of the body too.
+    /// - Returns: the status once the head has arrived and, for a successful event stream, the first body byte too; otherwise nil.
     public func firstByteNow() throws(TransportError) -> Int? {
         while !answered {
             if !stream.input.isEmpty, try parse() {
-                _ = try settleHead(false, false, false)
+                _ = try handleHead(false, false, false)
                 continue
             }
             guard let received = try stream.fillNow() else { return nil }
-            if received == 0 { throw endWithinHead }
+            if received == 0 { throw prematureCloseError }
             sawFirstByte = true
         }
         guard head.status == 200, isEventStream else { return head.status }
         while mustWait {
             guard let received = try stream.fillNow() else { return nil }
-            // What the end means is told by `nextBodyPart`.
+            // `nextBodyPart` decides whether the end of the stream is an error.
             if received == 0 { break }
         }
         return head.status
     }
 
-    /// The answer's content type begins with `text/event-stream`.
+    /// Whether the response's content type starts with `text/event-stream`.
     public var isEventStream: Bool {
         guard let range = head.first(.contentType) else { return false }
         return equalsFolded(UnsafeRawBufferPointer(rebasing: headBytes[range].prefix(17)), "text/event-stream")
     }
 
-    private var endWithinHead: TransportError {
+    private var prematureCloseError: TransportError {
         sawFirstByte
             ? TransportError(.connectionLost, "the server closed the connection within its answer's head") : .endOfStream
     }
 
-    /// What a parsed head means: the status, or nil where it was an interim answer and another head follows.
-    private func settleHead(
+    /// Handles a parsed head. Returns the status, or nil for an interim response that another head will follow.
+    private func handleHead(
         _ toHead: Bool, _ stopAtContinue: Bool, _ switching: Bool
     ) throws(TransportError) -> Int? {
         let status = head.status
@@ -208,11 +207,11 @@ public final class HTTPClientConnection {
             return status
         }
         guard status != 101 || switching else {
-            throw TransportError(.protocolViolation, "the server switched protocols unasked")
+            throw TransportError(.protocolViolation, "the server switched protocols without an upgrade request")
         }
         stream.input.consume(head.length)
         head.reset()
-        // A sign of life is no part of the answer.
+        // An interim response does not count as the first byte of the response.
         sawFirstByte = !stream.input.isEmpty
         return status == 101 || (status == 100 && stopAtContinue) ? status : nil
     }
@@ -239,7 +238,7 @@ public final class HTTPClientConnection {
         }
     }
 
-    /// The body's length where the server told it.
+    /// The body length, if the server declared it.
     public var announcedLength: Int? {
         switch body {
         case .length(let length): length
@@ -254,9 +253,9 @@ public final class HTTPClientConnection {
         return stream.input.count == handedOut
     }
 
-    /// The next piece of the body as it comes; nil at its end. Valid until the next call. Ends the head's validity.
+    /// The next body chunk, or nil at the end. The chunk is valid until the next call, and calling this invalidates the head.
     ///
-    /// - Parameter deadline: monotonic nanoseconds for this piece.
+    /// - Parameter deadline: monotonic nanoseconds for this chunk.
     public func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
         if let range = declined {
             declined = nil
@@ -280,11 +279,11 @@ public final class HTTPClientConnection {
         }
     }
 
-    /// Room for a body that comes faster than it is read.
+    /// Read size for a body that arrives faster than it is consumed.
     private static let burstBytes = 16_384
 
-    /// Hands the pieces of the body to `forwarder` as they come, without waking this task for each. Returns when it is blocked or declines
-    /// a piece, and when the body ends, fails or is late: `nextBodyPart` goes on from there.
+    /// Passes body chunks to `forwarder` as they arrive, without waking this task for each one. Returns when the forwarder blocks or declines a
+    /// chunk, or when the body ends, fails or times out. `nextBodyPart` continues from there.
     public func forward(to forwarder: any BodyForwarder) async {
         self.forwarder = forwarder
         stream.forwarder = self
@@ -294,7 +293,7 @@ public final class HTTPClientConnection {
         self.forwarder = nil
     }
 
-    /// - Returns: true if all that has come is forwarded, and more is to come.
+    /// - Returns: true if all received data was forwarded and more is expected.
     func forwardReceived() -> Bool {
         guard let forwarder else { return false }
         var wanted = 1
@@ -325,7 +324,7 @@ public final class HTTPClientConnection {
         return stream.tls?.mustSendFirst != true
     }
 
-    /// What of the input belongs to the body; nil if it was framing only.
+    /// The range of the input that is body data; nil if the input was only framing.
     private func take() throws(TransportError) -> Range<Int>? {
         switch body {
         case .none, .complete: return nil
@@ -341,7 +340,7 @@ public final class HTTPClientConnection {
         }
     }
 
-    /// Moves the data of all chunks that have come together, so that they are passed on in one piece.
+    /// Compacts the data of all received chunks, so that it is forwarded in one piece.
     private func takeChunks() throws(TransportError) -> Range<Int>? {
         let bytes = stream.input.mutableReadable
         guard let base = bytes.baseAddress else { return nil }
@@ -355,7 +354,7 @@ public final class HTTPClientConnection {
                 guard data != nil else {
                     throw TransportError(.protocolViolation, "the server's answer is not HTTP: \(error.reason)")
                 }
-                // What came before is good. The next call meets the error again.
+                // Return the valid data first. The next call hits the error again.
                 decoder = before
                 break
             }
@@ -377,7 +376,7 @@ public final class HTTPClientConnection {
 }
 
 extension HTTPClientConnection {
-    /// Passes on a field of another message as it is.
+    /// Forwards a header from another message unchanged.
     public func field(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
         stream.output.append(name)
         stream.output.append(": ")

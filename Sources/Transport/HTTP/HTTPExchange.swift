@@ -1,40 +1,40 @@
 import Glibc
 
-/// One request and its answer, on the connection they travel on. Reused for each request; never leaves its worker.
+/// A request and its response on a server connection. The object is reused for each request and confined to its worker.
 public final class HTTPExchange {
     public let stream: Stream
     public let worker: WorkerContext
     let service: HTTPService
 
-    /// The request as it came.
+    /// The request as received.
     public let request: RequestBytes
-    /// Of what is done for the client.
+    /// Cancels the work done on the client's behalf.
     public let cancellation: RequestCancellation
 
     // Request body. Offsets are relative to the start of the stream's input.
     var body = BodyProgress()
     var budgetTaken = 0
 
-    // Answer.
+    // Response.
     enum Answer { case none, head, body, done }
     var answer = Answer.none
     var isChunked = false
     var omitsBody = false
     var lengthLeft = 0
-    /// The answer is a stream of events, written whole: between them a comment may be said.
-    public var answersWithEvents = false
-    /// What a module above keeps with this connection, over its requests.
+    /// Whether the response is an event stream written in whole events, so that comments can be inserted between them.
+    public var respondsWithEvents = false
+    /// Per-connection state of a higher layer, preserved across requests.
     public var attachment: AnyObject?
-    /// Says that the answer is still to come; made when first asked for.
+    /// The keep-alive timer; created on first use.
     var interim: InterimTimer?
-    /// The connection ends with this answer.
+    /// Whether the connection closes after this response.
     public var closesAfter = false
-    /// Status of the answer sent, 0 before.
+    /// The response status; 0 until a response is started.
     public internal(set) var status = 0
-    /// Bytes of the answer's body sent.
+    /// Response body bytes sent.
     public internal(set) var bytesSent = 0
-    /// The answer's head is written: no other one can be made, and nothing but its body can follow.
-    public var headIsOut: Bool { answer == .body || answer == .done }
+    /// Whether the response head is committed, so that only its body can follow.
+    public var isHeadCommitted: Bool { answer == .body || answer == .done }
     /// Monotonic nanoseconds when the head was complete.
     public internal(set) var startedAt: UInt64 = 0
 
@@ -59,7 +59,7 @@ public final class HTTPExchange {
         lengthLeft = 0
         status = 0
         bytesSent = 0
-        answersWithEvents = false
+        respondsWithEvents = false
         startedAt = worker.loop.now
     }
 
@@ -92,7 +92,7 @@ public final class HTTPExchange {
 
     public var path: String { withPath { String(decoding: $0, as: UTF8.self) } }
 
-    /// A query parameter, percent-decoded; nil when it is not there or is not UTF-8.
+    /// A query parameter, percent-decoded; nil if it is absent or not UTF-8.
     public func query(_ name: String) -> String? { queries(name, atMost: 1).first ?? nil }
 
     /// All values of a query parameter, percent-decoded, in order; nil for one that is not UTF-8.
@@ -120,7 +120,7 @@ public final class HTTPExchange {
         return UnsafeRawBufferPointer(rebasing: target[target.count...])
     }
 
-    /// True once the client is known to have gone.
+    /// Whether the client is known to have disconnected.
     public var clientIsGone: Bool { cancellation.receiverIsGone }
 }
 
@@ -142,4 +142,235 @@ public func decodePercent(_ bytes: some Sequence<UInt8>, plusIsSpace: Bool = fal
         }
     }
     return String(validating: decoded, as: UTF8.self)
+}
+
+/// How far a request's body has been read.
+struct BodyProgress {
+    enum Framing { case unknown, length(Int), chunked }
+    var framing = Framing.unknown
+    /// End of the buffered, decoded bytes, which start right after the head.
+    var heldEnd = 0
+    /// Where bytes not yet decoded begin.
+    var rawStart = 0
+    var isComplete = false
+    var decoder = ChunkDecoder()
+    var sentContinue = false
+    /// The body's framing is invalid, so the bytes that follow cannot be read as a request.
+    var isBroken = false
+}
+
+extension HTTPExchange {
+    /// The announced length; nil for a chunked body.
+    public var announcedLength: Int? { request.head.isChunked ? nil : request.head.contentLength ?? 0 }
+
+    private func prepareBody() {
+        guard case .unknown = body.framing else { return }
+        body.heldEnd = request.head.length
+        body.rawStart = request.head.length
+        if request.head.isChunked {
+            body.framing = .chunked
+        } else {
+            body.framing = .length(request.head.contentLength ?? 0)
+            body.isComplete = (request.head.contentLength ?? 0) == 0
+        }
+    }
+
+    /// Buffers the whole body and returns its range in `headBytes`.
+    ///
+    /// - Parameter limit: maximum size in bytes.
+    /// - Throws: a status and reason: 413 above the limit, 503 if too many bodies are buffered, 400 for a bad chunk, 408 on timeout, 499 if the
+    ///   client disconnected and no response is possible.
+    public func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
+        prepareBody()
+        if case .length(let length) = body.framing {
+            guard length <= limit else { throw tooLarge(limit) }
+            try takeBudget(length)
+            while stream.input.count < request.head.length + length {
+                try await receive(min(request.head.length + length - stream.input.count, 1 << 20))
+            }
+            body.heldEnd = request.head.length + length
+            body.rawStart = body.heldEnd
+            body.isComplete = true
+            return request.head.length..<body.heldEnd
+        }
+        while !body.isComplete {
+            try decodeHeld(limit: limit)
+            if !body.isComplete { try await receive(4096) }
+        }
+        return request.head.length..<body.heldEnd
+    }
+
+    private func decode(_ bytes: UnsafeRawBufferPointer) throws(HTTPSyntaxError) -> ChunkDecoder.Step {
+        do throws(HTTPSyntaxError) {
+            return try body.decoder.step(bytes)
+        } catch {
+            body.isBroken = true
+            throw error
+        }
+    }
+
+    /// Decodes the received chunks and compacts their data right after the head.
+    private func decodeHeld(limit: Int) throws(HTTPSyntaxError) {
+        while !body.isComplete, body.rawStart < stream.input.count {
+            let raw = stream.input.readable
+            let step = try decode(UnsafeRawBufferPointer(rebasing: raw[body.rawStart...]))
+            if !step.data.isEmpty {
+                guard body.heldEnd - request.head.length + step.data.count <= limit else { throw tooLarge(limit) }
+                try takeBudget(body.heldEnd - request.head.length + step.data.count)
+                let bytes = stream.input.mutableReadable
+                if let base = bytes.baseAddress {
+                    memmove(base + body.heldEnd, base + body.rawStart + step.data.lowerBound, step.data.count)
+                }
+                body.heldEnd += step.data.count
+            }
+            body.rawStart += step.consumed
+            body.isComplete = step.finished
+        }
+    }
+
+    /// The next body chunk for handlers that stream, or nil at the end. Valid until the next call.
+    ///
+    /// - Parameters:
+    ///   - limit: maximum size of the whole body, in bytes.
+    ///   - timeout: nanoseconds to wait for the chunk; if nil, the listener's body timeout.
+    public func nextBodyPart(limit: Int, timeout: UInt64? = nil) async throws(HTTPSyntaxError) -> UnsafeRawBufferPointer? {
+        if request.detachedHead == nil {
+            prepareBody()
+            request.detachedHead = Array(stream.input.readable[..<request.head.length])
+            stream.input.consume(request.head.length)
+            body.heldEnd = 0
+            body.rawStart = 0
+        }
+        stream.input.consume(body.rawStart)
+        body.rawStart = 0
+        while !body.isComplete {
+            if stream.input.isEmpty { try await receive(16_384, timeout: timeout) }
+            switch body.framing {
+            case .length(let left):
+                let taken = min(left, stream.input.count)
+                body.heldEnd += taken
+                body.rawStart = taken
+                body.framing = .length(left - taken)
+                body.isComplete = left == taken
+                guard body.heldEnd <= limit else { throw tooLarge(limit) }
+                return UnsafeRawBufferPointer(rebasing: stream.input.readable[..<taken])
+            default:
+                let step = try decode(stream.input.readable)
+                body.isComplete = step.finished
+                if step.data.isEmpty {
+                    stream.input.consume(step.consumed)
+                    continue
+                }
+                body.rawStart = step.consumed
+                body.heldEnd += step.data.count
+                guard body.heldEnd <= limit else { throw tooLarge(limit) }
+                return UnsafeRawBufferPointer(rebasing: stream.input.readable[step.data])
+            }
+        }
+        return nil
+    }
+
+    /// Reads more from the client, first sending `100 Continue` if the client expects it.
+    private func receive(_ wanted: Int, timeout: UInt64? = nil) async throws(HTTPSyntaxError) {
+        do throws(TransportError) {
+            if request.head.expectsContinue, !body.sentContinue, answer == .none {
+                body.sentContinue = true
+                stream.output.append("HTTP/1.1 100 Continue\r\n\r\n")
+                try await stream.flush()
+            }
+            stream.readDeadline = worker.loop.now &+ (timeout ?? service.timeouts.body)
+            defer { stream.readDeadline = .max }
+            if try await stream.fill(wanted) == 0 { throw TransportError.endOfStream }
+        } catch {
+            if error.code == .timedOut {
+                throw HTTPSyntaxError(status: 408, reason: "the request body did not arrive in time")
+            }
+            throw HTTPSyntaxError(status: 499, reason: "the client went away while sending its body")
+        }
+    }
+
+    private func tooLarge(_ limit: Int) -> HTTPSyntaxError {
+        HTTPSyntaxError(status: 413, reason: "the request body is larger than the \(limit) bytes allowed here")
+    }
+
+    /// Reserves memory from the body budget. Bodies that fit in the connection's buffer are not counted.
+    private func takeBudget(_ length: Int) throws(HTTPSyntaxError) {
+        let wanted = length > 65_536 ? (length + 65_535) / 65_536 * 65_536 : 0
+        guard wanted > budgetTaken else { return }
+        guard service.bodyBudget.take(wanted - budgetTaken) else {
+            throw HTTPSyntaxError(
+                status: 503, reason: "this node holds too many large request bodies just now; try again soon")
+        }
+        budgetTaken = wanted
+    }
+
+    func releaseBudget() {
+        guard budgetTaken > 0 else { return }
+        service.bodyBudget.give(budgetTaken)
+        budgetTaken = 0
+    }
+
+    /// An unread body up to this size is drained after the response, so that the connection can be reused.
+    private static let drainedBytes = 65_536
+
+    /// Whether the rest of the request body can be drained. If not, the connection must close.
+    var canDrain: Bool {
+        prepareBody()
+        if body.isComplete { return true }
+        guard !body.isBroken, request.detachedHead == nil, case .length(let length) = body.framing else { return false }
+        return length <= Self.drainedBytes && (!request.head.expectsContinue || body.sentContinue)
+    }
+
+    enum Finish { case next, close, closeLingering }
+
+    /// Ends the exchange: ensures that a response was sent and positions the input at the next request.
+    func finish() async -> Finish {
+        releaseBudget()
+        stopKeepAlives()
+        guard stream.isOpen else { return .close }
+        if answer == .none {
+            closesAfter = true
+            await respond(status: 500, contentType: "text/plain", body: "the handler produced no response\n")
+        }
+        guard answer == .done else { return .close }
+        prepareBody()
+        if !body.isComplete {
+            guard !closesAfter, canDrain, (try? await readBody(limit: Self.drainedBytes)) != nil else {
+                return .closeLingering
+            }
+        }
+        if closesAfter { return stream.input.count > body.rawStart ? .closeLingering : .close }
+        stream.input.consume(body.rawStart)
+        return .next
+    }
+
+    /// Stops reading ahead, because the client may end TLS after our `101` and continue with raw bytes. Call this while the client is waiting for
+    /// the response.
+    public func prepareToSwitch() { stream.stopReadingAhead() }
+
+    /// Ends HTTP on this connection and completes the exchange: responds with `101`, shuts down TLS cleanly and returns the socket.
+    ///
+    /// - Parameter deadline: monotonic nanoseconds.
+    /// - Throws: if the client disconnected or did not wait for the response. The connection is then closed.
+    public func switchToRaw(deadline: UInt64) async throws(TransportError) -> OwnedSocket {
+        precondition(answer == .none, "an exchange has one response")
+        do throws(TransportError) {
+            guard request.head.contentLength ?? 0 == 0, !request.head.isChunked, stream.input.count == request.head.length
+            else {
+                throw TransportError(.protocolViolation, "an upgrade request must not have a body")
+            }
+            stream.input.consume(request.head.length)
+            status = 101
+            answer = .done
+            closesAfter = true
+            stream.output.append("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: meshnode-raw\r\n\r\n")
+            try await stream.flush()
+            try await stream.endTLS(deadline: deadline)
+            guard let socket = stream.release() else { throw TransportError.connectionLost }
+            return socket
+        } catch {
+            stream.close()
+            throw error
+        }
+    }
 }

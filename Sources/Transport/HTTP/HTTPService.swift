@@ -1,48 +1,49 @@
 import Base
 import Synchronization
 
-/// What answers requests. Called on the worker of the connection; must respond on every path.
+/// Handles requests on the connection's worker. It must send a response on every code path.
 public protocol HTTPHandler: Sendable {
     func handle(_ exchange: HTTPExchange) async
-    /// A connection could not be made into HTTP: a failed TLS handshake, refused peer. For the log.
+    /// Reports, for logging, a connection that failed before HTTP: a failed TLS handshake or a rejected peer.
     func refused(_ error: TransportError, from address: SocketAddress?)
 }
 
-/// How long a client may take; nanoseconds.
+/// Timeouts for clients, in nanoseconds.
 public struct HTTPServerTimeouts: Sendable {
     /// From the first byte of a head to its last.
     public var head: UInt64 = 15_000_000_000
-    /// Between two pieces of a body.
+    /// Between two chunks of a body.
     public var body: UInt64 = 60_000_000_000
     /// Between requests on one connection.
     public var idle: UInt64 = 75_000_000_000
-    /// That a client takes no data of an answer.
+    /// While a client accepts no response data.
     public var write: UInt64 = 60_000_000_000
-    /// For one more request on an idle connection once the worker drains: a client may have sent it already. 0: idle ones end at once.
-    public var farewell: UInt64 = 0
+    /// How long an idle connection waits for one more request after draining starts, since the client may already have sent it. If 0, idle
+    /// connections close immediately.
+    public var drainGrace: UInt64 = 0
     public init() {}
 }
 
 /// One listener's settings and handler, shared by all workers.
 public final class HTTPService: Sendable {
     public let handler: any HTTPHandler
-    /// How new connections are secured; those that exist go on as they are.
+    /// The TLS configuration for new connections. Existing connections are unaffected by changes.
     public let secured: TLSSource
     public let limits: HTTPLimits
     public let timeouts: HTTPServerTimeouts
-    /// Connections open at once; those above a lowered limit stay until they end by themselves.
+    /// Maximum open connections. Lowering it does not close existing ones.
     let maximumConnections: Limit
-    /// Addresses behind which many may be: they alone can have more than a quarter of `maximumConnections`. This machine's can always.
+    /// Whether an address may front many clients. Only such addresses and loopback may use more than a quarter of `maximumConnections`.
     let isShared: @Sendable (SocketAddress) -> Bool
-    /// Bytes of bodies held, node-wide; shared between listeners.
+    /// The node-wide memory budget for buffered bodies, shared between listeners.
     public let bodyBudget: BodyBudget
     /// Which addresses may connect; nil: all.
     let admits: (@Sendable (SocketAddress) -> Bool)?
-    /// Called for each connection that comes while file descriptors are scarce.
+    /// Called for each connection that arrives while file descriptors are scarce.
     let onShortage: @Sendable () -> Void
     private let connections = Atomic<Int>(0)
     private let refusedConnections = Atomic<Int>(0)
-    /// Connections open by the network that they come from.
+    /// Number of open connections per source network.
     private let networks = Locked<[UInt64: Int]>([:])
 
     public init(
@@ -63,22 +64,22 @@ public final class HTTPService: Sendable {
         self.bodyBudget = bodyBudget
     }
 
-    /// A connection's place among those that are open.
+    /// An admitted connection's slot in the connection limits.
     struct Place: Sendable {
-        /// Whose connections are counted together; nil: they are not.
+        /// The source network that the connection counts toward; nil if it is exempt.
         fileprivate var network: UInt64?
     }
 
-    /// - Parameter address: nil for a connection that did not come by a listener.
-    /// - Returns: nil past a limit: the connection is then closed at once.
+    /// - Parameter address: nil for a connection that did not arrive through a listener.
+    /// - Returns: nil if a limit is reached; the connection is then closed immediately.
     func admitConnection(from address: SocketAddress? = nil) -> Place? {
-        let most = maximumConnections.value
-        guard connections.add(1, ordering: .relaxed).newValue <= most else { return refuseConnection() }
+        let maxConnections = maximumConnections.value
+        guard connections.add(1, ordering: .relaxed).newValue <= maxConnections else { return refuseConnection() }
         guard let address, !address.isLoopback, !isShared(address) else { return Place() }
         let network = address.network
         let isWithin = networks.withLock { networks in
             let count = networks[network, default: 0] + 1
-            guard count <= max(1, most / 4) else { return false }
+            guard count <= max(1, maxConnections / 4) else { return false }
             networks[network] = count
             return true
         }
@@ -101,11 +102,11 @@ public final class HTTPService: Sendable {
     }
 
     public var openConnections: Int { connections.load(ordering: .relaxed) }
-    /// Connections closed because there were too many.
+    /// Number of connections refused because of a limit.
     public var overLimit: Int { refusedConnections.load(ordering: .relaxed) }
 }
 
-/// A limit that may be changed while it is kept.
+/// A limit that can be changed at run time.
 public final class Limit: Sendable {
     private let held: Atomic<Int>
 
@@ -117,9 +118,9 @@ public final class Limit: Sendable {
     }
 }
 
-/// The memory that all held request bodies may take together.
+/// The total memory available for buffered request bodies.
 public final class BodyBudget: Sendable {
-    /// What is held above a lowered limit stays until it is given back.
+    /// Lowering the limit does not affect bodies that are already buffered.
     public let limit: Limit
     private let held = Atomic<Int>(0)
 
@@ -135,4 +136,134 @@ public final class BodyBudget: Sendable {
 
     public func give(_ count: Int) { held.subtract(count, ordering: .relaxed) }
     public var inUse: Int { held.load(ordering: .relaxed) }
+}
+
+/// The HTTP server side of a connection, regardless of which side dialed it.
+final class HTTPServerConnection {
+    private let stream: Stream
+    private let service: HTTPService
+    private let exchange: HTTPExchange
+    private let worker: WorkerContext
+    private var isIdle = true
+    private var usedAt: UInt64
+    var isDraining = false
+    /// The TLS generation of the certificate that this connection was established with.
+    private var generation: UInt64 = 0
+
+    init(stream: Stream, service: HTTPService, worker: WorkerContext) {
+        self.stream = stream
+        self.service = service
+        self.worker = worker
+        usedAt = worker.loop.now
+        exchange = HTTPExchange(stream: stream, service: service, worker: worker)
+        stream.writeTimeout = service.timeouts.write
+    }
+
+    /// Serves requests until one side ends the connection.
+    func run() async {
+        // The attachment may retain the exchange.
+        defer { exchange.attachment = nil }
+        let security = service.secured.current
+        generation = security.generation
+        // Get the address now: the kernel only reports it while the peer is connected.
+        let address = service.admits == nil && security.tls == nil ? nil : stream.remoteAddress
+        if let admits = service.admits, address.map({ !admits($0) }) ?? true {
+            stream.close()
+            service.handler.refused(
+                TransportError(.limitExceeded, "connections from this address are not allowed"), from: address)
+            return
+        }
+        if let tls = security.tls {
+            do throws(TransportError) {
+                try await stream.startTLS(tls, deadline: worker.loop.now &+ service.timeouts.head)
+            } catch {
+                stream.close()
+                service.handler.refused(error, from: address)
+                return
+            }
+        }
+        do throws(TransportError) {
+            while try await serveOne() {}
+            stream.close()
+        } catch {
+            stream.close()
+        }
+    }
+
+    /// Closes a busy connection after its request, and an idle one now or after one more request that may be in transit.
+    ///
+    /// - Returns: whether the connection is idle and may still deliver a request.
+    func drain() -> Bool {
+        isDraining = true
+        exchange.closesAfter = true
+        guard isIdle else { return false }
+        guard service.timeouts.drainGrace > 0 else {
+            stream.fail(.cancelled)
+            return false
+        }
+        stream.readDeadline = min(stream.readDeadline, worker.loop.now &+ service.timeouts.drainGrace)
+        stream.rearm()
+        return true
+    }
+
+    /// When this client connection became idle; `.max` during a request and for connections from other nodes.
+    var idleSince: UInt64 { isIdle && stream.failure == nil && stream.peerIdentity == nil ? usedAt : .max }
+
+    func closeIfIdle() -> Bool {
+        guard idleSince != .max else { return false }
+        stream.fail(.cancelled)
+        return true
+    }
+
+    /// Serves one request. Returns false if the connection must close.
+    private func serveOne() async throws(TransportError) -> Bool {
+        exchange.begin()
+        exchange.closesAfter = isDraining
+        do throws(HTTPSyntaxError) {
+            guard try await readHead() else { return false }
+        } catch {
+            // The end of this request is unknown, so no further bytes may be parsed as a request.
+            await exchange.refuse(error)
+            await stream.closeLingering()
+            return false
+        }
+        isIdle = false
+        exchange.startedAt = worker.loop.now
+        // Our certificate was renewed, so make the client reconnect for further requests.
+        if generation != service.secured.generation { exchange.closesAfter = true }
+        await service.handler.handle(exchange)
+        isIdle = true
+        usedAt = worker.loop.now
+        switch await exchange.finish() {
+        case .next: return true
+        case .close: return false
+        case .closeLingering:
+            await stream.closeLingering()
+            return false
+        }
+    }
+
+    /// Returns false if the connection closed cleanly before a request.
+    private func readHead() async throws(HTTPSyntaxError) -> Bool {
+        let idle = service.timeouts.idle
+        stream.readDeadline = worker.loop.now &+ (isDraining ? min(idle, service.timeouts.drainGrace) : idle)
+        var sawFirstByte = false
+        while true {
+            if !stream.input.isEmpty {
+                if try exchange.request.head.parse(stream.input.readable, limits: service.limits) { return true }
+                if !sawFirstByte {
+                    sawFirstByte = true
+                    stream.readDeadline = worker.loop.now &+ service.timeouts.head
+                }
+            }
+            do throws(TransportError) {
+                if try await stream.fill() == 0 { return false }
+            } catch {
+                if error.code == .timedOut, sawFirstByte {
+                    throw HTTPSyntaxError(status: 408, reason: "the request head did not arrive in time")
+                }
+                return false
+            }
+        }
+    }
 }

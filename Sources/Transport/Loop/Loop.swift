@@ -3,7 +3,7 @@ import CLinux
 import Glibc
 import Synchronization
 
-/// Anything with a descriptor that a loop can wake.
+/// An event source: a file descriptor that a loop polls.
 public class Source: TimerNode {
     final let descriptor: Int32
     /// Distinguishes this source from an earlier one with the same descriptor in events already fetched.
@@ -18,13 +18,13 @@ public class Source: TimerNode {
     func ready(_ events: UInt32) {}
 }
 
-/// One thread and its epoll set: the executor of the actors and of the tasks that live on it.
+/// An event loop: one thread and its epoll set. It is the executor of the actors and tasks that run on it.
 ///
-/// A task must be started with the loop as its *executor preference* too, otherwise each continuation takes the way over the
-/// global pool (measured: 1.2x the CPU of a request instead of 0.9x).
+/// A task must also be started with the loop as its *executor preference*, or every continuation hops through the global pool (measured: 1.2x the
+/// CPU of a request instead of 0.9x).
 ///
-/// `@unchecked Sendable`: everything but `inbox`, `sleeping`, `thread` and `stopping` is touched on the loop's own thread
-/// only, which `assertCurrent` checks at each entry; those four are atomics or behind a lock.
+/// `@unchecked Sendable`: `inbox`, `sleeping`, `thread` and `stopping` are atomic or locked. Everything else is only accessed on the loop's
+/// thread, which `assertCurrent` checks at each entry point.
 public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     private let epoll: Int32
     private let wakeDescriptor: Int32
@@ -36,8 +36,8 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     private var due: [TimerNode] = []
     private var arrived: [UnownedJob] = []
 
-    /// Connections whose peer proved who it is, so that they can be ended when that peer is no longer trusted.
-    var proven: [ObjectIdentifier: any ProvenConnection] = [:]
+    /// Connections with authenticated peers, tracked so that they can be closed when a peer is no longer trusted.
+    var proven: [ObjectIdentifier: any AuthenticatedConnection] = [:]
 
     private let inbox = Locked<[UnownedJob]>([])
     private let sleeping = Atomic<Bool>(false)
@@ -46,8 +46,8 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
 
     /// Monotonic nanoseconds as of the last wake.
     public private(set) var now: UInt64
-    /// Jobs run in a row before the descriptors are looked at again, so that neither starves the other.
-    private static let jobsInARow = 512
+    /// Maximum jobs run between two polls of the descriptors, so that neither starves the other.
+    private static let maxJobsPerIteration = 512
 
     public init() throws(TransportError) {
         epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
@@ -94,7 +94,7 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
 
     // MARK: Sources and timers
 
-    /// False when the kernel takes no more descriptors.
+    /// Registers a source. Returns false if epoll rejects the descriptor.
     func add(_ source: Source, events: UInt32) -> Bool {
         assertCurrent()
         let index = Int(source.descriptor)
@@ -110,7 +110,7 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
         return true
     }
 
-    /// Forgets the source. Its descriptor must still be open.
+    /// Unregisters a source. Its descriptor must still be open.
     func remove(_ source: Source) {
         assertCurrent()
         guard sources[Int(source.descriptor)] === source else { return }
@@ -160,14 +160,14 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
         arrived.removeAll(keepingCapacity: true)
         let serial = asUnownedSerialExecutor()
         let task = asUnownedTaskExecutor()
-        var left = Self.jobsInARow
+        var left = Self.maxJobsPerIteration
         while left > 0, let job = jobs.pop() {
             job.runSynchronously(isolatedTo: serial, taskExecutor: task)
             left &-= 1
         }
     }
 
-    /// Milliseconds to sleep; 0 when there is work already, -1 for ever.
+    /// The epoll timeout in milliseconds: 0 if work is pending, -1 to wait indefinitely.
     private func timeout() -> Int32 {
         if !jobs.isEmpty { return 0 }
         sleeping.store(true, ordering: .sequentiallyConsistent)
@@ -200,4 +200,96 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
 func systemMessage(_ code: Int32 = mesh_errno()) -> String {
     guard let text = strerror(code) else { return "error \(code)" }
     return String(cString: text)
+}
+
+/// A connection with an authenticated peer.
+protocol AuthenticatedConnection: AnyObject {
+    var peerIdentity: (any Sendable)? { get }
+    /// Aborts the connection for all its users, including work done on the peer's behalf.
+    func giveUp(_ error: TransportError)
+}
+
+extension Stream: AuthenticatedConnection {
+    func giveUp(_ error: TransportError) { fail(error) }
+}
+
+extension Loop {
+    /// Closes the connections whose peer matches, and returns their number.
+    func endConnections(_ error: TransportError, where peer: (any Sendable) -> Bool) -> Int {
+        assertCurrent()
+        var ended = 0
+        for connection in Array(proven.values) where connection.peerIdentity.map(peer) == true {
+            connection.giveUp(error)
+            ended += 1
+        }
+        return ended
+    }
+
+    /// Closes the streams on which either side's certificate has expired, and returns their number.
+    ///
+    /// Both sides do this. The dialing side goes first, because it can report the reason to its user.
+    ///
+    /// - Parameter now: seconds since 1970.
+    func endExpired(_ error: TransportError, now: Int64) -> Int {
+        assertCurrent()
+        var ended = 0
+        for case let stream as Stream in Array(proven.values) where !stream.hasFailed {
+            let limit = stream.tls?.context.role == .server ? now - Self.dialerLeadSeconds : now
+            guard let end = stream.certificatesExpireAt, end <= limit else { continue }
+            stream.fail(error)
+            ended += 1
+        }
+        return ended
+    }
+
+    /// How much earlier the dialing side closes. It exceeds the interval between expiry checks.
+    private static let dialerLeadSeconds: Int64 = 3
+}
+
+/// A loop's FIFO queue of pending jobs. It grows but never shrinks.
+struct JobRing: ~Copyable {
+    private var storage: UnsafeMutablePointer<UnownedJob>
+    private var mask: Int
+    private var head = 0
+    private var tail = 0
+
+    init(capacity: Int = 1024) {
+        precondition(capacity & (capacity - 1) == 0, "the capacity must be a power of two")
+        storage = .allocate(capacity: capacity)
+        mask = capacity - 1
+    }
+
+    deinit { storage.deallocate() }
+
+    var isEmpty: Bool { head == tail }
+
+    @inline(__always)
+    mutating func push(_ job: UnownedJob) {
+        if (tail &+ 1) & mask == head { grow() }
+        (storage + tail).initialize(to: job)
+        tail = (tail &+ 1) & mask
+    }
+
+    @inline(__always)
+    mutating func pop() -> UnownedJob? {
+        guard head != tail else { return nil }
+        let job = storage[head]
+        head = (head &+ 1) & mask
+        return job
+    }
+
+    private mutating func grow() {
+        let larger = UnsafeMutablePointer<UnownedJob>.allocate(capacity: (mask + 1) * 2)
+        var moved = 0
+        while head != tail {
+            (larger + moved).initialize(to: storage[head])
+            head = (head &+ 1) & mask
+            moved += 1
+        }
+        storage.deallocate()
+        storage = larger
+        head = 0
+        tail = moved
+        mask = (mask + 1) * 2 - 1
+    }
 }

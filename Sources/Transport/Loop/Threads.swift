@@ -2,7 +2,7 @@ import Glibc
 
 /// Runs `body` on a new detached thread.
 ///
-/// - Returns: false if the system has no thread left; `body` is not run then.
+/// - Returns: false if no thread could be created; `body` does not run then.
 @discardableResult
 public func startThread(name: String, stackBytes: Int = 1 << 20, _ body: @escaping @Sendable () -> Void) -> Bool {
     final class Box {
@@ -26,7 +26,7 @@ public func startThread(name: String, stackBytes: Int = 1 << 20, _ body: @escapi
     return started == 0
 }
 
-/// Runs what may block on a thread of its own; nil if the system has no thread left.
+/// Runs blocking work on its own thread; nil if no thread could be created.
 public func onThread<Value: Sendable>(_ body: @escaping @Sendable () -> Value) async -> Value? {
     await withCheckedContinuation { continuation in
         if !startThread(name: "blocking", { continuation.resume(returning: body()) }) { continuation.resume(returning: nil) }

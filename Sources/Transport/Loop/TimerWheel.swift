@@ -1,4 +1,4 @@
-/// Something with a deadline, linked into a wheel. Deadlines are monotonic nanoseconds; `.max` is none.
+/// A timer with a deadline, linked into a wheel. Deadlines are monotonic nanoseconds; `.max` means no deadline.
 public class TimerNode {
     final var deadline = UInt64.max
     fileprivate final var slot = -1
@@ -11,13 +11,13 @@ public class TimerNode {
     func expired() {}
 }
 
-/// All deadlines of one loop: 512 slots of 16 ms.
+/// A hashed timer wheel for one loop's deadlines: 512 slots of 16 ms.
 ///
-/// Putting off a deadline, which every read does, touches nothing: the node stays in its slot and is moved on when the slot
-/// comes round. A deadline further away than the wheel's 8 s is met again at each turn.
+/// Postponing a deadline, which every read does, is free: the node stays in its slot and is moved when that slot comes up. A deadline beyond the
+/// wheel's 8 s span is revisited on each rotation.
 struct TimerWheel: ~Copyable {
     private static let slotCount = 512
-    /// Nanoseconds a slot: timers fire up to this much late.
+    /// Nanoseconds per slot. Timers fire up to this much late.
     static let tick: UInt64 = 16_000_000
 
     private var slots: [TimerNode?] = Array(repeating: nil, count: slotCount)
@@ -26,7 +26,7 @@ struct TimerWheel: ~Copyable {
 
     init(now: UInt64) { position = now / Self.tick }
 
-    /// Nanoseconds until a slot with a node in it comes round; nil without any.
+    /// Nanoseconds until the next occupied slot; nil if the wheel is empty.
     func wait(now: UInt64) -> UInt64? {
         guard count > 0 else { return nil }
         for step in 1...UInt64(Self.slotCount) where slots[Self.index(position &+ step)] != nil {
@@ -38,7 +38,7 @@ struct TimerWheel: ~Copyable {
 
     private static func index(_ tick: UInt64) -> Int { Int(truncatingIfNeeded: tick & UInt64(slotCount - 1)) }
 
-    /// Sees that `node` fires at `deadline` (rounded up to a tick).
+    /// Schedules `node` to fire at `deadline`, rounded up to a tick.
     mutating func arm(_ node: TimerNode, at deadline: UInt64) {
         let earlier = deadline < node.deadline
         node.deadline = deadline
@@ -72,7 +72,7 @@ struct TimerWheel: ~Copyable {
         count &-= 1
     }
 
-    /// Fires all that is due.
+    /// Advances the wheel and appends the expired nodes to `due`.
     mutating func advance(to now: UInt64, due: inout [TimerNode]) {
         let target = now / Self.tick
         guard count > 0, target &- position < 1 << 40 else {
@@ -100,5 +100,70 @@ struct TimerWheel: ~Copyable {
                 link(current)
             }
         }
+    }
+}
+
+/// Runs a closure periodically on a loop until it returns false or `stop` is called. Use it only on that loop.
+public final class Ticker {
+    private final class Node: TimerNode {
+        let tick: () -> Void
+        init(_ tick: @escaping () -> Void) {
+            self.tick = tick
+            super.init()
+        }
+        override func expired() { tick() }
+    }
+
+    private let loop: Loop
+    private let every: UInt64
+    /// Returns whether to continue.
+    private let body: () -> Bool
+    private lazy var node = Node { [unowned self] in if body() { arm() } }
+
+    /// - Parameter every: the interval in nanoseconds, which is also the initial delay.
+    public init(loop: Loop, every: UInt64, _ body: @escaping () -> Bool) {
+        self.loop = loop
+        self.every = every
+        self.body = body
+        arm()
+    }
+
+    deinit { stop() }
+
+    private func arm() { loop.arm(node, at: loop.now &+ every) }
+
+    public func stop() { loop.disarm(node) }
+}
+
+/// An interruptible sleep.
+public final class Alarm {
+    private final class Node: TimerNode {
+        var waiter: UnsafeContinuation<Void, Never>?
+        override func expired() {
+            waiter?.resume()
+            waiter = nil
+        }
+    }
+
+    private let loop: Loop
+    private let node = Node()
+
+    /// For use on `loop` only.
+    public init(loop: Loop) { self.loop = loop }
+
+    /// Waits until `nanoseconds` from now, or until `ring`.
+    public func sleep(nanoseconds: UInt64) async {
+        precondition(node.waiter == nil, "an alarm has one sleeper")
+        await withUnsafeContinuation { continuation in
+            node.waiter = continuation
+            loop.arm(node, at: loop.now &+ nanoseconds)
+        }
+    }
+
+    /// Wakes the sleeper now, if there is one.
+    public func ring() {
+        guard node.waiter != nil else { return }
+        loop.disarm(node)
+        node.expired()
     }
 }

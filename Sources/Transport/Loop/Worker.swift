@@ -1,29 +1,28 @@
 import Glibc
 import Synchronization
 
-/// What lives on one loop: plain variables, no locks. Never leaves its worker.
+/// A worker's state. It is confined to the worker's loop and needs no locks.
 public final class WorkerContext {
     public let loop: Loop
     /// This worker's number, from 0.
     public let index: Int
     public let pool: ConnectionPool
-    let dateLine: DateLine
+    let dateHeader: DateHeaderCache
     fileprivate weak var worker: Worker?
-    /// What modules above keep for each worker, by their own key.
-    /// A handful: looking through them is faster than a dictionary.
+    /// Per-worker objects of higher layers, keyed by type. There are only a few, so a linear search beats a dictionary.
     private var attachments: [(type: ObjectIdentifier, object: AnyObject)] = []
 
     init(loop: Loop, index: Int) {
         self.loop = loop
         self.index = index
         pool = ConnectionPool(loop: loop)
-        dateLine = DateLine()
+        dateHeader = DateHeaderCache()
     }
 
     /// Starts `body` on this worker and does not wait for it.
     public func spawn(_ body: @escaping @Sendable (WorkerContext) async -> Void) { worker?.spawn(body) }
 
-    /// This worker's own object of a type, made at its first use.
+    /// This worker's instance of a type, created on first use.
     public func attachment<Value: AnyObject>(_ type: Value.Type, _ make: () -> Value) -> Value {
         let key = ObjectIdentifier(type)
         for entry in attachments where entry.type == key { return unsafeDowncast(entry.object, to: Value.self) }
@@ -33,7 +32,7 @@ public final class WorkerContext {
     }
 }
 
-/// One loop with its thread, and the connections on it.
+/// An event loop with its thread and connections.
 public actor Worker {
     public nonisolated let loop: Loop
     public nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
@@ -45,13 +44,13 @@ public actor Worker {
     public init(index: Int) throws(TransportError) {
         let loop = try Loop()
         self.loop = loop
-        // Nothing else has the context before the loop runs.
+        // Nothing else can access the context before the loop runs.
         nonisolated(unsafe) let context = WorkerContext(loop: loop, index: index)
         self.context = context
         context.worker = self
     }
 
-    /// Runs the loop on a thread of its own until `stop`; false if the system has no thread left.
+    /// Runs the loop on its own thread until `stop`. Returns false if no thread could be created.
     @discardableResult
     public nonisolated func start() -> Bool {
         let loop = loop
@@ -60,7 +59,7 @@ public actor Worker {
 
     public nonisolated func stop() { loop.stop() }
 
-    /// Runs `body` on this worker, with its own state.
+    /// Runs `body` on this worker with its context.
     public func run<Result: Sendable>(_ body: @Sendable (WorkerContext) async -> Result) async -> Result {
         await body(context)
     }
@@ -70,7 +69,7 @@ public actor Worker {
         Task(executorPreference: loop) { await self.run(body) }
     }
 
-    /// Takes connections from a socket and serves HTTP on each.
+    /// Accepts connections from a socket and serves HTTP on each.
     public func serve(_ socket: ListeningSocket, _ service: HTTPService) {
         if draining { return }
         let own = socket.shared ? fcntl(socket.descriptors[0], F_DUPFD_CLOEXEC, 0) : socket.descriptors[context.index]
@@ -87,12 +86,13 @@ public actor Worker {
             Glibc.close(descriptor)
             return
         }
-        Task(executorPreference: loop) { await self.converse(descriptor, place, service) }
+        Task(executorPreference: loop) { await self.serveConnection(descriptor, place, service) }
     }
 
-    /// Where descriptors are scarce, closes the clients that have been idle longest. Without any, only this machine's own are let in.
+    /// When descriptors are scarce, closes the longest-idle client connections. If there are none, only loopback clients are admitted.
     ///
-    /// One for one would not do: the next client gets the low number that became free, and so every second one would add to the total.
+    /// Closing one per new connection is not enough: the next client gets the freed low descriptor and is not seen as scarce, so the total would
+    /// grow with every second client.
     private func makeRoom(for descriptor: Int32, from address: SocketAddress?, _ service: HTTPService) -> Bool {
         guard Descriptors.isScarce(descriptor) else { return true }
         service.onShortage()
@@ -101,13 +101,13 @@ public actor Worker {
         return (closed > 0 || address?.isLoopback == true) && Descriptors.allowsIncoming(descriptor)
     }
 
-    private func converse(_ descriptor: Int32, _ place: HTTPService.Place, _ service: HTTPService) async {
+    private func serveConnection(_ descriptor: Int32, _ place: HTTPService.Place, _ service: HTTPService) async {
         defer { service.connectionEnded(place) }
         guard let stream = Stream(descriptor: descriptor, loop: loop) else { return }
-        await converse(over: stream, service)
+        await serveConnection(over: stream, service)
     }
 
-    /// Serves HTTP over a connection that came by another way than a listener, whoever dialled it; returns at once.
+    /// Serves HTTP on a connection that did not arrive through a listener, regardless of which side dialed. Returns immediately.
     public nonisolated func serve(over socket: OwnedSocket, _ service: HTTPService) {
         Task(executorPreference: loop) { await self.take(socket, service) }
     }
@@ -116,12 +116,12 @@ public actor Worker {
         guard let place = service.admitConnection() else { return }
         defer { service.connectionEnded(place) }
         guard let stream = socket.stream(on: loop) else { return }
-        await converse(over: stream, service)
+        await serveConnection(over: stream, service)
     }
 
-    /// Dials `address` and serves HTTP over that connection: for a site that can only connect outwards. Returns when it ends.
+    /// Dials `address` and serves HTTP on that reverse connection, for sites that only allow outbound connections. Returns when it closes.
     ///
-    /// - Parameter tls: the dialler's role in TLS, shaken before `service`'s own, which should then have none.
+    /// - Parameter tls: the dialing side's TLS context. Its handshake comes first, so `service` should have no TLS of its own.
     public func serve(
         dialling address: SocketAddress, tls: TLSContext? = nil, serverName: String? = nil, deadline: UInt64,
         _ service: HTTPService
@@ -135,10 +135,10 @@ public actor Worker {
                 throw error
             }
         }
-        await converse(over: stream, service)
+        await serveConnection(over: stream, service)
     }
 
-    private func converse(over stream: Stream, _ service: HTTPService) async {
+    private func serveConnection(over stream: Stream, _ service: HTTPService) async {
         let connection = HTTPServerConnection(stream: stream, service: service, worker: context)
         connections[ObjectIdentifier(connection)] = connection
         connection.isDraining = draining
@@ -146,9 +146,9 @@ public actor Worker {
         connections[ObjectIdentifier(connection)] = nil
     }
 
-    /// Stops listening, closes idle connections, and lets requests under way end; each then closes its connection.
+    /// Stops listening and closes idle connections. In-flight requests finish, then their connections close.
     ///
-    /// - Returns: whether idle ones may still bring one more request (`HTTPServerTimeouts.farewell`).
+    /// - Returns: whether idle connections may still deliver one more request (`HTTPServerTimeouts.drainGrace`).
     @discardableResult
     public func drain() -> Bool {
         draining = true
@@ -157,25 +157,25 @@ public actor Worker {
         return connections.values.reduce(hadWaiting) { $1.drain() || $0 }
     }
 
-    /// Ends every connection, taken or made on this loop, with a peer that is no longer trusted: what waits on it fails with
-    /// `error` at once, and no idle one is used again.
+    /// Closes every inbound and outbound connection on this loop whose peer is no longer trusted. Pending operations fail immediately with
+    /// `error`, and idle connections are not reused.
     ///
-    /// - Parameter peer: given who a peer proved to be (`Stream.peerIdentity`), whether it is meant.
-    /// - Returns: how many were ended.
+    /// - Parameter peer: selects peers by their authenticated identity (`Stream.peerIdentity`).
+    /// - Returns: the number of connections closed.
     @discardableResult
     public func endConnections(_ error: TransportError, where peer: @Sendable (any Sendable) -> Bool) -> Int {
         loop.endConnections(error, where: peer)
     }
 
-    /// Ends every connection, taken or made on this loop, of which one side's certificate is past its end: what waits on it
-    /// fails with `.expired`. To be called now and then.
+    /// Closes every inbound and outbound connection on this loop for which either side's certificate has expired. Pending operations fail with
+    /// `.expired`. Call it periodically.
     ///
     /// - Parameter now: seconds since 1970.
-    /// - Returns: how many were ended.
+    /// - Returns: the number of connections closed.
     @discardableResult
     public func endExpiredConnections(now: Int64) -> Int {
         loop.endExpired(
-            TransportError(.expired, "the certificate that this connection was made with has ended"), now: now)
+            TransportError(.expired, "the certificate that this connection was made with has expired"), now: now)
     }
 
     /// Connections that still serve a request.

@@ -1,17 +1,18 @@
 import CLinux
 import Glibc
+import Synchronization
 
 /// The sockets of one listening address, one for each loop.
 public struct ListeningSocket: Sendable {
     public let address: SocketAddress
     let descriptors: [Int32]
-    /// One socket shared by all loops (it was inherited) rather than one each.
+    /// Whether all loops share one inherited socket instead of having one each.
     let shared: Bool
 
-    /// Binds `address` once for each of `count` loops; a port of 0 is chosen by the kernel.
+    /// Binds `address` once for each of `count` loops. With port 0 the kernel chooses the port.
     ///
-    /// SO_REUSEPORT would let a second program of the same user take the same port unnoticed, so one socket without it is bound
-    /// first: a port in use is an error.
+    /// SO_REUSEPORT would let another process of the same user silently share the port, so a probe socket without it is bound first to detect a
+    /// port in use.
     public static func bind(_ address: SocketAddress, count: Int) throws(TransportError) -> ListeningSocket {
         precondition(count > 0)
         let probe = try open(address, reusePort: false)
@@ -73,4 +74,104 @@ public struct ListeningSocket: Sendable {
 /// A non-blocking TCP socket, closed on exec.
 func openSocket(_ family: Int32) -> Int32 {
     socket(family, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+}
+
+/// Accepts connections from one listening socket on one loop.
+final class Acceptor: Source {
+    private let loop: Loop
+    private let accepted: (Int32) -> Void
+    /// Whether another process shares the socket and its accept queue.
+    private let isShared: Bool
+    private var pause: Pause?
+    private var isOpen = true
+
+    /// Maximum connections accepted before yielding to other work.
+    private static let maxAcceptsPerEvent = 64
+
+    init(descriptor: Int32, isShared: Bool, loop: Loop, accepted: @escaping (Int32) -> Void) {
+        self.isShared = isShared
+        self.loop = loop
+        self.accepted = accepted
+        super.init(descriptor: descriptor)
+    }
+
+    func start() { if !loop.add(self, events: MESH_EPOLLIN) { backOff() } }
+
+    override func ready(_ events: UInt32) {
+        for _ in 0..<Self.maxAcceptsPerEvent {
+            let connection = mesh_accept4(descriptor)
+            if connection >= 0 {
+                accepted(connection)
+                // Yield, because the connections evicted for this one close in the next loop iteration.
+                if Descriptors.isScarce(connection) { return }
+                continue
+            }
+            switch mesh_errno() {
+            case EINTR, ECONNABORTED: continue
+            case EMFILE, ENFILE, ENOBUFS, ENOMEM: return backOff()
+            default: return
+            }
+        }
+    }
+
+    /// Pauses accepting when descriptors run out. Otherwise epoll would report the same pending connection forever.
+    private func backOff() {
+        loop.remove(self)
+        let pause = Pause { [weak self] in
+            guard let self else { return }
+            self.pause = nil
+            if self.isOpen { self.start() }
+        }
+        self.pause = pause
+        loop.arm(pause, at: loop.now &+ 100_000_000)
+    }
+
+    /// Accepts the queued connections, which closing would reset, then closes the socket.
+    ///
+    /// - Returns: whether any were queued.
+    func close() -> Bool {
+        guard isOpen else { return false }
+        isOpen = false
+        if let pause { loop.disarm(pause) }
+        loop.remove(self)
+        var waiting: [Int32] = []
+        if !isShared {
+            mesh_drop_incoming(descriptor)
+            while case let connection = mesh_accept4(descriptor), connection >= 0 { waiting.append(connection) }
+        }
+        Glibc.close(descriptor)
+        for connection in waiting { accepted(connection) }
+        return !waiting.isEmpty
+    }
+
+    private final class Pause: TimerNode {
+        let over: () -> Void
+        init(over: @escaping () -> Void) {
+            self.over = over
+            super.init()
+        }
+        override func expired() { over() }
+    }
+}
+
+/// Reserves the last file descriptors for operators, logs and databases.
+///
+/// The kernel assigns the lowest free number, so a new descriptor's number is a lower bound on how many are open. No counting is needed.
+public enum Descriptors {
+    private static let allowed = Atomic<Int>(Int(Int32.max))
+
+    /// Maximum number of open descriptors.
+    public static var limit: Int { allowed.load(ordering: .relaxed) }
+
+    /// Raises the soft limit to the hard limit, up to about a million, and enables the reserve.
+    public static func raiseLimit() {
+        mesh_raise_descriptor_limit(1 << 20)
+        allowed.store(Int(min(mesh_descriptor_limit(), 1 << 30)), ordering: .relaxed)
+    }
+
+    /// Whether descriptors are so scarce that a new client must evict an idle one.
+    static func isScarce(_ descriptor: Int32) -> Bool { descriptor >= limit / 4 * 3 }
+    static func allowsOutgoing(_ descriptor: Int32) -> Bool { descriptor < limit - min(limit / 8, 128) }
+    /// Whether a client may use this descriptor at all. Higher ones are reserved for files.
+    static func allowsIncoming(_ descriptor: Int32) -> Bool { descriptor < limit - min(limit / 16, 64) }
 }

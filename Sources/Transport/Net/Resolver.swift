@@ -2,30 +2,30 @@ import Base
 import CLinux
 import Glibc
 
-/// Turns host names into addresses without blocking a loop: on a few threads, with one look-up for all who wait for a name.
+/// Resolves host names on a few threads so that loops never block. Concurrent requests for a name share one lookup.
 ///
-/// Addresses are cached for 30 s and failures for 5 s, since `getaddrinfo` reports no lifetime. While the name server is silent, a name keeps
+/// Addresses are cached for 30 s and failures for 5 s, since `getaddrinfo` reports no TTL. While the name server does not respond, a name keeps
 /// its last addresses.
 public final class Resolver: Sendable {
     /// The addresses of a name; empty if it has none, nil if the name server did not answer.
     typealias LookUp = @Sendable (String) -> [[UInt8]]?
 
-    /// Runs its argument on a new thread; false if the system has none left.
+    /// Runs its argument on a new thread; returns false if none could be created.
     typealias Start = @Sendable (@escaping @Sendable () -> Void) -> Bool
 
     public static let shared = Resolver(lookUp: systemAddresses)
 
     static let maximumThreads = 8
     static let maximumNames = 4096
-    /// Nanoseconds to wait for fresh addresses where old ones are known.
+    /// Nanoseconds to wait for fresh addresses when stale ones are available.
     private static let refreshWait: UInt64 = 250_000_000
 
     private struct Entry {
         var addresses: [[UInt8]] = []
         var expires: UInt64 = 0
-        /// When the pending look-up was asked for; nil: there is none.
+        /// When the pending lookup was requested; nil if there is none.
         var askedAt: UInt64?
-        var waiters: [ObjectIdentifier: Parking] = [:]
+        var waiters: [ObjectIdentifier: OneShotWaiter] = [:]
     }
 
     private struct State {
@@ -55,8 +55,8 @@ public final class Resolver: Sendable {
         -> [SocketAddress]
     {
         if let literal = SocketAddress(literal: target.host, port: target.port) { return [literal] }
-        let (host, parking) = (target.host, Parking())
-        var outcome = Parking.Outcome.granted
+        let (host, parking) = (target.host, OneShotWaiter())
+        var outcome = OneShotWaiter.Outcome.granted
         if let until = try enqueue(host, parking, now: client.loop.now).get() {
             outcome = await parking.wait(for: client, deadline: min(until, deadline))
         }
@@ -72,8 +72,8 @@ public final class Resolver: Sendable {
         return found.map { SocketAddress(bytes: $0, port: target.port) }
     }
 
-    /// - Returns: until when the look-up is worth waiting for; nil if the cache answers.
-    private func enqueue(_ host: String, _ parking: Parking, now: UInt64) -> Result<UInt64?, TransportError> {
+    /// - Returns: the deadline for waiting on the lookup; nil if the cache has the result.
+    private func enqueue(_ host: String, _ parking: OneShotWaiter, now: UInt64) -> Result<UInt64?, TransportError> {
         state.withLock { state in
             if let entry = state.entries[host], entry.expires > now { return .success(nil) }
             if state.entries[host]?.askedAt == nil {
@@ -108,7 +108,7 @@ public final class Resolver: Sendable {
         }
     }
 
-    /// nil ends the thread.
+    /// The next host to resolve; nil ends the thread.
     private func nextHost() -> String? {
         state.withLock { state in
             guard state.queue.isEmpty else { return state.queue.removeFirst() }

@@ -47,10 +47,10 @@ public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
         bytes.count == 4 ? bytes[0] == 127 : bytes == [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]
     }
 
-    /// What one machine surely has for itself: an address of IPv4, or the first half of one of IPv6.
+    /// A key that identifies one machine: the whole IPv4 address, or the /64 prefix of an IPv6 address.
     var network: UInt64 { bytes.prefix(8).reduce(0) { $0 << 8 | UInt64($1) } }
 
-    /// It stands for every address of the machine, so nobody can be told to call it.
+    /// Whether this is the wildcard address, which cannot be advertised to others.
     public var isWildcard: Bool { bytes.allSatisfy { $0 == 0 } }
 
     public var host: String {

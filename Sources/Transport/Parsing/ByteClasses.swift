@@ -1,4 +1,4 @@
-/// Questions about single bytes and about eight bytes at once, asked by every parser in this folder.
+/// Byte classification shared by the parsers in this folder.
 enum ByteClass {
     private static let tokenLow: UInt64 = 0x03FF_6CFA_0000_0000
     private static let tokenHigh: UInt64 = 0x57FF_FFFF_C7FF_FFFE
@@ -10,7 +10,7 @@ enum ByteClass {
         return ((byte < 64 ? tokenLow : tokenHigh) &>> UInt64(byte & 63)) & 1 != 0
     }
 
-    /// What a field value must not hold: controls other than the tab (RFC 9110 §5.5). Bytes from 0x80 are allowed.
+    /// Whether a byte is forbidden in a header value: controls other than tab (RFC 9110 §5.5). Bytes from 0x80 are allowed.
     @inline(__always)
     static func isForbiddenInValue(_ byte: UInt8) -> Bool { byte < 32 && byte != 9 || byte == 127 }
 
@@ -28,7 +28,7 @@ enum ByteClass {
     }
 }
 
-/// Eight bytes in one word: the tests that let a loop take eight steps at a time.
+/// SWAR helpers that test eight bytes at a time in one 64-bit word.
 enum EightBytes {
     static let ones: UInt64 = 0x0101_0101_0101_0101
     static let highs: UInt64 = 0x8080_8080_8080_8080
@@ -73,7 +73,7 @@ enum EightBytes {
         return false
     }
 
-    /// The high bit of each byte that is no ASCII letter and no hyphen; exact in every byte.
+    /// The high bit of each byte that is neither an ASCII letter nor a hyphen; exact in every byte.
     @inline(__always)
     static func notLetterOrHyphen(_ word: UInt64) -> UInt64 {
         let lowered = (word | ones &* 0x20) & ~highs
@@ -85,8 +85,7 @@ enum EightBytes {
 
 /// Sixteen bytes in one vector register.
 enum SixteenBytes {
-    /// How many of them come before the first at which a JSON string is no longer plain ASCII: a quote, a backslash, a control, or a
-    /// byte from 0x80.
+    /// The number of leading bytes that are plain ASCII in a JSON string, up to the first quote, backslash, control or byte from 0x80.
     @inline(__always)
     static func countPlainText(_ pointer: UnsafePointer<UInt8>) -> Int {
         typealias Bytes = SIMD16<Int8>
@@ -101,9 +100,8 @@ enum SixteenBytes {
     }
 }
 
-/// Whether `count` bytes equal a lower-case word, whatever the case of their letters. The bytes must hold no controls
-/// (header names and values, checked before): then no byte but the capital can turn into one of the letters, digits,
-/// hyphens, colons and slashes that the words are made of when bit 5 is set.
+/// Compares `count` bytes with a lowercase word, ignoring case. The bytes must contain no controls (header names and values are validated
+/// earlier). Setting bit 5 then maps only capital letters onto the letters, digits, hyphens, colons and slashes that the words consist of.
 @inline(__always)
 func equalsIgnoringCase(_ pointer: UnsafePointer<UInt8>, _ count: Int, _ lowercased: StaticString) -> Bool {
     guard count == lowercased.utf8CodeUnitCount else { return false }

@@ -1,24 +1,24 @@
-/// One event's data of a streamed chat completion: where its parts stand. Ranges are into the bytes given; nothing is decoded.
+/// The positions of the fields in one streamed chat completion chunk. Ranges index the scanned bytes; nothing is decoded.
 public struct ChatChunk: Sendable {
-    /// Whole values.
+    /// Ranges of the complete JSON values.
     public fileprivate(set) var id: Range<Int>?
     public fileprivate(set) var created: Range<Int>?
     public fileprivate(set) var model: Range<Int>?
-    /// The server, or a node before it, says in this event that it failed.
+    /// Set if the server or an intermediate node reports an error in this event.
     public fileprivate(set) var error: Range<Int>?
     public fileprivate(set) var choices = 0
-    /// The whole object.
+    /// The complete `delta` object.
     public fileprivate(set) var delta: Range<Int>?
     public fileprivate(set) var hasRole = false
-    /// New text, inside the quotes, escapes undecoded; nil where there is none or an empty one.
+    /// The new text, without quotes and with escapes undecoded; nil if absent or empty.
     public fileprivate(set) var content: Range<Int>?
-    /// A string: why the answer ended.
+    /// The `finish_reason` string.
     public fileprivate(set) var finishReason: Range<Int>?
     public fileprivate(set) var usage = Usage()
-    /// Nothing is in it but text of one choice and what frames it: no tool calls, reasoning, log probabilities or the like.
+    /// Whether the chunk holds only one choice's text and its envelope: no tool calls, reasoning, log probabilities or the like.
     public fileprivate(set) var isPlain = true
 
-    /// Numbers as they stand there.
+    /// Ranges of the token counts.
     public struct Usage: Sendable {
         public fileprivate(set) var promptTokens: Range<Int>?
         public fileprivate(set) var completionTokens: Range<Int>?
@@ -28,7 +28,7 @@ public struct ChatChunk: Sendable {
 
     fileprivate init() {}
 
-    /// - Throws: it is no JSON object, or a part that is read has the wrong shape.
+    /// - Throws: if the data is not a JSON object or a scanned field has the wrong type.
     public static func scan(_ data: UnsafeRawBufferPointer) throws(JSONSyntaxError) -> ChatChunk {
         var top = Top(bytes: data)
         try JSONScanner.object(data, visitor: &top)
@@ -36,7 +36,7 @@ public struct ChatChunk: Sendable {
     }
 }
 
-/// Whether a key or value stands there letter for letter.
+/// Whether a key or value equals `text` byte for byte.
 private func isText(_ bytes: UnsafeRawBufferPointer, _ range: Range<Int>, _ text: StaticString) -> Bool {
     range.count == text.utf8CodeUnitCount
         && bytes[range].elementsEqual(UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))

@@ -1,9 +1,9 @@
-/// Takes the chunked coding (RFC 9112 §7.1) off a body as it comes. Chunk extensions and trailers are checked, counted
-/// against a limit and dropped; sizes are hexadecimal digits and nothing else.
+/// Incrementally decodes the chunked transfer coding (RFC 9112 §7.1). Chunk extensions and trailers are validated, counted against a limit and
+/// discarded. Sizes must be hex digits only.
 public struct ChunkDecoder: Sendable {
-    /// What one call made of its bytes.
+    /// The result of one call to `step`.
     public struct Step: Sendable {
-        /// Bytes used up, framing and data.
+        /// Bytes consumed, including framing.
         public var consumed: Int
         /// The payload among them, as offsets into the bytes given; may be empty.
         public var data: Range<Int>
@@ -15,7 +15,7 @@ public struct ChunkDecoder: Sendable {
     public static let extensionBytesLimit = 16_384
     /// Bytes of trailer fields allowed.
     public static let trailerBytesLimit = 8_192
-    /// More digits could overflow; fifteen are an exabyte.
+    /// More digits could overflow; fifteen already allow an exabyte.
     static let sizeDigitsLimit = 15
 
     enum State: UInt8 {
@@ -31,11 +31,11 @@ public struct ChunkDecoder: Sendable {
 
     public init() {}
 
-    /// Makes it ready for another body.
+    /// Resets the decoder for another body.
     public mutating func reset() { self = ChunkDecoder() }
 
-    /// Reads on. Call it repeatedly, each time with the bytes after those consumed: a step gives at most one run of data,
-    /// and consumes nothing only if there are no bytes or the body is finished.
+    /// Decodes more input. Call it repeatedly with the bytes not yet consumed. Each step yields at most one run of data, and consumes nothing
+    /// only if the input is empty or the body is finished.
     public mutating func step(_ bytes: UnsafeRawBufferPointer) throws(HTTPSyntaxError) -> Step {
         guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
             return Step(consumed: 0, data: 0..<0, finished: state == .finished)
@@ -96,7 +96,7 @@ public struct ChunkDecoder: Sendable {
         extensionBytes &+= 1
         guard extensionBytes <= Self.extensionBytesLimit else { throw bad("too many bytes of chunk extensions") }
         if state == .extensionStart {
-            // White space may stand before the name (RFC 9112 §7.1.1), but there must be a name.
+            // Whitespace may precede the name (RFC 9112 §7.1.1), but the name is required.
             if byte == 32 || byte == 9 { return }
             guard ByteClass.isToken(byte) else { throw bad("a chunk extension without a name (RFC 9112 §7.1.1)") }
             state = .extensionText

@@ -1,31 +1,31 @@
 import CLinux
 import Glibc
 
-/// Reads a form (RFC 7578) as it comes, for bodies that are not held: bytes are put in by `add`, and `next` tells what they bring.
+/// A streaming multipart form parser (RFC 7578) for bodies that are not buffered. Feed it with `add` and read events with `next`.
 public struct FormReader {
     public enum Event: Equatable, Sendable {
-        /// A field begins. A file has a name of its own, as its sender calls it.
+        /// A field starts. File uploads also have the sender's file name.
         case part(name: String, fileName: String?)
-        /// Some of its value.
+        /// A chunk of the field's value.
         case content([UInt8])
-        /// Its value is whole.
+        /// The field's value is complete.
         case partEnd
-        /// The form is whole.
+        /// The form is complete.
         case end
     }
 
-    private enum Place { case preamble, afterBoundary, head, value, content, end }
+    private enum ParseState { case preamble, afterBoundary, head, value, content, end }
 
-    /// What separates parts: the boundary with the line's end before it.
-    private let mark: [UInt8]
-    /// As if a line had ended before the form: its first boundary may stand at the very beginning.
+    /// The part delimiter: CRLF followed by the boundary.
+    private let delimiter: [UInt8]
+    /// Starts with CRLF so that the first boundary can be at the very start of the body.
     private var held: [UInt8] = [13, 10]
     private var at = 0
-    private var place = Place.preamble
+    private var state = ParseState.preamble
     private var parts = 0
 
-    /// - Parameter boundary: as `InferenceBody.boundary` finds it.
-    public init(boundary: String) { mark = Array("\r\n--\(boundary)".utf8) }
+    /// - Parameter boundary: the result of `InferenceBody.boundary`.
+    public init(boundary: String) { delimiter = Array("\r\n--\(boundary)".utf8) }
 
     public mutating func add(_ bytes: UnsafeRawBufferPointer) {
         held.removeFirst(at)
@@ -33,23 +33,23 @@ public struct FormReader {
         held.append(contentsOf: bytes)
     }
 
-    /// What comes next; nil: more bytes are needed for that.
+    /// The next event; nil if more input is needed.
     public mutating func next() throws(HTTPSyntaxError) -> Event? {
         while true {
-            switch place {
+            switch state {
             case .preamble:
-                guard let found = find(mark) else {
-                    // Text before the first boundary means nothing.
-                    at = max(at, held.count - mark.count)
+                guard let found = find(delimiter) else {
+                    // The preamble before the first boundary is ignored.
+                    at = max(at, held.count - delimiter.count)
                     return nil
                 }
-                at = found + mark.count
-                place = .afterBoundary
+                at = found + delimiter.count
+                state = .afterBoundary
             case .afterBoundary:
                 while at < held.count, held[at] == 32 || held[at] == 9 { at += 1 }
                 guard at + 2 <= held.count else { return nil }
                 if held[at] == 45, held[at + 1] == 45 {
-                    place = .end
+                    state = .end
                     return .end
                 }
                 guard held[at] == 13, held[at + 1] == 10 else { throw Self.malformed("a boundary is followed by text") }
@@ -57,7 +57,7 @@ public struct FormReader {
                 guard parts <= InferenceBody.partsAllowed else {
                     throw Self.malformed("a form has at most \(InferenceBody.partsAllowed) parts")
                 }
-                place = .head
+                state = .head
             case .head:
                 guard let found = find(Array("\r\n\r\n".utf8)) else {
                     guard held.count - at <= InferenceBody.partHeadBytes else {
@@ -66,28 +66,28 @@ public struct FormReader {
                     return nil
                 }
                 let head = String(decoding: held[at..<found], as: UTF8.self)
-                // The last line's end may be that before the next boundary too, where the value is empty.
+                // If the value is empty, the head's final CRLF may also be the one before the next boundary.
                 at = found + 2
-                place = .value
+                state = .value
                 return try Self.part(head)
             case .value:
-                guard held.count - at >= mark.count else { return nil }
-                if !held[at...].starts(with: mark) { at += 2 }
-                place = .content
+                guard held.count - at >= delimiter.count else { return nil }
+                if !held[at...].starts(with: delimiter) { at += 2 }
+                state = .content
             case .content:
-                if let found = find(mark) {
+                if let found = find(delimiter) {
                     if found > at {
                         defer { at = found }
                         return .content(Array(held[at..<found]))
                     }
-                    at = found + mark.count
-                    place = .afterBoundary
+                    at = found + delimiter.count
+                    state = .afterBoundary
                     return .partEnd
                 }
-                let sure = held.count - mark.count + 1
-                guard sure > at else { return nil }
-                defer { at = sure }
-                return .content(Array(held[at..<sure]))
+                let safeEnd = held.count - delimiter.count + 1
+                guard safeEnd > at else { return nil }
+                defer { at = safeEnd }
+                return .content(Array(held[at..<safeEnd]))
             case .end: return nil
             }
         }
@@ -102,7 +102,7 @@ public struct FormReader {
         }
     }
 
-    /// What a part's head says of it (RFC 7578 §4.2).
+    /// Parses the field name and file name from a part's headers (RFC 7578 §4.2).
     private static func part(_ head: String) throws(HTTPSyntaxError) -> Event {
         var name: String?
         var fileName: String?
@@ -120,7 +120,7 @@ public struct FormReader {
         return .part(name: name, fileName: fileName)
     }
 
-    /// `; key="value"`, as clients write them: a quote in a value as `\"` or `%22`.
+    /// Parses `; key="value"` parameters. Clients escape a quote in a value as `\"` or `%22`.
     private static func parameters(_ line: Substring) -> [(String, String)] {
         var found: [(String, String)] = []
         var rest = line.drop { $0 != ";" }
@@ -151,6 +151,6 @@ public struct FormReader {
     }
 
     private static func malformed(_ reason: String) -> HTTPSyntaxError {
-        HTTPSyntaxError(status: 400, reason: "the body is no form: \(reason)")
+        HTTPSyntaxError(status: 400, reason: "the body is not a valid multipart form: \(reason)")
     }
 }

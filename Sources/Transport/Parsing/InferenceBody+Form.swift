@@ -2,12 +2,11 @@ import CLinux
 import Glibc
 
 extension InferenceBody {
-    /// Parts of a form, and bytes of one part's head.
+    /// Maximum number of parts in a form, and maximum size of one part's headers.
     static let partsAllowed = 256
     static let partHeadBytes = 8192
 
-    /// What separates the parts of a form (RFC 2046 §5.1.1), out of a `Content-Type`; nil: it is none of a form, or one that can be read
-    /// in two ways.
+    /// Extracts the multipart boundary (RFC 2046 §5.1.1) from a `Content-Type`; nil if the type is not a form or is ambiguous.
     public static func boundary(of contentType: String) -> String? {
         let parts = contentType.split(separator: ";", omittingEmptySubsequences: false).map(\.trimmedOfSpace)
         guard parts.first?.lowercased() == "multipart/form-data" else { return nil }
@@ -23,13 +22,13 @@ extension InferenceBody {
         return found
     }
 
-    /// Finds in a form (RFC 7578) what routing must know; files are stepped over.
-    /// - Throws: it has no end, or a field that is read stands twice or in disguise.
+    /// Scans a form (RFC 7578) for the fields that routing needs, skipping files.
+    /// - Throws: if the form is unterminated, or a scanned field is duplicated or obfuscated.
     public static func scanForm(_ bytes: UnsafeRawBufferPointer, boundary: String) throws(JSONSyntaxError) -> InferenceBody {
         var body = InferenceBody()
         var seen: [String] = []
         let mark = Array("--\(boundary)".utf8)
-        // The first boundary may stand at the very beginning, or after text that means nothing.
+        // The first boundary may be at the very start or follow a preamble.
         guard var at = find(mark, in: bytes, from: 0), at == 0 || at >= 2 && bytes[at - 1] == 10 else {
             throw JSONSyntaxError(offset: 0, reason: "the form's first boundary is missing")
         }
@@ -44,7 +43,7 @@ extension InferenceBody {
             }
             while at < bytes.count, bytes[at] == 32 || bytes[at] == 9 { at += 1 }
             guard at + 2 <= bytes.count, bytes[at] == 13, bytes[at + 1] == 10 else {
-                throw JSONSyntaxError(offset: at, reason: "the form ends in its midst, or a boundary is followed by text")
+                throw JSONSyntaxError(offset: at, reason: "the form is truncated, or a boundary is followed by text")
             }
             let head = at
             guard let headEnd = find(Array("\r\n\r\n".utf8), in: bytes, from: at), headEnd - at <= partHeadBytes,
@@ -67,14 +66,14 @@ extension InferenceBody {
         _ name: String, _ value: Range<Int>, in bytes: UnsafeRawBufferPointer
     ) throws(JSONSyntaxError) {
         if name == "model" {
-            // It is routed as text between quotes is: what would have to be escaped there is no model's name.
+            // Routing treats the value like the content of a JSON string, so reject bytes that would need escaping.
             guard bytes[value].allSatisfy({ $0 >= 32 && $0 != 34 && $0 != 92 }) else {
                 throw JSONSyntaxError(
                     offset: value.lowerBound, reason: "the field `model` must be a model's name", field: name)
             }
             model = value
         } else {
-            // The words that vLLM takes: the node must expect a stream exactly when the server sends one.
+            // Accept the same words as vLLM: the node must expect a stream exactly when the server sends one.
             let text = String(decoding: bytes[value], as: UTF8.self).lowercased()
             stream = ["true", "1", "yes", "on", "t", "y"].contains(text)
             guard stream || ["false", "0", "no", "off", "f", "n", ""].contains(text) else {
@@ -97,7 +96,7 @@ extension InferenceBody {
         var isEncoded = false
         for line in head.split(whereSeparator: \.isNewline) {
             let folded = line.lowercased()
-            // Some servers decode what this says, others leave it (RFC 7578 §4.7).
+            // Some servers apply this encoding and others ignore it (RFC 7578 §4.7).
             if folded.hasPrefix("content-transfer-encoding") { isEncoded = true }
             guard folded.hasPrefix("content-disposition:") else { continue }
             for part in line.split(separator: ";").dropFirst() {
@@ -122,7 +121,7 @@ extension InferenceBody {
         return found
     }
 
-    /// A parameter's value without the quotes around it; nil: there are others.
+    /// A parameter value without its surrounding quotes; nil if it contains other quotes.
     private static func unquoted(_ text: Substring) -> String? {
         var text = text.trimmedOfSpace
         if text.count >= 2, text.first == "\"", text.last == "\"" { text = text.dropFirst().dropLast() }

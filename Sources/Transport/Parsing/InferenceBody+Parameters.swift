@@ -1,40 +1,40 @@
 import Glibc
 
 extension InferenceBody {
-    /// Members in which users write what they ask, name themselves, or say how the answer is to be sent: no parameters of the answer.
-    /// `docs/provenance.md` lists them for those who compute a record's digest again.
-    public static let notParameters = Set(notParameterWords.map { "\($0)" })
+    /// Body members that are not generation parameters: they hold the prompt, identify the user or control delivery. `docs/provenance.md` lists
+    /// them for anyone who recomputes a record's digest.
+    public static let nonParameterKeys = Set(notParameterWords.map { "\($0)" })
 
     private static let notParameterWords: [StaticString] = [
         // The prompt, on any route.
         "messages", "prompt", "input", "system", "instructions", "suffix", "prediction", "tools", "functions", "tokens",
         "query", "queries", "documents", "text_1", "text_2", "image", "mask",
-        // Who asks, and for what.
+        // The user's identity and context.
         "user", "metadata", "safety_identifier", "prompt_cache_key", "previous_response_id", "conversation",
-        // What is told elsewhere, and how the answer travels.
+        // Fields recorded elsewhere, and delivery options.
         "model", "stream", "stream_options", "service_tier", "store", "background",
     ]
 
-    /// The same, at the index of their length.
+    /// The same keys, indexed by length.
     private static let notParametersByLength = (0..<32).map { length in
         notParameterWords.filter { $0.utf8CodeUnitCount == length }
     }
 
-    /// Bytes of all parameters together.
+    /// Maximum total size of the parameters.
     static let parameterBytes = 65_536
 
-    /// The other members of a body, as a JSON object of their own, each as it stands there.
+    /// The body's generation parameters as a JSON object, with each member copied verbatim.
     ///
-    /// - Parameter prompt: as `scan` found it: it is stepped over unread.
-    /// - Returns: nil where they are too long, or the body is none that `scan` takes.
+    /// - Parameter prompt: the prompt's range from `scan`; it is skipped without being read.
+    /// - Returns: nil if the parameters are too large or the body is invalid.
     public static func parameters(_ body: UnsafeRawBufferPointer, prompt: Range<Int>?) -> [UInt8]? {
         var found: [UInt8] = []
         return appendParameters(of: body, prompt: prompt, to: &found) ? found : nil
     }
 
-    /// The same, added to bytes.
+    /// Like `parameters`, but appends to `found`.
     ///
-    /// - Returns: false where they are too long, or the body is none that `scan` takes.
+    /// - Returns: false if the parameters are too large or the body is invalid.
     public static func appendParameters(
         of body: UnsafeRawBufferPointer, prompt: Range<Int>?, to found: inout [UInt8]
     ) -> Bool {
@@ -67,9 +67,9 @@ extension InferenceBody {
     }
 
     private static func isParameter(_ walker: JSONWalker, _ key: Range<Int>, _ body: UnsafeRawBufferPointer) -> Bool {
-        // Written with escapes it may be one of them too.
+        // A key with escapes must be decoded before it is compared.
         guard memchr(walker.pointer + key.lowerBound, 0x5C, key.count) == nil else {
-            return !notParameters.contains(JSONScanner.text(body, in: key))
+            return !nonParameterKeys.contains(JSONScanner.text(body, in: key))
         }
         let first = walker.pointer[key.lowerBound]
         return key.count >= 32

@@ -1,8 +1,10 @@
-/// What routing must know of an inference request (OpenAI chat, completions, embeddings, responses; Anthropic messages).
-/// Found in one pass; ranges are into the body; nothing is decoded.
+import Glibc
+
+/// The routing-relevant fields of an inference request (OpenAI chat, completions, embeddings, responses; Anthropic messages). They are found in
+/// one pass; ranges index the body, and nothing is decoded.
 ///
-/// What is routed must be what is run. So a field read here may stand only once, and neither in disguise (written with
-/// escapes) nor in other letters (`Model`), which some servers' JSON readers take for the same.
+/// The router and the server must see the same request. A scanned field may therefore appear only once, and not with escapes or in a different
+/// case (`Model`), which some servers' JSON parsers treat as the same key.
 public struct InferenceBody: Sendable {
     /// The model, inside the quotes, escapes undecoded (`JSONScanner.text` decodes them).
     public internal(set) var model: Range<Int>?
@@ -10,13 +12,13 @@ public struct InferenceBody: Sendable {
     public internal(set) var streamOptions: Range<Int>?
     public internal(set) var stream = false
     public internal(set) var includeUsage = false
-    /// The value of `include_usage` in it, whatever it is; nil where absent.
-    public internal(set) var usageWord: Range<Int>?
-    /// Of `stream_options`, where that is null.
+    /// The range of the `include_usage` value in `stream_options`; nil if absent.
+    public internal(set) var includeUsageValue: Range<Int>?
+    /// The range of the `stream_options` value, if it is null.
     public internal(set) var nullStreamOptions: Range<Int>?
     /// The largest of `max_completion_tokens`, `max_tokens` and `max_output_tokens`.
     public internal(set) var maxTokens: Int?
-    /// `n`: how many answers are asked for.
+    /// `n`: the number of completions requested.
     public internal(set) var choices = 1
     public internal(set) var hasTools = false
     public internal(set) var hasImages = false
@@ -24,34 +26,362 @@ public struct InferenceBody: Sendable {
     /// `response_format`, `text.format` or `output_config.format` (Anthropic's) of a type that begins with `json_`.
     public internal(set) var wantsStructuredOutput = false
     public internal(set) var wantsLogprobs = false
-    /// `service_tier` is `flex`: it may wait for others.
+    /// Whether `service_tier` is `flex`, so that the request may yield to others.
     public internal(set) var isFlexible = false
     public internal(set) var user: Range<Int>?
     public internal(set) var promptCacheKey: Range<Int>?
-    /// The whole value of `prompt`, `messages` or `input`, of which the last one counts.
+    /// The whole value of `prompt`, `messages` or `input`, whichever comes last.
     public internal(set) var prompt: Range<Int>?
-    /// Where in `messages` or `input` the first message of a user ends; 0: there is none.
+    /// The offset where the first user message in `messages` or `input` ends; 0 if there is none.
     public internal(set) var firstTurnEnd = 0
-    /// Of what kind each field read is: three bits each, none where it is absent or null.
+    /// The JSON kind of each scanned field, three bits each; 0 if it is absent or null.
     var kinds: UInt128 = 0
-    /// The server cuts the prompt to so many tokens (`truncate_prompt_tokens`), 0: to what its context holds (also `truncation`: `auto`); nil: it
-    /// does not.
+    /// The length to which the server truncates the prompt (`truncate_prompt_tokens`). 0 means the context length (also `truncation`: `auto`);
+    /// nil means no truncation.
     public internal(set) var truncatedPromptTokens: Int?
-    /// A quarter of the bytes of `prompt`, `messages` or `input`, of `system`, `instructions` and `tools`, at least 1: with their escapes decoded, since a
-    /// letter is no longer for being written as `\u0416`. An embedded file (a `data:` URL, base64 `data`) counts as 1024 whatever its size.
+    /// A quarter of the size of `prompt`, `messages` or `input`, plus `system`, `instructions` and `tools`; at least 1. Escapes count at their
+    /// decoded size, so `\u0416` counts as one letter. An embedded file (a `data:` URL or base64 `data`) counts as 1024 tokens regardless of
+    /// size.
     public internal(set) var estimatedPromptTokens = 1
 
-    /// Bytes after the opening quote of an embedded file are worth this many in the estimate.
+    /// The size at which an embedded file counts in the estimate.
     static let embeddedFileBytes = 4_096
-    /// The largest `max_tokens`; and the largest `n`, which servers make room for before they think.
+    /// Upper bounds for `max_tokens` and for `n`, for which servers allocate memory up front.
     public static let largestCount = 1_000_000_000
     public static let choicesAllowed = 1024
 
     init() {}
 
-    /// Of what kind a field's value is; nil: it is absent or null.
+    /// The JSON kind of a field's value; nil if it is absent or null.
     public func kind(of field: Field) -> JSONKind? {
         let bits = UInt8(truncatingIfNeeded: kinds &>> (3 &* UInt128(field.rawValue))) & 7
         return bits == 0 ? nil : JSONKind(rawValue: bits &- 1)
+    }
+}
+
+extension InferenceBody {
+    /// The top-level fields that the scanner reads. Each may appear only once.
+    public enum Field: UInt8, CaseIterable, Sendable {
+        case model, stream, streamOptions, maxTokens, maxCompletionTokens, maxOutputTokens, choices, tools, functions
+        case responseFormat, text, logprobs, user, promptCacheKey, prompt, promptEmbeddings, messages, input, serviceTier
+        case outputConfig, truncatePromptTokens, truncation
+
+        public var name: StaticString {
+            switch self {
+            case .model: "model"
+            case .stream: "stream"
+            case .streamOptions: "stream_options"
+            case .maxTokens: "max_tokens"
+            case .maxCompletionTokens: "max_completion_tokens"
+            case .maxOutputTokens: "max_output_tokens"
+            case .choices: "n"
+            case .tools: "tools"
+            case .functions: "functions"
+            case .responseFormat: "response_format"
+            case .text: "text"
+            case .logprobs: "logprobs"
+            case .user: "user"
+            case .promptCacheKey: "prompt_cache_key"
+            case .prompt: "prompt"
+            case .promptEmbeddings: "prompt_embeds"
+            case .messages: "messages"
+            case .input: "input"
+            case .serviceTier: "service_tier"
+            case .outputConfig: "output_config"
+            case .truncatePromptTokens: "truncate_prompt_tokens"
+            case .truncation: "truncation"
+            }
+        }
+    }
+
+    /// Validates a whole body and extracts what routing needs.
+    /// - Throws: if the body is not a JSON object, or a scanned field is duplicated, obfuscated or of the wrong type. `null` counts as absent.
+    public static func scan(_ bytes: UnsafeRawBufferPointer) throws(JSONSyntaxError) -> InferenceBody {
+        guard bytes.count > 0, let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
+            throw JSONSyntaxError(offset: 0, reason: "the body is empty; a JSON object should be there")
+        }
+        var body = InferenceBody()
+        var walker = JSONWalker(pointer: pointer, at: 0, end: bytes.count)
+        var seen: UInt32 = 0
+        var promptBytes = 0
+        var more = try walker.openWholeObject()
+        while more {
+            let key = try walker.key()
+            let start = walker.at
+            let kind = walker.kind
+            let field = try recognise(walker, key, seen)
+            let escapeBytes = walker.escapeBytes
+            walker.watching = field == .messages || field == .input
+            try walker.value(depth: 1)
+            walker.watching = false
+            if isPrompt(field, walker, key) {
+                promptBytes &+= walker.at &- start &- (walker.escapeBytes &- escapeBytes)
+            }
+            if let field {
+                seen |= 1 &<< UInt32(field.rawValue)
+                if kind != .null { body.kinds |= UInt128(kind.rawValue &+ 1) &<< (3 &* UInt128(field.rawValue)) }
+                let value = start..<walker.at
+                switch field {
+                case .messages, .input, .prompt:
+                    body.prompt = value
+                    body.firstTurnEnd = walker.userMessageEnd
+                    walker.sawUser = false
+                    walker.userMessageEnd = 0
+                case .streamOptions where kind == .null: body.nullStreamOptions = value
+                default: if kind != .null { try body.note(field, kind, value, walker, bytes) }
+                }
+            }
+            more = try walker.nextMember()
+        }
+        try walker.finish()
+        body.hasImages = walker.sawImage
+        body.hasAudio = walker.sawAudio
+        promptBytes = promptBytes &- walker.embeddedBytes &+ walker.embeddedFiles &* embeddedFileBytes
+        body.estimatedPromptTokens = max(1, promptBytes / 4)
+        return body
+    }
+
+    /// Whether the field's value is part of the model's input.
+    @inline(__always)
+    private static func isPrompt(_ field: Field?, _ walker: JSONWalker, _ key: Range<Int>) -> Bool {
+        switch field {
+        case .messages, .input, .prompt, .tools, .functions: true
+        case nil: walker.isWord(key, "system") || walker.isWord(key, "instructions")
+        default: false
+        }
+    }
+
+    @inline(__always)
+    private static func recognise(
+        _ walker: JSONWalker, _ key: Range<Int>, _ seen: UInt32
+    ) throws(JSONSyntaxError) -> Field? {
+        guard let field = named(walker, key) else {
+            try rejectObfuscatedKey(walker, key)
+            return nil
+        }
+        if seen & (1 &<< UInt32(field.rawValue)) != 0 {
+            throw JSONSyntaxError(
+                offset: key.lowerBound, reason: "the field `\(field.name)` stands twice", field: "\(field.name)")
+        }
+        return field
+    }
+
+    @inline(__always)
+    private static func named(_ walker: JSONWalker, _ key: Range<Int>) -> Field? {
+        switch key.count {
+        case 1: return walker.isWord(key, "n") ? .choices : nil
+        case 4: return walker.isWord(key, "user") ? .user : walker.isWord(key, "text") ? .text : nil
+        case 5:
+            if walker.isWord(key, "model") { return .model }
+            return walker.isWord(key, "input") ? .input : walker.isWord(key, "tools") ? .tools : nil
+        case 6: return walker.isWord(key, "stream") ? .stream : walker.isWord(key, "prompt") ? .prompt : nil
+        case 8: return walker.isWord(key, "messages") ? .messages : walker.isWord(key, "logprobs") ? .logprobs : nil
+        case 9: return walker.isWord(key, "functions") ? .functions : nil
+        case 10: return walker.isWord(key, "max_tokens") ? .maxTokens : walker.isWord(key, "truncation") ? .truncation : nil
+        case 12: return walker.isWord(key, "service_tier") ? .serviceTier : nil
+        case 13:
+            if walker.isWord(key, "prompt_embeds") { return .promptEmbeddings }
+            return walker.isWord(key, "output_config") ? .outputConfig : nil
+        case 14: return walker.isWord(key, "stream_options") ? .streamOptions : nil
+        case 15: return walker.isWord(key, "response_format") ? .responseFormat : nil
+        case 16: return walker.isWord(key, "prompt_cache_key") ? .promptCacheKey : nil
+        case 17: return walker.isWord(key, "max_output_tokens") ? .maxOutputTokens : nil
+        case 21: return walker.isWord(key, "max_completion_tokens") ? .maxCompletionTokens : nil
+        case 22: return walker.isWord(key, "truncate_prompt_tokens") ? .truncatePromptTokens : nil
+        default: return nil
+        }
+    }
+
+    /// Rejects an unknown key that would match a scanned field after unescaping or case folding.
+    @inline(__always)
+    private static func rejectObfuscatedKey(_ walker: JSONWalker, _ key: Range<Int>) throws(JSONSyntaxError) {
+        var suspicious = false
+        for at in key {
+            let byte = walker.pointer[at]
+            if byte == 0x5C || byte &- 65 < 26 || byte >= 0x80 { suspicious = true; break }
+        }
+        if suspicious { try rejectObfuscatedKeySlowPath(walker, key) }
+    }
+
+    private static func rejectObfuscatedKeySlowPath(_ walker: JSONWalker, _ key: Range<Int>) throws(JSONSyntaxError) {
+        // The longest name has 22 letters, each at most six bytes as an escape.
+        guard key.count <= 22 * 6 else { return }
+        let raw = UnsafeRawBufferPointer(start: walker.pointer, count: walker.end)
+        let text = JSONScanner.text(raw, in: key)
+        let folded = String(
+            text.unicodeScalars.map { scalar -> Character in
+                switch scalar.value {
+                case 65...90: Character(Unicode.Scalar(UInt8(scalar.value | 0x20)))
+                case 0x17F: "s"  // the long s and the Kelvin sign, which Go's encoding/json folds into these letters
+                case 0x212A: "k"
+                default: Character(scalar)
+                }
+            })
+        for field in Field.allCases where folded == "\(field.name)" {
+            throw JSONSyntaxError(
+                offset: key.lowerBound,
+                reason: "a key that could be read as the field `\(field.name)` but is not written so", field: "\(field.name)"
+            )
+        }
+    }
+
+    /// Records the value of a scanned field. The value is valid JSON and not null.
+    mutating func note(
+        _ field: Field, _ kind: JSONKind, _ value: Range<Int>, _ walker: JSONWalker, _ bytes: UnsafeRawBufferPointer
+    ) throws(JSONSyntaxError) {
+        let first = walker.pointer[value.lowerBound]
+        let inside = kind == .string ? (value.lowerBound &+ 1)..<(value.upperBound &- 1) : value
+        switch field {
+        case .model:
+            guard kind == .string else { throw wrong(field, value, "a string") }
+            model = inside
+        case .stream:
+            guard kind == .bool else { throw wrong(field, value, "true or false") }
+            stream = first == 0x74
+        case .streamOptions:
+            guard kind == .object else { throw wrong(field, value, "an object") }
+            streamOptions = value
+            var options = StreamOptions(walker: walker)
+            try JSONScanner.object(bytes, in: value, visitor: &options)
+            includeUsage = options.includeUsage
+            includeUsageValue = options.word
+        case .maxTokens, .maxCompletionTokens, .maxOutputTokens:
+            // llama.cpp uses -1 for no limit.
+            if walker.isWord(value, "-1") { return }
+            // Allow 0: some servers use it to warm their cache without generating.
+            maxTokens = max(maxTokens ?? 0, try count(field, kind, value, walker, least: 0))
+        case .choices: choices = try count(field, kind, value, walker, most: Self.choicesAllowed)
+        case .tools, .functions:
+            var after = walker
+            after.at = value.lowerBound &+ 1
+            after.skipSpace()
+            if kind == .array, walker.pointer[after.at] != 0x5D { hasTools = true }
+        case .responseFormat, .text, .outputConfig:
+            guard kind == .object else { return }
+            var format = Format(walker: walker, bytes: bytes, within: field != .responseFormat)
+            try JSONScanner.object(bytes, in: value, visitor: &format)
+            wantsStructuredOutput = wantsStructuredOutput || format.isStructured
+        case .logprobs: wantsLogprobs = kind == .number || first == 0x74
+        case .user: if kind == .string { user = inside }
+        case .serviceTier: if kind == .string { isFlexible = walker.isWord(inside, "flex") }
+        case .truncatePromptTokens:
+            // Servers interpret -1 as the full context length.
+            truncatedPromptTokens = walker.isWord(value, "-1") ? 0 : try count(field, kind, value, walker, least: 0)
+        case .truncation: if kind == .string, walker.isWord(inside, "auto") { truncatedPromptTokens = 0 }
+        case .promptCacheKey: if kind == .string { promptCacheKey = inside }
+        case .prompt, .promptEmbeddings, .messages, .input: break
+        }
+    }
+
+    private func wrong(_ field: Field, _ value: Range<Int>, _ wanted: String) -> JSONSyntaxError {
+        JSONSyntaxError(
+            offset: value.lowerBound, reason: "the field `\(field.name)` must be \(wanted)", field: "\(field.name)")
+    }
+
+    private func count(
+        _ field: Field, _ kind: JSONKind, _ value: Range<Int>, _ walker: JSONWalker, least: Int = 1,
+        most: Int = largestCount
+    ) throws(JSONSyntaxError) -> Int {
+        var number = 0
+        var isFraction = false
+        var isNumber = kind == .number && value.count <= 18
+        // Eighteen digits fit into an Int.
+        if kind == .number, value.count <= 18 {
+            for at in value {
+                let byte = walker.pointer[at]
+                if byte == 0x2E { isFraction = true; continue }
+                // Accept 1.0 as an integer, because some languages serialize integers that way.
+                guard ByteClass.isDigit(byte), !isFraction || byte == 48 else {
+                    isNumber = false
+                    break
+                }
+                if !isFraction { number = number &* 10 &+ Int(byte &- 48) }
+            }
+        }
+        guard isNumber, number >= least, number <= most else {
+            throw wrong(field, value, "a whole number from \(least) to \(most)")
+        }
+        return number
+    }
+}
+
+/// Reads `stream_options`.
+private struct StreamOptions: JSONFieldVisitor {
+    let walker: JSONWalker
+    var includeUsage = false
+    var word: Range<Int>?
+
+    init(walker: JSONWalker) { self.walker = walker }
+
+    mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
+        guard walker.isWord(key, "include_usage") else { return }
+        guard word == nil else {
+            throw JSONSyntaxError(
+                offset: key.lowerBound, reason: "the field `stream_options.include_usage` stands twice",
+                field: "stream_options")
+        }
+        word = value
+        guard kind == .bool || kind == .null else {
+            throw JSONSyntaxError(
+                offset: value.lowerBound, reason: "the field `stream_options.include_usage` must be true or false",
+                field: "stream_options")
+        }
+        includeUsage = walker.pointer[value.lowerBound] == 0x74
+    }
+}
+
+/// Reads `response_format`, or the `format` inside `text` or `output_config`.
+private struct Format: JSONFieldVisitor {
+    let walker: JSONWalker
+    let bytes: UnsafeRawBufferPointer
+    /// Whether the format is nested in a `format` member.
+    let within: Bool
+    var isStructured = false
+
+    init(walker: JSONWalker, bytes: UnsafeRawBufferPointer, within: Bool) {
+        self.walker = walker
+        self.bytes = bytes
+        self.within = within
+    }
+
+    mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
+        if within {
+            guard kind == .object, walker.isWord(key, "format") else { return }
+            var inner = Format(walker: walker, bytes: bytes, within: false)
+            try JSONScanner.object(bytes, in: value, visitor: &inner)
+            isStructured = isStructured || inner.isStructured
+        } else if kind == .string, walker.isWord(key, "type"), value.count > 7 {
+            isStructured = isStructured || walker.isWord(value.lowerBound..<(value.lowerBound + 6), "\"json_")
+        }
+    }
+}
+
+extension JSONWalker {
+    /// Inspects a string inside `messages` or `input` for images and embedded files.
+    ///
+    /// - Parameter escapeBytes: how many bytes longer the string's escapes are than their decoded form.
+    mutating func watch(_ key: Range<Int>, _ value: Range<Int>, escapeBytes: Int) {
+        if key.count == 4, isWord(key, "role") {
+            if isWord(value, "user") { sawUser = true }
+        } else if key.count == 4, isWord(key, "type") {
+            if isWord(value, "image_url") || isWord(value, "input_image") || isWord(value, "image") { sawImage = true }
+            if isWord(value, "input_audio") || isWord(value, "audio_url") { sawAudio = true }
+        } else if key.count == 9, isWord(key, "image_url") {
+            sawImage = true  // servers also accept it without a type
+        }
+        // A file's base64 is far longer than the tokens it becomes.
+        guard value.count > InferenceBody.embeddedFileBytes else { return }
+        if isDataURL(value) || isWord(key, "data") || isWord(key, "file_data") {
+            embeddedBytes &+= value.count &- escapeBytes
+            embeddedFiles &+= 1
+        }
+    }
+
+    /// Whether a string is a base64 data URL (RFC 2397), not just text that starts with `data:`.
+    private func isDataURL(_ value: Range<Int>) -> Bool {
+        let start = value.lowerBound
+        guard isWord(start..<(start &+ 5), "data:"), let found = memchr(pointer + start, 0x2C, 128) else { return false }
+        let comma = UnsafeRawPointer(found) - UnsafeRawPointer(pointer)
+        return comma &- start >= 12 && isWord((comma &- 7)..<comma, ";base64")
     }
 }

@@ -1,14 +1,14 @@
-/// What a JSON value is, told by its first byte.
+/// The type of a JSON value, determined by its first byte.
 public enum JSONKind: UInt8, Sendable {
     case object, array, string, number, bool, null
 }
 
-/// Bytes that are not the JSON expected.
+/// Input that is not the expected JSON.
 public struct JSONSyntaxError: Error, Equatable {
-    /// Where in the bytes given it was noticed.
+    /// The byte offset at which the error was detected.
     public var offset: Int
     public var reason: String
-    /// The field that is at fault, where the rest is JSON; nil: it is not.
+    /// The offending field, if the input is otherwise valid JSON.
     public var field: String?
 
     public init(offset: Int, reason: String, field: String? = nil) {
@@ -18,7 +18,7 @@ public struct JSONSyntaxError: Error, Equatable {
     }
 }
 
-/// Is shown the members of one object, in their order, each after its value was found valid.
+/// Visits the members of an object in order, each after its value has been validated.
 public protocol JSONFieldVisitor {
     /// - Parameters:
     ///   - key: the range inside the quotes, escapes undecoded.
@@ -26,10 +26,10 @@ public protocol JSONFieldVisitor {
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError)
 }
 
-/// Reads JSON (RFC 8259) without decoding or allocating: all of it is validated, UTF-8 and escapes too, and the members of
-/// one object are shown to a visitor.
+/// Scans JSON (RFC 8259) without decoding or allocating. It validates everything, including UTF-8 and escapes, and passes one object's members to
+/// a visitor.
 public enum JSONScanner {
-    /// How deep arrays and objects may nest, the outermost counted as one.
+    /// Maximum nesting depth of arrays and objects; the outermost is depth 1.
     public static let depthLimit = 128
 
     /// The whole text must be one object.
@@ -39,7 +39,7 @@ public enum JSONScanner {
         try object(bytes, in: 0..<bytes.count, visitor: &visitor)
     }
 
-    /// The text in `range` must be one object: one that a visitor was shown. Ranges given on are into `bytes`.
+    /// Scans the object in `range`, typically a value that a visitor received. Reported ranges index `bytes`.
     public static func object(
         _ bytes: UnsafeRawBufferPointer, in range: Range<Int>, visitor: inout some JSONFieldVisitor
     ) throws(JSONSyntaxError) {
@@ -60,7 +60,7 @@ public enum JSONScanner {
         try walker.finish()
     }
 
-    /// Shows the elements of the array in `range`, one that a visitor was shown, in their order. Ranges given on are into `bytes`.
+    /// Visits the elements of the array in `range`, typically a value that a visitor received. Reported ranges index `bytes`.
     public static func array(
         _ bytes: UnsafeRawBufferPointer, in range: Range<Int>,
         element: (Range<Int>, JSONKind) throws(JSONSyntaxError) -> Void
@@ -89,7 +89,7 @@ public enum JSONScanner {
         }
     }
 
-    /// Bytes that a value which was found valid has when the escapes in it are decoded.
+    /// The size in bytes of a validated value after decoding its escapes.
     public static func decodedCount(_ bytes: UnsafeRawBufferPointer, in range: Range<Int>) -> Int {
         guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return 0 }
         var walker = JSONWalker(pointer: pointer, at: range.lowerBound, end: range.upperBound)
@@ -97,7 +97,7 @@ public enum JSONScanner {
         return range.count - walker.escapeBytes
     }
 
-    /// The text of a string that was found valid, its escapes decoded; `range` is inside the quotes.
+    /// Decodes a validated string. `range` excludes the quotes.
     public static func text(_ bytes: UnsafeRawBufferPointer, in range: Range<Int>) -> String {
         let raw = UnsafeRawBufferPointer(rebasing: bytes[range])
         guard raw.contains(0x5C) else { return String(decoding: raw, as: UTF8.self) }

@@ -1,17 +1,19 @@
-/// The cursor under `JSONScanner` and `InferenceBody`: steps over one JSON value after another, validating each.
+import Glibc
+
+/// The cursor behind `JSONScanner` and `InferenceBody`. It skips JSON values one by one, validating each.
 struct JSONWalker {
     let pointer: UnsafePointer<UInt8>
     var at: Int
     let end: Int
-    /// Looks, while set, at what chat messages are made of: notes images and the bytes of embedded files.
+    /// While set, strings are inspected as chat message content for images and embedded files.
     var watching = false
     var sawImage = false
     var sawAudio = false
     var embeddedBytes = 0
     var embeddedFiles = 0
-    /// Bytes by which the escapes so far are longer than the UTF-8 that they stand for.
+    /// How many bytes longer the escapes seen so far are than their decoded UTF-8.
     var escapeBytes = 0
-    /// Whether one of the strings watched is `user`, and the end of the first message that has one; 0: there is none yet.
+    /// Whether a `user` role was seen, and the end offset of the first message with that role (0 if none yet).
     var sawUser = false
     var userMessageEnd = 0
 
@@ -45,7 +47,7 @@ struct JSONWalker {
         }
     }
 
-    /// At the beginning of a text that must be one object: steps inside. False: it is empty.
+    /// Enters the top-level object. Returns false if it is empty.
     mutating func openWholeObject() throws(JSONSyntaxError) -> Bool {
         skipSpace()
         guard at < end, pointer[at] == 0x7B else { throw fail("not a JSON object") }
@@ -71,7 +73,7 @@ struct JSONWalker {
         return key
     }
 
-    /// After a value in an object: true at the next key, false behind the closing brace.
+    /// Advances past a member. Returns true at the next key, or false after the closing brace.
     mutating func nextMember() throws(JSONSyntaxError) -> Bool {
         skipSpace()
         guard at < end else { throw fail("the JSON ends inside an object") }
@@ -91,8 +93,8 @@ struct JSONWalker {
         guard at == end else { throw fail("more bytes after the end of the JSON object") }
     }
 
-    /// Steps over one value that stands inside `depth` others. Its own containers are a stack of bits, one for each
-    /// level (1: object), so that hostile nesting costs no stack.
+    /// Skips one value nested at `depth`. Open containers are tracked in a bit stack (1 for an object), so that hostile nesting cannot overflow
+    /// the call stack.
     mutating func value(depth: Int) throws(JSONSyntaxError) {
         var stack: UInt128 = 0
         var level = depth
@@ -126,7 +128,7 @@ struct JSONWalker {
             case 0x6E: try literal("null")
             default: throw fail("no JSON value begins with this byte")
             }
-            // 2) It has ended; so may the containers around it.
+            // 2) The value has ended; close any containers that end with it.
             while true {
                 if level == depth { return }
                 skipSpace()
@@ -145,6 +147,155 @@ struct JSONWalker {
                 stack = stack &>> 1
                 if sawUser, userMessageEnd == 0, level == depth &+ 1 { userMessageEnd = at }
             }
+        }
+    }
+}
+
+extension JSONWalker {
+    /// Skips the string at the cursor, validating its escapes and UTF-8. The returned range excludes the quotes.
+    @inline(__always)
+    mutating func string() throws(JSONSyntaxError) -> Range<Int> {
+        at &+= 1
+        let start = at
+        while true {
+            while at &+ 16 <= end {
+                let plain = SixteenBytes.countPlainText(pointer + at)
+                at &+= plain
+                if plain < 16 { break }
+            }
+            guard at < end else { throw fail("the JSON ends inside a string") }
+            let byte = pointer[at]
+            if byte == 0x22 {
+                at &+= 1
+                return Range(uncheckedBounds: (start, at &- 1))
+            }
+            if byte == 0x5C {
+                try escape()
+            } else if byte >= 0x80 {
+                repeat { try multibyte() } while at < end && pointer[at] >= 0x80
+            } else if byte < 32 {
+                throw fail("a control byte inside a string (RFC 8259 §7)")
+            } else {
+                at &+= 1
+            }
+        }
+    }
+
+    @inline(__always)
+    private mutating func escape() throws(JSONSyntaxError) {
+        guard at &+ 1 < end else { throw fail("the JSON ends inside a string") }
+        switch pointer[at &+ 1] {
+        case 0x22, 0x5C, 0x2F, 0x62, 0x66, 0x6E, 0x72, 0x74:
+            at &+= 2
+            escapeBytes &+= 1
+        case 0x75: try unicodeEscape()
+        default: throw fail("an invalid escape (RFC 8259 §7)")
+        }
+    }
+
+    private mutating func unicodeEscape() throws(JSONSyntaxError) {
+        let unit = try codeUnit(at)
+        if unit & 0xFC00 == 0xD800 {
+            guard at &+ 7 < end, pointer[at &+ 6] == 0x5C, pointer[at &+ 7] == 0x75, try codeUnit(at &+ 6) & 0xFC00 == 0xDC00
+            else { throw fail("an unpaired surrogate (RFC 8259 §8.2)") }
+            at &+= 12
+            escapeBytes &+= 8
+        } else {
+            guard unit & 0xFC00 != 0xDC00 else { throw fail("an unpaired surrogate (RFC 8259 §8.2)") }
+            at &+= 6
+            escapeBytes &+= unit < 0x80 ? 5 : unit < 0x800 ? 4 : 3
+        }
+    }
+
+    private func codeUnit(_ offset: Int) throws(JSONSyntaxError) -> UInt32 {
+        guard offset &+ 6 <= end else { throw fail("the JSON ends inside a string") }
+        var unit: UInt32 = 0
+        for index in 2..<6 {
+            guard let digit = ByteClass.hexDigit(pointer[offset &+ index]) else {
+                throw fail("an escape \\u without four hexadecimal digits (RFC 8259 §7)")
+            }
+            unit = unit &<< 4 | UInt32(digit)
+        }
+        return unit
+    }
+
+    /// One character of two to four bytes, by the table of well-formed sequences (Unicode, table 3-7).
+    @inline(__always)
+    private mutating func multibyte() throws(JSONSyntaxError) {
+        let first = pointer[at]
+        let length = first >= 0xF0 ? 4 : first >= 0xE0 ? 3 : 2
+        guard first >= 0xC2, first <= 0xF4, at &+ length <= end else { throw fail("a string is not UTF-8") }
+        var low: UInt8 = 0x80, high: UInt8 = 0xBF
+        switch first {
+        case 0xE0: low = 0xA0
+        case 0xED: high = 0x9F
+        case 0xF0: low = 0x90
+        case 0xF4: high = 0x8F
+        default: break
+        }
+        let second = pointer[at &+ 1]
+        guard second >= low, second <= high,
+            length < 3 || pointer[at &+ 2] & 0xC0 == 0x80, length < 4 || pointer[at &+ 3] & 0xC0 == 0x80
+        else { throw fail("a string is not UTF-8") }
+        at &+= length
+    }
+
+    @inline(__always)
+    mutating func literal(_ word: StaticString) throws(JSONSyntaxError) {
+        let count = word.utf8CodeUnitCount
+        guard at &+ count <= end, memcmp(pointer + at, word.utf8Start, count) == 0 else {
+            throw fail("neither true, false nor null")
+        }
+        at &+= count
+    }
+
+    mutating func number() throws(JSONSyntaxError) {
+        if pointer[at] == 0x2D { at &+= 1 }
+        if at < end, pointer[at] == 0x30 { at &+= 1 } else { try digits() }
+        if at < end, pointer[at] == 0x2E {
+            at &+= 1
+            try digits()
+        }
+        if at < end, pointer[at] | 0x20 == 0x65 {
+            at &+= 1
+            if at < end, pointer[at] == 0x2B || pointer[at] == 0x2D { at &+= 1 }
+            try digits()
+        }
+    }
+
+    @inline(__always)
+    private mutating func digits() throws(JSONSyntaxError) {
+        let start = at
+        while at < end, ByteClass.isDigit(pointer[at]) { at &+= 1 }
+        guard at > start else { throw fail("a number without digits (RFC 8259 §6)") }
+    }
+
+    /// Whether the bytes in a range are this word.
+    @inline(__always)
+    func isWord(_ range: Range<Int>, _ word: StaticString) -> Bool {
+        range.count == word.utf8CodeUnitCount && memcmp(pointer + range.lowerBound, word.utf8Start, range.count) == 0
+    }
+
+    /// Decodes a valid escape to its code unit and advances `at` past it.
+    static func escaped(_ bytes: UnsafeRawBufferPointer, _ at: inout Int) -> UInt32 {
+        guard at + 1 < bytes.count else {
+            at = bytes.count
+            return 0xFFFD
+        }
+        let letter = bytes[at + 1]
+        at += 2
+        switch letter {
+        case 0x62: return 8
+        case 0x66: return 12
+        case 0x6E: return 10
+        case 0x72: return 13
+        case 0x74: return 9
+        case 0x75:
+            var unit: UInt32 = 0
+            for index in at..<min(at + 4, bytes.count) { unit = unit << 4 | UInt32(ByteClass.hexDigit(bytes[index]) ?? 0) }
+            at = min(at + 4, bytes.count)
+            return unit
+        default: return UInt32(letter)
         }
     }
 }

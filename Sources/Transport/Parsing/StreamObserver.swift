@@ -1,32 +1,31 @@
 import Glibc
 
-/// Counts what passes by in a stream of OpenAI or Anthropic events, without decoding it.
+/// Gathers statistics from a stream of OpenAI or Anthropic events without decoding it.
 public struct StreamObserver: Sendable {
-    /// Events that carried some text to the client: `content`, `text`, reasoning or tool-call arguments, not empty. Near
-    /// the number of tokens, as servers send one an event.
+    /// Number of events with non-empty generated text: `content`, `text`, reasoning or tool-call arguments. It approximates the token count,
+    /// since servers send one token per event.
     public private(set) var tokens = 0
-    /// Whether the stream said that it is over: `data: [DONE]`, or the last event of the responses, messages, transcription and image
-    /// routes.
+    /// Whether the stream signaled its end: `data: [DONE]`, or the final event of the responses, messages, transcription or image routes.
     public private(set) var finished = false
 
-    /// Whether an event was an error: by its name, or by its data, an object that begins with `error`.
+    /// Whether there was an event named `error`, and whether one's data was an object that starts with `error`.
     public private(set) var hadErrorEvent = false
     public private(set) var hadErrorObject = false
 
-    /// Events of the responses route, which are numbered.
+    /// Number of Responses API events, which carry sequence numbers.
     public private(set) var responseEvents = 0
 
-    /// Lines of data without text: the end of a stream, and what servers tell of it.
+    /// Number of data lines without generated text, such as the end marker and server metadata.
     public private(set) var otherData = 0
 
-    /// Whether the event under way was counted.
+    /// Whether the current event has been counted.
     private var counted = false
-    /// Whether it is one of the responses route, where only `delta` is new text.
+    /// Whether the current event is a Responses API event, in which only `delta` is new text.
     private var countsDeltasOnly = false
 
     public init() {}
 
-    /// Looks at whole events, as `EventBoundaryScanner` gives them.
+    /// Processes complete events, as delimited by `EventBoundaryScanner`.
     public mutating func observe(_ wholeEvents: UnsafeRawBufferPointer) {
         guard let pointer = wholeEvents.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
         var start = 0
@@ -38,7 +37,7 @@ public struct StreamObserver: Sendable {
         }
     }
 
-    /// One line as LF ends them: mostly one line, but a CR may end lines inside it.
+    /// Processes the bytes up to an LF. That is usually one line, but CRs may split it further.
     @inline(__always)
     private mutating func lines(_ pointer: UnsafePointer<UInt8>, _ count: Int) {
         var start = 0
@@ -83,8 +82,8 @@ public struct StreamObserver: Sendable {
     private mutating func data(_ pointer: UnsafePointer<UInt8>, _ count: Int) {
         if Self.equals(pointer, count, "[DONE]") { finished = true }
         if Self.begins(pointer, count, "{\"error\":") { hadErrorObject = true }
-        // Transcriptions have no names before their data.
-        if Self.begins(pointer, count, "{\"type\":") { lookAtType(pointer + 8, count &- 8) }
+        // Transcription events have no `event:` line; the type is in the data.
+        if Self.begins(pointer, count, "{\"type\":") { inspectType(pointer + 8, count &- 8) }
         guard !counted, carriesText(pointer, count) else {
             otherData &+= 1
             return
@@ -93,7 +92,7 @@ public struct StreamObserver: Sendable {
         tokens &+= 1
     }
 
-    private mutating func lookAtType(_ pointer: UnsafePointer<UInt8>, _ count: Int) {
+    private mutating func inspectType(_ pointer: UnsafePointer<UInt8>, _ count: Int) {
         let skip = count > 1 && pointer[0] == 32 ? 2 : 1
         guard count > skip, pointer[skip &- 1] == 0x22 else { return }
         let name = pointer + skip
@@ -101,13 +100,13 @@ public struct StreamObserver: Sendable {
         if Self.endsMedia(name, UnsafeRawPointer(quote) - UnsafeRawPointer(name)) { finished = true }
     }
 
-    /// Whether it is the last event of a transcription or an image: behind them no `[DONE]` has to come.
+    /// Whether this is the final event of a transcription, image or speech stream, which need not be followed by `[DONE]`.
     private static func endsMedia(_ name: UnsafePointer<UInt8>, _ count: Int) -> Bool {
         equals(name, count, "transcript.text.done") || equals(name, count, "image_generation.completed")
             || equals(name, count, "image_edit.completed") || equals(name, count, "speech.audio.done")
     }
 
-    /// Looks at each `"key":"` whose string is not empty. Quotes inside strings are escaped, so this can only be a member.
+    /// Checks each `"key":"` with a non-empty string. Quotes inside strings are escaped, so this pattern can only be a member.
     @inline(__always)
     private func carriesText(_ pointer: UnsafePointer<UInt8>, _ count: Int) -> Bool {
         var at = 0
@@ -151,5 +150,69 @@ public struct StreamObserver: Sendable {
     @inline(__always)
     private static func equals(_ pointer: UnsafePointer<UInt8>, _ count: Int, _ word: StaticString) -> Bool {
         count == word.utf8CodeUnitCount && begins(pointer, count, word)
+    }
+}
+
+/// Finds the boundaries of server-sent events (WHATWG HTML §9.2.6: lines end in LF, CRLF or CR; a blank line ends an event).
+///
+/// The input must start at an event boundary: the start of the stream, or just after the consumed bytes. A trailing CR ends its line immediately.
+/// If its LF arrives later, it counts as a separate event, which the stream's reader treats as the rest of that CRLF.
+public struct EventBoundaryScanner: Sendable {
+    /// The offset up to which the input has been scanned.
+    private var scanned = 0
+    /// The last boundary found.
+    private var whole = 0
+
+    public init() {}
+
+    /// The length of the leading complete events, including their blank lines; 0 if there are none yet. An incomplete tail is not rescanned, so
+    /// the next call must pass the same bytes plus any new ones, minus those reported to `consumed`.
+    public mutating func wholeEvents(_ bytes: UnsafeRawBufferPointer) -> Int {
+        guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), bytes.count > scanned else {
+            return whole
+        }
+        // Scan backwards: only the last boundary matters, and it is usually the last byte.
+        var end = bytes.count
+        while let at = Self.lastLineEnd(pointer, scanned, end) {
+            if Self.endsBlankLine(pointer, at) {
+                whole = at &+ 1
+                break
+            }
+            end = at
+        }
+        scanned = bytes.count
+        return whole
+    }
+
+    /// Call this after removing bytes from the front of the input.
+    public mutating func consumed(_ count: Int) {
+        scanned = max(0, scanned - count)
+        whole = max(0, whole - count)
+    }
+
+    /// The last LF or CR in a range, eight bytes at a time.
+    @inline(__always)
+    private static func lastLineEnd(_ pointer: UnsafePointer<UInt8>, _ from: Int, _ to: Int) -> Int? {
+        var end = to
+        while end &- 8 >= from {
+            let word = EightBytes.load(pointer + (end &- 8))
+            let found = EightBytes.exactlyEqual(word, 10) | EightBytes.exactlyEqual(word, 13)
+            if found != 0 { return end &- 1 &- found.leadingZeroBitCount &>> 3 }
+            end &-= 8
+        }
+        while end > from {
+            end &-= 1
+            if pointer[end] == 10 || pointer[end] == 13 { return end }
+        }
+        return nil
+    }
+
+    /// Whether the line terminated at `at` is blank, that is, its terminator directly follows another one or the start of the input.
+    @inline(__always)
+    private static func endsBlankLine(_ pointer: UnsafePointer<UInt8>, _ at: Int) -> Bool {
+        if at == 0 { return true }
+        let isCRLF = pointer[at] == 10 && pointer[at &- 1] == 13
+        let before = isCRLF ? at &- 2 : at &- 1
+        return before < 0 || pointer[before] == 10 || pointer[before] == 13
     }
 }

@@ -1,19 +1,19 @@
-/// The head and the body of one request, as its client wrote them: where they were received, or in memory of their own. Stays on its loop.
+/// The raw head and body of one request, either in its connection's input buffer or in its own storage. Confined to its loop.
 public final class RequestBytes {
     /// Its ranges are offsets into `bytes`.
     public internal(set) var head = HTTPHead(.request)
-    /// Where they were received; nil: they are in `text`.
+    /// The connection whose buffer holds the bytes; nil if they are in `text`.
     private let stream: Stream?
     private var text = ByteBuffer()
-    /// Of a request whose body is taken piece by piece, the head.
+    /// A copy of the head, made when the body is streamed.
     var detachedHead: [UInt8]?
 
-    /// Of a connection, for all its requests.
+    /// Creates the instance that a connection reuses for all its requests.
     init(_ stream: Stream) { self.stream = stream }
 
-    /// A request that came by no connection of its own.
+    /// Creates a request that has no connection of its own.
     ///
-    /// - Throws: its head has more than any may have.
+    /// - Throws: if the head exceeds the limits.
     public init(_ text: consuming RequestText) throws(HTTPSyntaxError) {
         stream = nil
         self.text = text.take()
@@ -25,7 +25,7 @@ public final class RequestBytes {
     /// The bytes that the head's ranges point into. Those of a connection are valid until the next read from it.
     public var bytes: UnsafeRawBufferPointer { stream?.input.readable ?? text.readable }
 
-    /// Of a request in memory of its own, where the body stands.
+    /// The range of the body, for a request with its own storage.
     public var body: Range<Int> { head.length..<bytes.count }
 
     /// Calls `body` with the head's bytes, also after the request's body was streamed.
@@ -61,20 +61,20 @@ public final class RequestBytes {
     }
 }
 
-/// The text of a request that comes by no connection of its own.
+/// Builds the bytes of a request that has no connection of its own.
 public struct RequestText: ~Copyable, Sendable {
     private var bytes: [UInt8]
 
     public var count: Int { bytes.count }
 
-    /// - Parameter target: its path.
+    /// - Parameter target: the request path.
     public init(_ target: some Sequence<UInt8>) {
         bytes = Array("POST ".utf8)
         bytes += target
         bytes += " HTTP/1.1\r\nHost: localhost\r\n".utf8
     }
 
-    /// Control bytes in the value become spaces: nothing that was sent to us can end a field.
+    /// Adds a header. Control bytes in the value become spaces, which prevents header injection.
     public mutating func field(_ name: some Sequence<UInt8>, _ value: some Sequence<UInt8>) {
         bytes += name
         bytes += ": ".utf8
@@ -95,20 +95,21 @@ public struct RequestText: ~Copyable, Sendable {
 }
 
 extension RequestBytes {
-    /// The request as one that comes by no connection. Its token stays in it: it proves whose things are, and leaves no node.
+    /// Copies the request without its connection-specific headers. The token is retained because it proves ownership of resources; it never
+    /// leaves this node.
     ///
-    /// - Parameter body: where it stands in `bytes`.
+    /// - Parameter body: the body's range in `bytes`.
     public func copy(body: Range<Int>) -> RequestText {
         let bytes = bytes
         var copy = RequestText(bytes[head.target])
-        for field in head.fields where !isOfConnection(field, bytes) {
+        for field in head.fields where !isConnectionSpecific(field, bytes) {
             copy.field(bytes[field.nameRange], bytes[field.valueRange])
         }
         copy.end(body: UnsafeRawBufferPointer(rebasing: bytes[body]))
         return copy
     }
 
-    private func isOfConnection(_ field: HTTPField, _ bytes: UnsafeRawBufferPointer) -> Bool {
+    private func isConnectionSpecific(_ field: HTTPField, _ bytes: UnsafeRawBufferPointer) -> Bool {
         switch field.name {
         case .contentLength, .expect, .host: true
         case .authorization, .xAPIKey: false

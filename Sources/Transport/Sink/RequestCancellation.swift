@@ -1,41 +1,42 @@
-/// Ends the work that is done for one receiver: a client, another node, a line of a batch. It outlives a request, as its connection does. Stays
-/// on its loop.
+/// Cancels the work done for one receiver: a client, another node or a batch line. Like a connection, it outlives individual requests. Confined
+/// to its loop.
 public final class RequestCancellation {
     public let loop: Loop
-    /// Nobody is left to answer.
+    /// Whether the receiver has disconnected.
     public private(set) var receiverIsGone = false
-    /// Why the work was called off while the receiver is still there to be told; nil: it was not.
+    /// Why the work was interrupted while the receiver can still be notified; nil if it was not.
     public private(set) var interruption: TransportError?
-    /// Connections given up as soon as the receiver goes: the attempts made on its behalf (two at most, a hedged request).
+    /// The upstream connections used on the receiver's behalf, which are aborted when it disconnects. A hedged request has two.
     public var attempts: (Stream?, Stream?) = (nil, nil)
-    /// Called once when the work ends while it waits for something else than a connection.
+    /// Called once if the work is cancelled while waiting on something other than a connection.
     var action: (() -> Void)?
 
     public init(loop: Loop) { self.loop = loop }
 
-    /// The receiver has gone: every wait for it ends.
+    /// Records that the receiver disconnected, and ends every wait on its behalf.
     public func receiverLeft() {
         guard !receiverIsGone else { return }
         receiverIsGone = true
-        giveUpAttempts(.cancelled)
+        abortAttempts(.cancelled)
     }
 
-    /// Calls off what is done now: every wait for it ends as if the receiver had gone, with `error` where it can be told.
+    /// Interrupts the current work. Every wait ends as if the receiver had disconnected, reporting `error` where possible.
     public func interrupt(_ error: TransportError) {
         guard interruption == nil else { return }
         interruption = error
-        giveUpAttempts(error)
+        abortAttempts(error)
     }
 
-    /// What comes next is not called off.
+    /// Clears the interruption so that later work can proceed.
     public func clearInterruption() { interruption = nil }
 
-    /// Why the work is to end; nil: it is not.
+    /// Why the work must stop; nil if it may continue.
     public var reason: TransportError? { interruption ?? (receiverIsGone ? .cancelled : nil) }
 
-    /// Enters an attempt, so that it is given up when the work is to end.
+    /// Registers an attempt so that cancellation aborts it.
     ///
-    /// - Throws: where it ended already, while nothing could be given up: a name was looked up, a carrier asked. The attempt is then closed.
+    /// - Throws: if the work was cancelled while there was nothing to abort, such as during a DNS lookup or a relay request. The attempt is then
+    ///   closed.
     public func begin(_ attempt: Stream) throws(TransportError) {
         attempts.0 = attempt
         guard let reason else { return }
@@ -43,7 +44,7 @@ public final class RequestCancellation {
         throw reason
     }
 
-    private func giveUpAttempts(_ error: TransportError) {
+    private func abortAttempts(_ error: TransportError) {
         attempts.0?.fail(error)
         attempts.1?.fail(error)
         if let action {

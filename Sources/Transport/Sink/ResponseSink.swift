@@ -1,28 +1,29 @@
-/// Takes one response: an HTTP connection, a line of a batch, or a response that several clients read. Stays on its loop.
+/// The destination of one response: an HTTP connection, a batch line, or a response shared by several clients. Confined to its loop.
 ///
-/// First the status, then the fields, then the body. Until the head is closed all of it can be taken back, for another place to answer.
+/// Write the status, then the headers, then the body. Until the head is closed, the response can be retracted so that another backend can
+/// respond.
 public protocol ResponseSink: AnyObject {
-    /// Of the response; 0 before it begins.
+    /// The response status; 0 until a response is started.
     var status: Int { get }
-    /// The head is closed: nothing but the body can follow.
-    var headIsOut: Bool { get }
-    /// The response is a stream of events, written whole: between them a comment may be said.
-    var answersWithEvents: Bool { get set }
+    /// Whether the response head is committed, so that only its body can follow.
+    var isHeadCommitted: Bool { get }
+    /// Whether the response is an event stream written in whole events, so that comments can be inserted between them.
+    var respondsWithEvents: Bool { get set }
 
-    func startAnswer(_ status: Int)
-    /// Control bytes in the value become spaces: nothing that was sent to us can end a field.
+    func startResponse(_ status: Int)
+    /// Adds a header. Control bytes in the value become spaces, which prevents header injection.
     func field(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
-    func retractAnswer()
-    func endFields(_ framing: AnswerFraming)
+    func retractResponse()
+    func endFields(_ framing: ResponseFraming)
     /// Sends what was written so far.
     func flush() async throws(TransportError)
     /// Returns when the receiver has taken the bytes, which are valid during the call only.
     func write(_ bytes: UnsafeRawBufferPointer) async throws(TransportError)
-    func finishAnswer() async throws(TransportError)
-    /// Cuts off a receiver that takes nothing.
+    func finishResponse() async throws(TransportError)
+    /// Disconnects a receiver that has stopped reading.
     func abort(_ error: TransportError)
-    /// Gives the receiver a sign of life each time that so many nanoseconds pass in silence.
-    func sayProcessing(every interval: UInt64)
+    /// Sends the receiver a keep-alive after every `interval` nanoseconds of silence.
+    func startKeepAlives(every interval: UInt64)
 }
 
 extension HTTPExchange: ResponseSink {
@@ -51,11 +52,11 @@ extension ResponseSink {
 
     public func write(_ text: String) async throws(TransportError) { try await write(array: Array(text.utf8)) }
 
-    /// A whole answer. Does not fail: a receiver that has gone is seen by whoever made the request.
+    /// Sends a complete response. Does not throw: the request's originator detects a disconnected receiver.
     public func respond(
         status: Int, contentType: StaticString, body: [UInt8], fields: (any ResponseSink) -> Void = { _ in }
     ) async {
-        startAnswer(status)
+        startResponse(status)
         if !(body.isEmpty && (status == 204 || status == 304)) {
             field("Content-Type", UnsafeRawBufferPointer(start: contentType.utf8Start, count: contentType.utf8CodeUnitCount))
         }
@@ -63,7 +64,7 @@ extension ResponseSink {
         endFields(.length(body.count))
         do throws(TransportError) {
             try await write(array: body)
-            try await finishAnswer()
+            try await finishResponse()
         } catch {}
     }
 

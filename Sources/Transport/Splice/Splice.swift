@@ -1,6 +1,9 @@
-/// Two raw connections joined: bytes go both ways as they come, unread, with back-pressure and with the end of each direction.
+import CLinux
+import Glibc
+
+/// Joins two raw connections and copies bytes both ways without inspecting them. Backpressure and half-close are propagated.
 ///
-/// Lives on one loop. Memory is held only for a peer that does not keep up, a chunk at most in each direction.
+/// Confined to one loop. It buffers only for a slow peer, at most one chunk per direction.
 public final class Splice {
     private let loop: Loop
     private let first: SpliceEnd
@@ -12,13 +15,13 @@ public final class Splice {
     private let idleLimit: UInt64
     private let count: (Int) -> Void
 
-    /// Chunks moved before other connections have their turn.
-    private static let chunksInARow = 16
+    /// Maximum chunks copied before yielding to other connections.
+    private static let maxChunksPerTurn = 16
 
     /// - Parameters:
-    ///   - idleLimit: nanoseconds without a byte in either direction after which both are closed.
-    ///   - count: told how many bytes were moved.
-    /// - Returns: nil if a socket was taken before, or the loop has no room.
+    ///   - idleLimit: nanoseconds without traffic in either direction after which both connections are closed.
+    ///   - count: called with the number of bytes copied.
+    /// - Returns: nil if a socket was already taken or the loop is full.
     public init?(
         _ first: OwnedSocket, _ second: OwnedSocket, on loop: Loop, idleLimit: UInt64, count: @escaping (Int) -> Void
     ) {
@@ -37,9 +40,9 @@ public final class Splice {
         other.splice = self
     }
 
-    /// Moves bytes until both directions have ended, one end breaks, nothing was said for too long, or `fail`. Closes both.
+    /// Copies bytes until both directions have ended, one end fails, the idle limit passes or `fail` is called. Closes both connections.
     ///
-    /// - Returns: why it ended, nil: in order.
+    /// - Returns: the error that ended the splice, or nil after a clean close.
     public func run() async -> TransportError? {
         defer {
             first.close()
@@ -58,17 +61,17 @@ public final class Splice {
                 continue
             }
             if loop.now &- movedAt >= idleLimit {
-                return TransportError(.timedOut, "nothing was said for \(idleLimit / 1_000_000_000) s")
+                return TransportError(.timedOut, "no traffic for \(idleLimit / 1_000_000_000) s")
             }
             await sleep()
         }
     }
 
-    /// True if there may be more at once.
+    /// Copies available data. Returns true if more may be ready immediately.
     private func move() -> Bool {
         var chunks = 0
         var isMoving = true
-        while isMoving, chunks < Self.chunksInARow {
+        while isMoving, chunks < Self.maxChunksPerTurn {
             isMoving = false
             for (from, to) in [(first, second), (second, first)] {
                 guard case .moved(let bytes) = from.pump(to: to) else { continue }
@@ -94,9 +97,115 @@ public final class Splice {
         waiter.resume()
     }
 
-    /// Ends it now.
+    /// Aborts the splice.
     func fail(_ error: TransportError) {
         if failure == nil { failure = error }
         wake()
     }
+}
+
+/// One of the two connections of a splice.
+final class SpliceEnd: Source, AuthenticatedConnection {
+    weak var splice: Splice?
+    let peerIdentity: (any Sendable)?
+    /// Bytes read from the other end that this socket has not accepted yet.
+    private var pending = ByteBuffer()
+    /// Whether the peer has closed its sending direction.
+    private(set) var hasEnded = false
+    /// Whether the connection has failed.
+    private(set) var isBroken = false
+    private var isShut = false
+    private let loop: Loop
+
+    /// Maximum bytes per read.
+    static let chunkBytes = 65_536
+
+    /// Fails if the socket was already taken or the loop accepts no more connections.
+    init?(_ socket: OwnedSocket, loop: Loop) {
+        guard let descriptor = socket.take() else { return nil }
+        self.loop = loop
+        peerIdentity = socket.peer
+        super.init(descriptor: descriptor)
+        guard loop.add(self, events: MESH_EPOLLIN | MESH_EPOLLOUT | MESH_EPOLLRDHUP | MESH_EPOLLET) else {
+            Glibc.close(descriptor)
+            return nil
+        }
+        if peerIdentity != nil { loop.proven[ObjectIdentifier(self)] = self }
+    }
+
+    override func ready(_ events: UInt32) { splice?.wake() }
+    override func expired() { splice?.wake() }
+    func giveUp(_ error: TransportError) { splice?.fail(error) }
+
+    func close() {
+        splice = nil
+        loop.proven[ObjectIdentifier(self)] = nil
+        loop.remove(self)
+        Glibc.close(descriptor)
+    }
+
+    enum Step {
+        /// Nothing can be copied right now.
+        case idle
+        case moved(Int)
+    }
+
+    /// Copies at most one chunk from this end to `other`.
+    func pump(to other: SpliceEnd) -> Step {
+        if !other.pending.isEmpty {
+            let sent = other.send(other.pending.readable)
+            guard sent > 0 else { return .idle }
+            other.pending.consume(sent)
+            // Only hold memory while the peer is slow.
+            if other.pending.isEmpty { other.pending.release() }
+            return .moved(0)
+        }
+        guard !hasEnded, !isBroken, !other.isBroken else { return .idle }
+        return withUnsafeTemporaryAllocation(byteCount: Self.chunkBytes, alignment: 16) { room in
+            while true {
+                let received = recv(descriptor, room.baseAddress, room.count, 0)
+                if received > 0 {
+                    let bytes = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(room)[..<received])
+                    let sent = other.send(bytes)
+                    if sent < received { other.pending.append(UnsafeRawBufferPointer(rebasing: bytes[sent...])) }
+                    return .moved(received)
+                }
+                if received == 0 {
+                    hasEnded = true
+                    return .idle
+                }
+                switch mesh_errno() {
+                case EINTR: continue
+                case EAGAIN: return .idle
+                default:
+                    isBroken = true
+                    return .idle
+                }
+            }
+        }
+    }
+
+    /// The number of bytes that the kernel took.
+    private func send(_ bytes: UnsafeRawBufferPointer) -> Int {
+        while true {
+            let sent = Glibc.send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+            if sent >= 0 { return sent }
+            switch mesh_errno() {
+            case EINTR: continue
+            case EAGAIN: return 0
+            default:
+                isBroken = true
+                return 0
+            }
+        }
+    }
+
+    /// Propagates the half-close of `other` once all earlier bytes are sent.
+    func shutIfEnded(_ other: SpliceEnd) {
+        guard other.hasEnded, pending.isEmpty, !isShut else { return }
+        isShut = true
+        shutdown(descriptor, Int32(SHUT_WR))
+    }
+
+    var isDone: Bool { hasEnded && pending.isEmpty }
 }

@@ -1,17 +1,17 @@
 import Glibc
 
-/// A growable queue of bytes with one owner: taken at the front, added at the back.
+/// A growable, noncopyable byte queue: bytes are appended at the back and consumed from the front.
 ///
-/// Memory is taken at the first byte, and given back by `release` or when a large buffer empties.
-/// Offsets that others keep are relative to `readable`'s start and survive growth.
+/// Memory is allocated on the first write and freed by `release` or when a large buffer empties. Offsets are relative to the start of `readable`
+/// and stay valid when the buffer grows.
 public struct ByteBuffer: ~Copyable {
     private var base: UnsafeMutableRawPointer?
     private var start = 0
     private var end = 0
     private var capacity = 0
 
-    /// Above this, an emptied buffer gives its memory back.
-    private static let keptCapacity = 65_536
+    /// A buffer with a larger capacity frees its memory when it empties.
+    private static let maxRetainedCapacity = 65_536
 
     public init() {}
 
@@ -20,7 +20,7 @@ public struct ByteBuffer: ~Copyable {
     public var count: Int { @inline(__always) get { end &- start } }
     public var isEmpty: Bool { @inline(__always) get { end == start } }
 
-    /// What is in the buffer; valid until the next mutation.
+    /// The buffered bytes; valid until the next mutation.
     public var readable: UnsafeRawBufferPointer {
         @inline(__always) get {
             guard let base else { return UnsafeRawBufferPointer(start: nil, count: 0) }
@@ -28,13 +28,13 @@ public struct ByteBuffer: ~Copyable {
         }
     }
 
-    /// What is in the buffer, to be changed in place.
+    /// The buffered bytes, for modification in place.
     var mutableReadable: UnsafeMutableRawBufferPointer {
         guard let base else { return UnsafeMutableRawBufferPointer(start: nil, count: 0) }
         return UnsafeMutableRawBufferPointer(start: base + start, count: end &- start)
     }
 
-    /// Room after the last byte; at least `minimum`. Bytes put there count after `commit`.
+    /// Writable space after the last byte, at least `minimum` bytes. Call `commit` to add what was written.
     @inline(__always)
     mutating func room(_ minimum: Int) -> UnsafeMutableRawBufferPointer {
         if capacity &- end < minimum { grow(minimum) }
@@ -58,7 +58,7 @@ public struct ByteBuffer: ~Copyable {
         empty()
     }
 
-    /// Gives all memory back.
+    /// Frees the buffer's memory.
     public mutating func release() {
         guard let held = base else { return }
         Self.free(held, capacity: capacity)
@@ -68,13 +68,14 @@ public struct ByteBuffer: ~Copyable {
         capacity = 0
     }
 
-    /// Gives an empty buffer's block back to its thread. One that has grown keeps its memory, since it is likely to need that much again.
+    /// Returns an empty buffer's block to the thread's cache. A buffer that has grown keeps its memory, since it will probably need that much
+    /// again.
     @inline(__always)
     public mutating func releaseBlock() {
         if isEmpty, capacity <= BlockCache.blockBytes { release() }
     }
 
-    /// Keeps only as much memory as the bytes need, for a buffer that will hold them for long. They move.
+    /// Shrinks the allocation to fit, for a buffer that holds its bytes for a long time. Invalidates pointers to them.
     public mutating func shrinkToFit() {
         guard let held = base, count <= capacity / 2 else { return }
         guard !isEmpty else { return release() }
@@ -87,7 +88,7 @@ public struct ByteBuffer: ~Copyable {
     private mutating func empty() {
         start = 0
         end = 0
-        if capacity > Self.keptCapacity { release() }
+        if capacity > Self.maxRetainedCapacity { release() }
     }
 
     private static func free(_ memory: UnsafeMutableRawPointer, capacity: Int) {
@@ -168,5 +169,50 @@ public struct ByteBuffer: ~Copyable {
             space[digits] = digit < 10 ? 48 &+ digit : 87 &+ digit
             rest /= radix
         }
+    }
+}
+
+/// A per-thread free list of buffer blocks.
+///
+/// Connections hold memory only while bytes are in transit, so a loop serves thousands of them from a few blocks that stay in the CPU cache. Free
+/// blocks form a stack linked through their first bytes, with its top in thread-specific data.
+enum BlockCache {
+    static let blockBytes = 4096
+    /// Maximum number of free blocks of one thread.
+    static let limit = 256
+
+    private struct FreeBlock {
+        let next: UnsafeMutableRawPointer?
+        /// Number of free blocks, this one included.
+        let count: Int
+    }
+
+    private static let key: pthread_key_t = {
+        var key = pthread_key_t()
+        let result = pthread_key_create(&key) { top in
+            var next = top
+            while let block = next {
+                next = block.load(as: FreeBlock.self).next
+                block.deallocate()
+            }
+        }
+        precondition(result == 0, "no key left for thread-specific data")
+        return key
+    }()
+
+    /// Number of this thread's free blocks.
+    static var count: Int { pthread_getspecific(key)?.load(as: FreeBlock.self).count ?? 0 }
+
+    static func take() -> UnsafeMutableRawPointer {
+        guard let top = pthread_getspecific(key) else { return .allocate(byteCount: blockBytes, alignment: 16) }
+        pthread_setspecific(key, top.load(as: FreeBlock.self).next)
+        return top
+    }
+
+    static func give(_ block: UnsafeMutableRawPointer) {
+        let top = pthread_getspecific(key)
+        let count = top?.load(as: FreeBlock.self).count ?? 0
+        block.storeBytes(of: FreeBlock(next: top, count: count + 1), as: FreeBlock.self)
+        if count == limit || pthread_setspecific(key, block) != 0 { block.deallocate() }
     }
 }

@@ -1,17 +1,17 @@
 import CLinux
-internal import COpenSSL
+import COpenSSL
 import Glibc
 
-/// The TLS half of one stream. Owned by it; freed with it.
+/// The TLS state of one stream, which owns it.
 final class TLSSession {
     let ssl: OpaquePointer
     let context: TLSContext
     let outcome = HandshakeOutcome()
     var sentCloseNotify = false
-    /// The last attempt to receive waits for the socket to take bytes; the last attempt to send waits for it to bring some.
+    /// Whether the last read is blocked until the socket is writable, and whether the last write is blocked until it is readable.
     var mustSendFirst = false
     var mustReceiveFirst = false
-    /// How long the loop computed for the handshake, by the clock.
+    /// Wall time that the loop spent computing the handshake.
     var handshakeNanoseconds: UInt64 = 0
 
     init?(context: TLSContext, descriptor: Int32) {
@@ -24,29 +24,29 @@ final class TLSSession {
 
     deinit { SSL_free(ssl) }
 
-    /// Of the text in a record, at most (RFC 8446 §5.1).
+    /// Maximum plaintext size of a TLS record (RFC 8446 §5.1).
     static let recordBytes: UInt64 = 16_384
 
-    /// From the socket, so far.
+    /// Total bytes read from the socket.
     var bytesReceived: UInt64 { BIO_number_read(SSL_get_rbio(ssl)) }
 
     var readsAhead: Bool { SSL_get_read_ahead(ssl) != 0 }
 }
 
 extension Stream {
-    /// Makes this stream a TLS stream: shakes hands in the context's role, whoever dialled.
+    /// Performs the TLS handshake in the context's role, regardless of which side dialed.
     ///
     /// - Parameters:
-    ///   - serverName: for a client: sent as SNI, and checked against the certificate where the context checks host names.
-    ///   - readsAhead: false where TLS will be ended in order (`endTLS`), so that no byte after it is taken.
+    ///   - serverName: for a client, the name sent as SNI and checked against the certificate if the context verifies host names.
+    ///   - readsAhead: false if TLS will be shut down with `endTLS`, so that no later byte is consumed.
     ///   - deadline: monotonic nanoseconds.
-    /// - Throws: `.tls` with the peer's refusal or ours in words, `.timedOut`.
+    /// - Throws: `.tls` with the reason why either side refused; `.timedOut`.
     public func startTLS(
         _ context: TLSContext, serverName: String? = nil, readsAhead: Bool = true, deadline: UInt64
     ) async throws(TransportError) {
         precondition(tls == nil && input.isEmpty && output.isEmpty, "TLS starts on a fresh stream")
         guard let session = TLSSession(context: context, descriptor: descriptor) else {
-            throw TransportError(.tls, "OpenSSL gives no session: \(openSSLReason())")
+            throw TransportError(.tls, "cannot create a TLS session: \(openSSLReason())")
         }
         tls = session
         formerPeer = nil
@@ -85,36 +85,36 @@ extension Stream {
         }
     }
 
-    /// Who the peer is, as the context's own check returned it.
+    /// The peer's identity, as returned by the context's custom verifier.
     public var peerIdentity: (any Sendable)? { tls == nil ? formerPeer : tls?.outcome.peer }
 
-    /// Whether the peer would be let in now as it was in its handshake. What it showed is checked again where `round` is another than
-    /// the last time; before, and without a check of our own, it would.
+    /// Whether the peer's certificates would still pass verification. The result is cached until `round` changes. True if there is no custom
+    /// verifier or no completed handshake.
     ///
-    /// - Parameter round: rises when what the check goes by has changed.
-    public func isStillProven(asOf round: UInt64) -> Bool {
+    /// - Parameter round: increases whenever the trust data changes.
+    public func isStillTrusted(asOf round: UInt64) -> Bool {
         guard let tls, let shown = tls.outcome.shown else { return true }
         if let last = tls.outcome.lastCheck, last.round == round { return last.isGood }
         var isGood = true
-        do { try tls.context.checkAgain(shown) } catch { isGood = false }
+        do { try tls.context.reverify(shown) } catch { isGood = false }
         tls.outcome.lastCheck = (round, isGood)
         return isGood
     }
 
-    /// After a refused handshake: who issued the certificate shown, if it is none of those that were to be expected.
-    var strangeIssuer: String? { tls?.outcome.strangeIssuer }
+    /// After a failed handshake, the issuer of the peer's certificate if it is not a known one.
+    var unknownIssuer: String? { tls?.outcome.unknownIssuer }
 
-    /// The name of the TLS context that it was made with; empty without TLS.
+    /// The name of the stream's TLS context; empty without TLS.
     public var contextName: String { tls?.context.name ?? "" }
 
-    /// The peer's own certificate, DER; nil where it showed none.
+    /// The peer's leaf certificate in DER; nil if it presented none.
     public var peerCertificate: [UInt8]? {
         guard let tls, let shown = SSL_get0_peer_certificate(tls.ssl) else { return nil }
         return der(shown)
     }
 
-    /// Seconds since 1970 at which the first of both sides' certificates ends: what was proven by them holds no longer than that.
-    var certificatesEnd: Int64? {
+    /// When the first of the two sides' certificates expires, in seconds since 1970. The authentication is only valid until then.
+    var certificatesExpireAt: Int64? {
         guard let tls else { return nil }
         let ends = [SSL_get0_peer_certificate(tls.ssl), SSL_get_certificate(tls.ssl)].compactMap { certificate in
             certificate.flatMap(notAfter)
@@ -132,11 +132,11 @@ extension Stream {
         return String(decoding: UnsafeBufferPointer(start: name, count: Int(length)), as: UTF8.self)
     }
 
-    /// Waits for what an unfinished handshake wants.
+    /// Waits for the I/O that an unfinished handshake needs.
     private func wait(for result: Int32) async throws(TransportError) {
         switch result {
         case SSL_ERROR_WANT_READ:
-            // OpenSSL has read all there is; after the peer's end nothing more will wake us.
+            // OpenSSL has read everything, and no further event arrives after a hangup.
             if peerHungUp { throw handshakeError("the peer closed the connection in the TLS handshake") }
             canRead = false
             try await waitReadable()
@@ -161,7 +161,7 @@ extension Stream {
         return TransportError(isCut ? .handshakeCut : .tls, "TLS handshake failed: \(secureReason())")
     }
 
-    /// A cut without close_notify, in OpenSSL's words since 3.0.
+    /// Whether OpenSSL (3.0 and later) reports an EOF without close_notify.
     private static var isUnexpectedEnd: Bool {
         mesh_ERR_reason(ERR_peek_last_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING
     }
@@ -170,7 +170,7 @@ extension Stream {
         ERR_peek_last_error() == 0 ? "the peer cut the connection" : openSSLReason()
     }
 
-    /// Receives what there is into `input`: the number of bytes added, 0 at the peer's end of stream; nil: there is nothing just now.
+    /// Reads available bytes into `input`. Returns the number added, 0 at end of stream, or nil if the read would block.
     func receiveSecure(_ tls: TLSSession, _ wanted: Int) throws(TransportError) -> Int? {
         let wasEmpty = SSL_has_pending(tls.ssl) == 0
         guard canRead || !wasEmpty || tls.mustSendFirst else { return nil }
@@ -181,8 +181,8 @@ extension Stream {
         let received = SSL_read(tls.ssl, space.baseAddress, Int32(min(space.count, Self.readBytes)))
         if received > 0 {
             input.commit(Int(received))
-            // Reading ahead with nothing left from before, OpenSSL asks the socket for a whole record at least. Where it got less, and nothing
-            // of that is left, there is no more just now.
+            // With read-ahead on and an empty buffer, OpenSSL asks the socket for at least one full record. If it got less and has nothing
+            // pending, the socket is drained.
             if wasEmpty, !peerHungUp, tls.bytesReceived - before < TLSSession.recordBytes, tls.readsAhead,
                 SSL_has_pending(tls.ssl) == 0
             {
@@ -206,7 +206,7 @@ extension Stream {
         }
     }
 
-    /// - Returns: the number of bytes sent; nil: none can be just now.
+    /// - Returns: the number of bytes sent, or nil if the write would block.
     func sendSecure(_ tls: TLSSession, _ bytes: UnsafeRawBufferPointer) throws(TransportError) -> Int? {
         tls.mustReceiveFirst = false
         clearOpenSSLErrors()
@@ -220,12 +220,12 @@ extension Stream {
         return nil
     }
 
-    /// `SSL_get_error` needs an empty error queue. Looking at it costs a fraction of clearing it.
+    /// `SSL_get_error` needs an empty error queue. Peeking is much cheaper than clearing.
     private func clearOpenSSLErrors() {
         if ERR_peek_error() != 0 { ERR_clear_error() }
     }
 
-    /// Says that we send no more. Does not wait for the peer's answer.
+    /// Sends close_notify without waiting for the peer's.
     func shutDownSecure() {
         guard let tls, !tls.sentCloseNotify else { return }
         tls.sentCloseNotify = true
@@ -243,4 +243,70 @@ private func notAfter(_ certificate: OpaquePointer) -> Int64? {
     var parts = tm()
     guard let end = X509_get0_notAfter(certificate), ASN1_TIME_to_tm(end, &parts) == 1 else { return nil }
     return Int64(timegm(&parts))
+}
+
+extension Stream {
+    /// Shuts down TLS cleanly in both directions and leaves the connection open as a raw stream.
+    ///
+    /// No byte after the peer's close_notify may be consumed, so read-ahead must be off: either from the start (`startTLS(readsAhead:)`) or by
+    /// calling `stopReadingAhead` while the peer was silent.
+    ///
+    /// - Parameter deadline: monotonic nanoseconds.
+    /// - Throws: `.protocolViolation` if the peer keeps sending or did not wait for the shutdown.
+    public func endTLS(deadline: UInt64) async throws(TransportError) {
+        guard let session = tls else { return }
+        precondition(output.isEmpty, "the output must be flushed before TLS ends")
+        guard input.isEmpty else { throw Self.unexpectedDataError }
+        readDeadline = deadline
+        defer { readDeadline = .max }
+        try await sendCloseNotify(session)
+        try await awaitCloseNotify(session)
+        // Bytes buffered in OpenSSL would be lost with the session.
+        guard SSL_has_pending(session.ssl) == 0 else { throw Self.unexpectedDataError }
+        formerPeer = session.outcome.peer
+        tls = nil
+        canRead = true
+        canWrite = true
+    }
+
+    /// Disables read-ahead, so that the peer can end TLS and continue with raw bytes.
+    func stopReadingAhead() {
+        if let session = tls { SSL_set_read_ahead(session.ssl, 0) }
+    }
+
+    private static var unexpectedDataError: TransportError {
+        TransportError(.protocolViolation, "the peer kept sending during TLS shutdown")
+    }
+
+    private func sendCloseNotify(_ session: TLSSession) async throws(TransportError) {
+        session.sentCloseNotify = true
+        while true {
+            ERR_clear_error()
+            let result = SSL_shutdown(session.ssl)
+            if result >= 0 { return }
+            guard SSL_get_error(session.ssl, result) == SSL_ERROR_WANT_WRITE else {
+                throw TransportError(.connectionLost, "the connection broke at the end of TLS")
+            }
+            canWrite = false
+            try await waitWritable()
+        }
+    }
+
+    private func awaitCloseNotify(_ session: TLSSession) async throws(TransportError) {
+        var byte: UInt8 = 0
+        while true {
+            try checkOpen()
+            ERR_clear_error()
+            let received = SSL_read(session.ssl, &byte, 1)
+            if received > 0 { throw Self.unexpectedDataError }
+            switch SSL_get_error(session.ssl, received) {
+            case SSL_ERROR_ZERO_RETURN: return
+            case SSL_ERROR_WANT_READ:
+                if peerHungUp { throw TransportError(.connectionLost, "the peer cut the connection at the end of TLS") }
+                canRead = false
+                try await waitReadable()
+            default: throw TransportError(.connectionLost, "the peer cut the connection at the end of TLS")
+            }
+        }
+    }
 }

@@ -1,13 +1,13 @@
 import CLinux
 import Glibc
 
-/// One TCP connection, plain or TLS, on one loop: bytes in, bytes out, and every way of waiting for them.
+/// A TCP connection, plain or TLS, on one loop: buffered reading and writing with deadlines.
 ///
-/// It knows nothing of who dialled or who speaks HTTP how. It never leaves its worker. Each wait ends with data, the peer's
-/// end, a deadline or `fail`; one task at a time may wait to read and one to write.
+/// It is independent of HTTP and of which side dialed, and is confined to its worker. A wait ends with data, end of stream, a deadline or `fail`.
+/// At most one task may wait to read, and one to write.
 public final class Stream: Source {
     let loop: Loop
-    /// Bytes received and not yet taken.
+    /// Bytes received and not yet consumed.
     public var input = ByteBuffer()
     /// Bytes to be sent by the next `flush`.
     public var output = ByteBuffer()
@@ -18,12 +18,12 @@ public final class Stream: Source {
     public internal(set) var peerHungUp = false
     public private(set) var isOpen = true
     private(set) var failure: TransportError?
-    /// A `flush` waits for the socket, and the peer may have taken a part of it.
+    /// Whether a `flush` is waiting for the socket, so that part of its data may already be sent.
     var isWriting = false
 
     var readWaiter: UnsafeContinuation<Void, Never>?
     var writeWaiter: UnsafeContinuation<Void, Never>?
-    /// Reads in the place of the waiting task, straight from the loop.
+    /// Reads directly from the loop on behalf of the waiting task.
     unowned(unsafe) var forwarder: HTTPClientConnection?
     var timedOutReading = false
     var timedOutWriting = false
@@ -36,13 +36,13 @@ public final class Stream: Source {
     /// Nanoseconds that a full socket may block a `flush`.
     public var writeTimeout: UInt64 = 60_000_000_000
 
-    /// Of what is done on behalf of this stream's peer; nil: nothing is.
+    /// Cancels the work done on behalf of this stream's peer, if there is any.
     public var receiver: RequestCancellation?
-    /// Called once when the peer goes while the owner waits for something else than a stream.
+    /// Called once if the peer disconnects while the owner is waiting on something other than a stream.
     public var hangUpAction: (() -> Void)?
 
     var tls: TLSSession?
-    /// Who the peer had proved to be before TLS was ended (`endTLS`).
+    /// The peer's authenticated identity from before `endTLS`.
     var formerPeer: (any Sendable)?
 
     /// Takes over an open non-blocking socket.
@@ -67,7 +67,7 @@ public final class Stream: Source {
     public var now: UInt64 { loop.now }
     public var isSecure: Bool { tls != nil }
 
-    // MARK: What the loop tells
+    // MARK: Loop events
 
     override func ready(_ events: UInt32) {
         if events & (MESH_EPOLLRDHUP | MESH_EPOLLHUP | MESH_EPOLLERR) != 0, !peerHungUp {
@@ -114,13 +114,13 @@ public final class Stream: Source {
         waiter.resume()
     }
 
-    /// Has the loop look again when the first of the deadlines passes that are waited for.
+    /// Arms the timer for the earliest deadline of the pending waits.
     func rearm() {
         let earliest = min(readWaiter == nil ? .max : readDeadline, writeWaiter == nil ? .max : writeDeadline)
         if earliest != .max { loop.arm(self, at: earliest) }
     }
 
-    // MARK: Its end
+    // MARK: Closing
 
     private func peerLeft() {
         receiver?.receiverLeft()
@@ -130,7 +130,7 @@ public final class Stream: Source {
         }
     }
 
-    /// Ends the stream for its waiters and for all later calls; `close` is still to be called by the owner.
+    /// Fails all pending and future operations. The owner must still call `close`.
     public func fail(_ error: TransportError) {
         guard failure == nil else { return }
         failure = error
@@ -139,7 +139,7 @@ public final class Stream: Source {
         wakeWriter()
     }
 
-    /// Whether `fail` was called: nothing more can be done with it.
+    /// Whether `fail` was called, leaving the stream unusable.
     var hasFailed: Bool { failure != nil }
 
     func checkOpen() throws(TransportError) {
@@ -147,7 +147,7 @@ public final class Stream: Source {
         guard isOpen else { throw TransportError.connectionLost }
     }
 
-    /// Ends the connection; with TLS, in order.
+    /// Closes the connection, sending close_notify first if it uses TLS.
     public func close() {
         guard isOpen else { return }
         isOpen = false
@@ -161,7 +161,7 @@ public final class Stream: Source {
         fail(.connectionLost)
     }
 
-    /// Lets go of a raw connection without ending it; nil if it is not raw, has bytes in hand, or is gone.
+    /// Detaches the socket without closing it; nil if the stream uses TLS, has buffered bytes, or is closed.
     public func release() -> OwnedSocket? {
         guard isOpen, failure == nil, tls == nil, input.isEmpty, output.isEmpty else { return nil }
         isOpen = false
@@ -171,5 +171,244 @@ public final class Stream: Source {
         hangUpAction = nil
         fail(.connectionLost)
         return socket
+    }
+}
+
+/// Reading and writing.
+extension Stream {
+    /// Maximum bytes per read, so that one fast peer cannot monopolize a loop.
+    static let readBytes = 65_536
+
+    /// Reads available bytes into `input`, waiting if there are none. Returns the number added, or 0 at end of stream.
+    ///
+    /// - Parameter wanted: the minimum buffer space to offer.
+    public func fill(_ wanted: Int = 1024) async throws(TransportError) -> Int {
+        while true {
+            if let received = try fillNow(wanted) { return received }
+            if tls?.mustSendFirst == true {
+                try await waitWritable()
+            } else {
+                try checkReadDeadline()
+                await waitForBytes()
+            }
+        }
+    }
+
+    /// Reads available bytes into `input` without waiting.
+    ///
+    /// - Returns: the number of bytes added, 0 at end of stream, or nil if the read would block.
+    func fillNow(_ wanted: Int = 1024) throws(TransportError) -> Int? {
+        try checkOpen()
+        let received: Int?
+        if let tls { received = try receiveSecure(tls, wanted) } else { received = canRead ? try receive(wanted) : nil }
+        if received != nil { timedOutReading = false } else { input.releaseBlock() }
+        return received
+    }
+
+    private func receive(_ wanted: Int) throws(TransportError) -> Int? {
+        let space = input.room(wanted)
+        let room = min(space.count, Self.readBytes)
+        while true {
+            let received = recv(descriptor, space.baseAddress, room, 0)
+            if received >= 0 {
+                // A short read drained the socket; epoll will report the next byte.
+                if received > 0, received < room, !peerHungUp { canRead = false }
+                input.commit(received)
+                return received
+            }
+            switch mesh_errno() {
+            case EAGAIN:
+                canRead = false
+                return nil
+            case EINTR: continue
+            default: throw TransportError(.connectionLost, "receiving failed: \(systemMessage())")
+            }
+        }
+    }
+
+    /// Sends all of `output`.
+    @inline(__always)
+    public func flush() async throws(TransportError) {
+        while try !flushNow() { try await waitToSend() }
+    }
+
+    /// Sends as much of `output` as the socket takes, without waiting.
+    ///
+    /// - Returns: true if all is sent.
+    func flushNow() throws(TransportError) -> Bool {
+        while !output.isEmpty {
+            guard let sent = try send(output.readable) else { return false }
+            output.consume(sent)
+        }
+        output.releaseBlock()
+        return true
+    }
+
+    /// Sends `output` and then `bytes` without copying them. They must stay valid until this returns.
+    public func flush(then bytes: UnsafeRawBufferPointer) async throws(TransportError) {
+        try await flush()
+        var position = 0
+        while position < bytes.count {
+            if let sent = try send(UnsafeRawBufferPointer(rebasing: bytes[position...])) {
+                position += sent
+            } else {
+                try await waitToSend()
+            }
+        }
+    }
+
+    /// Waits after `send` has sent nothing. TLS may have to receive first.
+    @inline(never)
+    private func waitToSend() async throws(TransportError) {
+        isWriting = true
+        defer { isWriting = false }
+        if tls?.mustReceiveFirst == true { try await waitReadable() } else { try await waitWritable() }
+    }
+
+    /// - Returns: the number of bytes sent, or nil if the write would block.
+    private func send(_ bytes: UnsafeRawBufferPointer) throws(TransportError) -> Int? {
+        try checkOpen()
+        if let tls { return try sendSecure(tls, bytes) }
+        while true {
+            let sent = Glibc.send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+            if sent >= 0 { return sent }
+            switch mesh_errno() {
+            case EAGAIN:
+                canWrite = false
+                return nil
+            case EINTR: continue
+            default: throw TransportError(.connectionLost, "sending failed: \(systemMessage())")
+            }
+        }
+    }
+
+    /// Whether the socket can accept a small write without blocking.
+    var isSocketWritable: Bool {
+        var wanted = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+        return poll(&wanted, 1, 0) == 1 && wanted.revents & Int16(POLLOUT) != 0
+    }
+
+    /// Sends a few bytes immediately, ahead of `output`. Returns false if a write is in progress or the socket did not accept them all; nothing
+    /// more may be sent then.
+    func sendNow(_ text: StaticString) -> Bool {
+        guard isOpen, failure == nil, !isWriting else { return false }
+        let bytes = UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount)
+        return (try? send(bytes)) == bytes.count
+    }
+
+    /// Half-closes the connection and briefly discards incoming data before closing, so that the peer can read our last bytes. Closing a socket
+    /// with unread data would reset the connection.
+    public func closeLingering() async {
+        shutDownSecure()
+        shutdown(descriptor, Int32(SHUT_WR))
+        readDeadline = loop.now &+ 1_000_000_000
+        var left = 1 << 20
+        input.removeAll()
+        do {
+            while left > 0 {
+                let received = try await fill()
+                if received == 0 { break }
+                left -= received
+                input.removeAll()
+            }
+        } catch {}
+        close()
+    }
+
+    // MARK: Waiting for the socket to become readable or writable
+
+    /// Waits until the socket may be readable.
+    func waitReadable() async throws(TransportError) {
+        try checkOpen()
+        while !canRead {
+            try checkReadDeadline()
+            await waitForBytes()
+            try checkOpen()
+        }
+        timedOutReading = false
+    }
+
+    /// Throws once after `readDeadline` has ended a wait.
+    func checkReadDeadline() throws(TransportError) {
+        guard timedOutReading else { return }
+        timedOutReading = false
+        throw TransportError.timedOut
+    }
+
+    /// Suspends until the socket may be readable, the stream fails, or `readDeadline` passes.
+    @inline(__always)
+    func waitForBytes() async {
+        precondition(readWaiter == nil, "two tasks read one stream")
+        await withUnsafeContinuation { waiter in
+            readWaiter = waiter
+            rearm()
+        }
+    }
+
+    /// Waits until bytes may be sent.
+    func waitWritable() async throws(TransportError) {
+        try checkOpen()
+        writeDeadline = loop.now &+ writeTimeout
+        while !canWrite {
+            if timedOutWriting {
+                timedOutWriting = false
+                throw TransportError(.timedOut, "the peer took no data for \(writeTimeout / 1_000_000_000) s")
+            }
+            precondition(writeWaiter == nil, "two tasks write one stream")
+            await withUnsafeContinuation { waiter in
+                writeWaiter = waiter
+                rearm()
+            }
+            try checkOpen()
+        }
+        timedOutWriting = false
+    }
+
+    /// Drops the connection if sent data stays unacknowledged this long, as when a firewall drops its state or the host is down.
+    public func setTCPUserTimeout(milliseconds: Int32) {
+        _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT, milliseconds)
+    }
+
+    /// Waits until the peer's TCP has acknowledged all that was flushed, for `writeTimeout` at most.
+    public func waitAcknowledged() async throws(TransportError) {
+        let (alarm, deadline) = (Alarm(loop: loop), loop.now &+ writeTimeout)
+        while true {
+            try checkOpen()
+            if mesh_unacknowledged(descriptor) == 0 { return }
+            if peerHungUp { throw .connectionLost }
+            guard loop.now < deadline else {
+                throw TransportError(.timedOut, "nothing was acknowledged for \(writeTimeout / 1_000_000_000) s")
+            }
+            await alarm.sleep(nanoseconds: 10_000_000)
+        }
+    }
+
+    /// Waits until this stream or `other` may be readable, either fails, or `deadline` (monotonic nanoseconds) passes. The next read shows which.
+    public func waitForActivity(or other: Stream?, until deadline: UInt64) async {
+        readDeadline = deadline
+        other?.readDeadline = deadline
+        if let other {
+            precondition(other !== self && other.loop === loop)
+            await Self.waitForActivity(self, other)
+        } else {
+            do throws(TransportError) { try await waitReadable() } catch {}
+        }
+        for stream in [self, other] {
+            stream?.readDeadline = .max
+            stream?.timedOutReading = false
+        }
+    }
+
+    /// Waits until either of two streams may have new bytes, has failed, or its deadline has passed.
+    static func waitForActivity(_ first: Stream, _ second: Stream) async {
+        for stream in [first, second] where stream.canRead || stream.failure != nil || !stream.isOpen { return }
+        await withUnsafeContinuation { waiter in
+            first.readWaiter = waiter
+            second.readWaiter = waiter
+            first.rival = second
+            second.rival = first
+            first.rearm()
+            second.rearm()
+        }
     }
 }

@@ -1,7 +1,9 @@
-internal import COpenSSL
+import Base
+import CLinux
+import COpenSSL
 import Glibc
 
-/// What a peer showed in the TLS handshake; DER.
+/// The DER certificates that a peer presented in the TLS handshake.
 public struct PeerCertificates: Sendable {
     public let leaf: [UInt8]
     public let intermediates: [[UInt8]]
@@ -12,21 +14,20 @@ public struct PeerCertificates: Sendable {
     }
 }
 
-/// Settings of one TLS role, shared by all loops: ticket keys and sessions are then one, whichever loop a client meets.
+/// The TLS configuration for one role. All loops share it, so session tickets work whichever loop accepts a client.
 ///
-/// `@unchecked Sendable`: an SSL_CTX is reference counted and safe for concurrent SSL_new once set up, and nothing here
-/// changes it after `init`.
+/// `@unchecked Sendable`: an SSL_CTX is reference counted and safe for concurrent SSL_new once set up, and nothing here changes it after `init`.
 public final class TLSContext: @unchecked Sendable {
     public enum Role: Sendable { case client, server }
 
-    /// How the other side is known.
+    /// How the peer is authenticated.
     public enum Verification: Sendable {
-        /// Not at all (a server whose clients bring bearer tokens).
+        /// Not at all, as for a server whose clients use bearer tokens.
         case none
         /// By the system's certificate authorities, or those in a PEM file, and by host name.
         case authorities(file: String?)
-        /// By a check of ours in place of the library's, in the handshake: it throws the refusal, or returns who it is. A
-        /// `TransportError` with the code `.revoked` tells the peer that it was revoked.
+        /// By a closure that replaces OpenSSL's verification during the handshake. It returns the peer's identity or throws to reject it. A
+        /// `TransportError` with the code `.revoked` notifies the peer that it was revoked.
         case custom(@Sendable (PeerCertificates) throws -> any Sendable)
     }
 
@@ -36,12 +37,12 @@ public final class TLSContext: @unchecked Sendable {
         public var certificateFile: String?
         public var keyFile: String?
         public var applicationProtocols: [String] = []
-        /// Those of them that a server speaks with clients who show no certificate: they are asked for none.
+        /// The application protocols for which a server does not request a client certificate.
         public var openProtocols: [String] = []
-        /// What a stream made with it says of it (`Stream.contextName`): whose certificate it shows, for whoever sets it up.
+        /// A label that streams report as `Stream.contextName`, so that the caller can tell which certificate they present.
         public var name = ""
-        /// TLS 1.3 alone, with no resumption: between nodes.
-        public var onlyNewest = false
+        /// Allows only TLS 1.3 and disables resumption. Used between nodes.
+        public var requiresTLS13 = false
 
         public init(role: Role, verification: Verification) {
             self.role = role
@@ -54,7 +55,7 @@ public final class TLSContext: @unchecked Sendable {
     let context: OpaquePointer
     private let verifier: Verifier
     let checksHostName: Bool
-    /// A peer that agrees on no application protocol is refused: it is no node.
+    /// Whether to reject a peer that negotiates no application protocol, since it cannot be a node.
     let requiresApplicationProtocol: Bool
 
     fileprivate final class Verifier {
@@ -73,10 +74,10 @@ public final class TLSContext: @unchecked Sendable {
     /// - Throws: `.tls` naming the file that cannot be used and why.
     public init(_ settings: Settings) throws(TransportError) {
         ERR_clear_error()
-        // OpenSSL writes to the socket without MSG_NOSIGNAL: a peer that has gone must not end the process.
+        // OpenSSL writes without MSG_NOSIGNAL, and a disconnected peer must not kill the process.
         signal(SIGPIPE, SIG_IGN)
         guard let context = SSL_CTX_new(settings.role == .server ? TLS_server_method() : TLS_client_method()) else {
-            throw TransportError(.tls, "OpenSSL gives no TLS context: \(openSSLReason())")
+            throw TransportError(.tls, "cannot create a TLS context: \(openSSLReason())")
         }
         self.context = context
         role = settings.role
@@ -91,7 +92,7 @@ public final class TLSContext: @unchecked Sendable {
         } else {
             checksHostName = false
         }
-        requiresApplicationProtocol = settings.onlyNewest && !settings.applicationProtocols.isEmpty
+        requiresApplicationProtocol = settings.requiresTLS13 && !settings.applicationProtocols.isEmpty
         configure(settings)
         if FIPSProfile.isOn { try FIPSProfile.apply(to: context) }
         try loadCertificate(settings)
@@ -101,20 +102,20 @@ public final class TLSContext: @unchecked Sendable {
 
     deinit { SSL_CTX_free(context) }
 
-    /// Makes the check of a handshake once more, as of now.
+    /// Verifies a peer's certificates again, against the current trust data.
     ///
-    /// - Throws: the refusal.
-    func checkAgain(_ shown: PeerCertificates) throws { _ = try verifier.check?(shown) }
+    /// - Throws: the reason for rejecting them.
+    func reverify(_ shown: PeerCertificates) throws { _ = try verifier.check?(shown) }
 
     private func configure(_ settings: Settings) {
-        _ = mesh_SSL_CTX_set_min_proto_version(context, settings.onlyNewest ? TLS1_3_VERSION : TLS1_2_VERSION)
+        _ = mesh_SSL_CTX_set_min_proto_version(context, settings.requiresTLS13 ? TLS1_3_VERSION : TLS1_2_VERSION)
         _ = mesh_SSL_CTX_set_mode(
             context,
             Int(SSL_MODE_ENABLE_PARTIAL_WRITE) | Int(SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER) | Int(SSL_MODE_RELEASE_BUFFERS))
         mesh_SSL_CTX_set_read_ahead(context, 1)
-        // No renegotiation; a clean end of stream is told from a cut by close_notify.
+        // Disable renegotiation. close_notify distinguishes a clean end of stream from truncation.
         SSL_CTX_set_options(context, UInt64(1) << 30)
-        if settings.onlyNewest {
+        if settings.requiresTLS13 {
             // A resumed session would skip the check of the peer's certificate.
             SSL_CTX_set_num_tickets(context, 0)
             _ = mesh_SSL_CTX_set_session_cache_mode(context, 0)
@@ -148,7 +149,7 @@ public final class TLSContext: @unchecked Sendable {
             } else {
                 SSL_CTX_set_default_verify_paths(context)
             }
-            SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, noteIssuer)
+            SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, recordUnknownIssuer)
         case .custom:
             SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
             SSL_CTX_set_cert_verify_callback(context, verifyPeer, Unmanaged.passUnretained(verifier).toOpaque())
@@ -165,18 +166,18 @@ public final class TLSContext: @unchecked Sendable {
     }
 }
 
-/// What the verification of one handshake came to; hangs on the SSL object.
+/// The verification result of one handshake, attached to the SSL object.
 final class HandshakeOutcome {
     var refusal: String?
     var peer: (any Sendable)?
-    /// What was shown, to be checked again, and what came of that the last time.
+    /// The presented certificates, retained for reverification, and the latest result.
     var shown: PeerCertificates?
     var lastCheck: (round: UInt64, isGood: Bool)?
-    /// Who issued a certificate that was refused because nobody here knows the issuer.
-    var strangeIssuer: String?
+    /// The issuer of a certificate that was rejected because its issuer is unknown.
+    var unknownIssuer: String?
 }
 
-/// OpenSSL's certificate check, replaced: 1 accepts.
+/// Replaces OpenSSL's certificate verification. Returns 1 to accept.
 private let verifyPeer: @convention(c) (OpaquePointer?, UnsafeMutableRawPointer?) -> Int32 = { store, argument in
     guard let store, let argument,
         let ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()),
@@ -200,9 +201,9 @@ private let verifyPeer: @convention(c) (OpaquePointer?, UnsafeMutableRawPointer?
         return 1
     } catch {
         outcome.refusal = "\(error)"
-        // The alert that the peer gets says so: it may not have heard of it in any other way.
+        // Report revocation in the TLS alert, because the peer may have no other way to learn of it.
         let isRevoked = (error as? TransportError)?.code == .revoked
-        outcome.strangeIssuer = isNodes(leaf) ? nil : issuerName(leaf)
+        outcome.unknownIssuer = isNodeCertificate(leaf) ? nil : issuerName(leaf)
         X509_STORE_CTX_set_error(store, isRevoked ? X509_V_ERR_CERT_REVOKED : X509_V_ERR_APPLICATION_VERIFICATION)
         return 0
     }
@@ -233,7 +234,7 @@ private let selectProtocol:
         guard found == OPENSSL_NPN_NEGOTIATED, let picked else { return SSL_TLSEXT_ERR_ALERT_FATAL }
         // Points into `ours` or `offered`: the same bytes in `offered` live as long as the library needs them.
         let name = UnsafeBufferPointer(start: picked, count: Int(outLength.pointee))
-        // Chosen before the server asks for a certificate, so that it asks for none.
+        // ALPN is selected before the server requests a certificate, so the request can still be disabled.
         if verifier.open.contains(where: { $0.elementsEqual(name) }) { SSL_set_verify(ssl, SSL_VERIFY_NONE, nil) }
         var position = 0
         while position < Int(offeredLength) {
@@ -253,4 +254,86 @@ func openSSLReason() -> String {
     guard code != 0 else { return "no reason given" }
     guard let text = ERR_reason_error_string(code) else { return "error \(code)" }
     return String(cString: text)
+}
+
+/// The current TLS context, shared by everything that dials or accepts with it. It is replaced atomically when a certificate is renewed or the
+/// authorities change. Existing connections continue, but idle ones are not reused.
+public final class TLSSource: Sendable {
+    struct Current: Sendable {
+        var tls: TLSContext?
+        var generation: UInt64
+        /// Monotonic nanoseconds.
+        var since: UInt64
+    }
+
+    private let held: Locked<Current>
+
+    /// - Parameter tls: nil for plaintext connections.
+    public init(_ tls: TLSContext?) { held = Locked(Current(tls: tls, generation: 1, since: 0)) }
+
+    /// New connections use `tls` from now on.
+    public func replace(with tls: TLSContext?) {
+        held.withLock { $0 = Current(tls: tls, generation: $0.generation + 1, since: mesh_monotonic_ns()) }
+    }
+
+    public var tls: TLSContext? { held.withLock { $0.tls } }
+    var current: Current { held.withLock { $0 } }
+    /// Increases with each `replace`.
+    var generation: UInt64 { held.withLock { $0.generation } }
+}
+
+/// The TLS algorithms allowed when the process is in FIPS mode (`EVP_set_default_properties`, `fips=yes`): NIST SP 800-52r2 §3.3.1, narrowed to
+/// elliptic curves and AES-GCM. X25519 is excluded: OpenSSL 3.0's provider offers it, but FIPS 140 does not approve it.
+enum FIPSProfile {
+    static var isOn: Bool { EVP_default_properties_is_fips_enabled(nil) == 1 }
+
+    /// Cipher suites for TLS 1.3 and for TLS 1.2.
+    static let ciphers = "TLS_AES_256_GCM_SHA384:TLS_AES_128_GCM_SHA256"
+    static let tls12Ciphers = "ECDHE+AESGCM"
+    static let groups = "P-256:P-384"
+    static let signatures =
+        "ecdsa_secp256r1_sha256:ecdsa_secp384r1_sha384:rsa_pss_rsae_sha256:rsa_pss_rsae_sha384:rsa_pss_rsae_sha512:"
+        + "rsa_pss_pss_sha256:rsa_pss_pss_sha384:rsa_pss_pss_sha512:rsa_pkcs1_sha256:rsa_pkcs1_sha384:rsa_pkcs1_sha512"
+
+    /// - Throws: `.tls` if OpenSSL rejects the profile. Falling back to a wider one is not allowed.
+    static func apply(to context: OpaquePointer) throws(TransportError) {
+        guard SSL_CTX_set_ciphersuites(context, ciphers) == 1, SSL_CTX_set_cipher_list(context, tls12Ciphers) == 1,
+            mesh_SSL_CTX_set1_groups_list(context, groups) == 1, mesh_SSL_CTX_set1_sigalgs_list(context, signatures) == 1
+        else { throw TransportError(.tls, "OpenSSL does not take the TLS settings that FIPS requires: \(openSSLReason())") }
+    }
+}
+
+/// OpenSSL's verify callback. It records an unknown issuer, to help distinguish a TLS-inspecting proxy from a misconfiguration.
+let recordUnknownIssuer: @convention(c) (Int32, OpaquePointer?) -> Int32 = { accepted, store in
+    guard accepted == 0, let store,
+        let ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()),
+        let stored = SSL_get_ex_data(OpaquePointer(ssl), 0), let leaf = X509_STORE_CTX_get0_cert(store)
+    else { return accepted }
+    switch X509_STORE_CTX_get_error(store) {
+    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT,
+        X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT,
+        X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
+        Unmanaged<HandshakeOutcome>.fromOpaque(stored).takeUnretainedValue().unknownIssuer = issuerName(leaf)
+    default: break
+    }
+    return accepted
+}
+
+/// The issuer's name in RFC 2253 format, at most 200 characters.
+func issuerName(_ certificate: OpaquePointer) -> String? {
+    guard let name = X509_get_issuer_name(certificate), let out = BIO_new(BIO_s_mem()) else { return nil }
+    defer { BIO_free(out) }
+    guard mesh_X509_NAME_print(out, name) >= 0 else { return nil }
+    var bytes: UnsafeMutablePointer<CChar>?
+    let count = mesh_BIO_get_mem_data(out, &bytes)
+    guard count > 0, let bytes else { return nil }
+    let text = String(decoding: UnsafeRawBufferPointer(start: bytes, count: Int(count)), as: UTF8.self)
+    return String(text.unicodeScalars.filter { $0.value >= 32 && $0.value != 127 }.prefix(200).map(Character.init))
+}
+
+/// Whether a certificate names a node of any mesh, in which case it is not from an inspecting proxy.
+func isNodeCertificate(_ certificate: OpaquePointer) -> Bool {
+    let bytes = der(certificate)
+    let scheme = Array("spiffe://".utf8)
+    return bytes.withUnsafeBytes { memmem($0.baseAddress, $0.count, scheme, scheme.count) != nil }
 }

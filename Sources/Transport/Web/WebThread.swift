@@ -2,8 +2,9 @@ import Base
 import CCurl
 import CLinux
 import Glibc
+import Synchronization
 
-/// libcurl's multi handle with the thread that drives it, and the way in from other threads.
+/// The thread that drives libcurl's multi handle, and its inbox for other threads.
 final class WebThread: Sendable {
     enum Command: Sendable {
         case add(WebCall)
@@ -14,11 +15,11 @@ final class WebThread: Sendable {
     private let settings: WebClientSettings
     private let inbox = Locked<[Command]>([])
     private let isRunning = Locked(false)
-    /// Used by the thread alone but for `curl_multi_wakeup`, which libcurl allows from any; freed when neither the thread nor
-    /// anybody else can reach this object any more.
+    /// Only used on the web thread, except for `curl_multi_wakeup`, which is thread-safe. Freed in `deinit`, once no thread can reach this
+    /// object.
     private nonisolated(unsafe) let multi: UnsafeMutableRawPointer?
 
-    /// Once in a process, before any other use.
+    /// Initializes libcurl once per process, before any other use.
     private static let library: Bool = curl_global_init(Int(CURL_GLOBAL_DEFAULT)) == CURLE_OK
 
     init(_ settings: WebClientSettings) {
@@ -32,7 +33,7 @@ final class WebThread: Sendable {
 
     deinit { if let multi { curl_multi_cleanup(multi) } }
 
-    /// Starts the thread unless it runs; false without a multi handle or a thread.
+    /// Starts the thread if it is not running. Returns false if the multi handle or the thread could not be created.
     @discardableResult
     func start() -> Bool {
         isRunning.withLock { isRunning in
@@ -60,7 +61,7 @@ final class WebThread: Sendable {
     }
 
     private func run() {
-        // libcurl may write to a closed socket; the program must not end by that.
+        // libcurl may write to a closed socket, which must not kill the process.
         var pipe = sigset_t()
         sigemptyset(&pipe)
         sigaddset(&pipe, SIGPIPE)
@@ -79,4 +80,105 @@ final class WebThread: Sendable {
             curl_multi_poll(multi, nil, 0, transfers.waitMilliseconds(), nil)
         }
     }
+}
+
+/// The set of in-flight calls. Confined to the web thread.
+final class WebTransfers {
+    private let multi: UnsafeMutableRawPointer
+    private let settings: WebClientSettings
+    private var active: [UnsafeMutableRawPointer: WebTransfer] = [:]
+    /// A lower bound on the earliest deadline of all calls, in monotonic nanoseconds.
+    private var firstDeadline = UInt64.max
+    /// Maximum idle sleep in milliseconds. New work wakes the thread earlier.
+    private static let longestWait: UInt64 = 60_000
+
+    init(_ multi: UnsafeMutableRawPointer, _ settings: WebClientSettings) {
+        self.multi = multi
+        self.settings = settings
+    }
+
+    func add(_ call: WebCall) {
+        guard !call.ticket.isCancelled else { return call.finish(.failure(.givenUp(mayHaveArrived: false))) }
+        guard let transfer = WebTransfer(call) else { return call.finish(.failure(.noMemory)) }
+        if let error = transfer.prepare(settings) { return call.finish(.failure(error)) }
+        guard curl_multi_add_handle(multi, transfer.easy) == CURLM_OK else { return call.finish(.failure(.noMemory)) }
+        active[transfer.easy] = transfer
+        firstDeadline = min(firstDeadline, call.ticket.deadline)
+    }
+
+    func cancel(_ ticket: WebTicket) {
+        guard let transfer = active.values.first(where: { $0.call.ticket === ticket }) else { return }
+        finish(transfer, .failure(.givenUp(mayHaveArrived: transfer.requestHasBegun)))
+    }
+
+    /// Performs pending I/O and finishes completed or expired calls.
+    func perform() {
+        var running: Int32 = 0
+        curl_multi_perform(multi, &running)
+        var left: Int32 = 0
+        while let message = curl_multi_info_read(multi, &left) {
+            guard message.pointee.msg == CURLMSG_DONE, let easy = message.pointee.easy_handle, let transfer = active[easy]
+            else { continue }
+            // The message is gone once its handle is removed.
+            finish(transfer, transfer.outcome(of: mesh_message_result(message)))
+        }
+        let now = mesh_monotonic_ns()
+        if now >= firstDeadline { expire(now) }
+    }
+
+    func waitMilliseconds() -> Int32 {
+        let now = mesh_monotonic_ns()
+        guard firstDeadline > now else { return 0 }
+        // Round up, since waking early would only cause another wait.
+        return Int32(min(Self.longestWait, (firstDeadline - now) / 1_000_000 + 1))
+    }
+
+    func end() {
+        for transfer in active.values {
+            finish(transfer, .failure(.givenUp(mayHaveArrived: transfer.requestHasBegun)))
+        }
+    }
+
+    /// Enforces deadlines. libcurl's own timeout does not run while a call waits for a connection.
+    private func expire(_ now: UInt64) {
+        for transfer in active.values where transfer.call.ticket.deadline <= now {
+            let message =
+                "\(transfer.call.destination.name) gave no whole answer within \(transfer.call.request.timeoutSeconds) s"
+            finish(transfer, .failure(WebError(.timedOut, message, mayHaveArrived: transfer.requestHasBegun)))
+        }
+        firstDeadline = active.values.reduce(UInt64.max) { min($0, $1.call.ticket.deadline) }
+    }
+
+    private func finish(_ transfer: WebTransfer, _ outcome: WebOutcome) {
+        curl_multi_remove_handle(multi, transfer.easy)
+        active[transfer.easy] = nil
+        transfer.call.finish(outcome)
+    }
+}
+
+extension WebCall {
+    func finish(_ outcome: WebOutcome) { continuation.resume(returning: outcome) }
+}
+
+typealias WebOutcome = Result<WebResponse, WebError>
+
+/// The state of a call that the waiting task and the web thread share.
+final class WebTicket: Sendable {
+    /// Monotonic nanoseconds.
+    let deadline: UInt64
+    private let cancelled = Atomic<Bool>(false)
+
+    init(deadline: UInt64) { self.deadline = deadline }
+
+    func cancel() { cancelled.store(true, ordering: .relaxed) }
+    var isCancelled: Bool { cancelled.load(ordering: .relaxed) }
+}
+
+/// A call submitted to the web thread.
+struct WebCall: Sendable {
+    let request: WebRequest
+    let destination: WebDestination
+    let ticket: WebTicket
+    /// Resumed once, by the thread.
+    let continuation: UnsafeContinuation<WebOutcome, Never>
 }

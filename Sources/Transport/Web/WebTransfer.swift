@@ -1,17 +1,17 @@
 import CCurl
 
-/// One call under way: its easy handle, what is still to be sent and what has come. Lives on the web thread.
+/// One in-flight call: its easy handle, unsent request data and received response. Confined to the web thread.
 final class WebTransfer {
     let call: WebCall
     private let handle: EasyHandle
     private var list = FieldList()
     private var sent = 0
-    private var answer = WebAnswerReader()
-    /// Whether the request's sink takes the body; nil: it was not asked yet.
+    private var answer = WebResponseReader()
+    /// Whether the request's sink accepts the body; nil until it is asked.
     private var isForSink: Bool?
-    /// What the call goes through, for errors.
+    /// The proxy in use, for error messages.
     private var proxyName: String?
-    /// libcurl writes a zero-ended reason here.
+    /// libcurl's NUL-terminated error buffer.
     private let reason = UnsafeMutablePointer<CChar>.allocate(capacity: Int(CURL_ERROR_SIZE))
 
     var easy: UnsafeMutableRawPointer { handle.pointer }
@@ -25,14 +25,14 @@ final class WebTransfer {
     }
 
     deinit {
-        // The handle lives a moment longer and must not write there any more.
+        // The handle briefly outlives the buffer and must not write to it.
         _ = mesh_easy_pointer(easy, CURLOPT_ERRORBUFFER, nil)
         reason.deallocate()
     }
 
-    /// Sets everything; the error says what cannot be sent.
+    /// Configures the handle. Returns an error if the request cannot be sent.
     func prepare(_ settings: WebClientSettings) -> WebError? {
-        guard WebFields.isToken(call.request.method) else { return .unsendable("the method is none") }
+        guard WebFields.isToken(call.request.method) else { return .unsendable("the method is invalid") }
         guard setConnection(settings), setRequest(), setCallbacks() else { return .noMemory }
         return setFields(settings)
     }
@@ -58,15 +58,15 @@ final class WebTransfer {
             set(CURLOPT_CAPATH, nil)
         }
         if FIPSProfile.isOn {
-            set(CURLOPT_SSL_CIPHER_LIST, FIPSProfile.olderCiphers)
+            set(CURLOPT_SSL_CIPHER_LIST, FIPSProfile.tls12Ciphers)
             set(CURLOPT_TLS13_CIPHERS, FIPSProfile.ciphers)
             set(CURLOPT_SSL_EC_CURVES, FIPSProfile.groups)
         }
-        // Empty texts: the environment's variables have no say.
+        // Empty strings stop libcurl from reading the proxy environment variables.
         let nodeProxy = nodeProxy(settings)
         set(CURLOPT_PROXY, settings.proxy ?? nodeProxy?.name ?? "")
         if let credentials = nodeProxy?.credentials {
-            // Basic alone (CURLAUTH_BASIC).
+            // Only Basic authentication (CURLAUTH_BASIC).
             set(CURLOPT_PROXYAUTH, 1)
             set(CURLOPT_PROXYUSERNAME, credentials.user)
             set(CURLOPT_PROXYPASSWORD, credentials.password)
@@ -80,7 +80,7 @@ final class WebTransfer {
         return isDone
     }
 
-    /// The program's proxy, where this call goes through it.
+    /// The node-wide proxy, if this call uses it.
     private func nodeProxy(_ settings: WebClientSettings) -> HTTPProxy? {
         guard settings.proxy == nil, let proxy = settings.nodeProxy, proxy.covers(call.destination.host) else { return nil }
         proxyName = proxy.name
@@ -104,8 +104,8 @@ final class WebTransfer {
             isDone =
                 isDone
                 && mesh_easy_offset(easy, CURLOPT_POSTFIELDSIZE_LARGE, numericCast(request.body?.count ?? 0)) == CURLE_OK
-            // libcurl sends a request again on a new connection when a kept one breaks before the answer. With a body given by
-            // a callback that it cannot rewind it does not; without a body there must be no kept connection.
+            // libcurl retries on a new connection if a reused one breaks before the response. It cannot retry a body that comes from a
+            // non-rewindable callback; a request with an empty body needs a fresh connection to prevent the retry.
             if request.body?.isEmpty ?? true {
                 isDone = isDone && mesh_easy_long(easy, CURLOPT_FRESH_CONNECT, 1) == CURLE_OK
             }
@@ -140,18 +140,18 @@ final class WebTransfer {
         return mesh_easy_list(easy, CURLOPT_HTTPHEADER, list.head) == CURLE_OK ? nil : .noMemory
     }
 
-    /// The object that a callback was given; it lives as long as its handle is in the multi handle.
+    /// Recovers the transfer from a callback's context pointer. It is alive while its handle is in the multi handle.
     private static func of(_ pointer: UnsafeMutableRawPointer?) -> WebTransfer? {
         pointer.map { Unmanaged<WebTransfer>.fromOpaque($0).takeUnretainedValue() }
     }
 
-    /// A piece of the answer's body. False ends the call.
+    /// Processes a response body chunk. Returns false to abort the call.
     private func take(_ piece: UnsafeRawBufferPointer) -> Bool {
         guard let sink = call.request.sink else { return answer.body(piece) }
         if isForSink == nil {
             var status = 0
             _ = mesh_easy_info_long(easy, CURLINFO_RESPONSE_CODE, &status)
-            isForSink = sink.takes(WebAnswer(status: status, fields: answer.fields, body: []))
+            isForSink = sink.takes(WebResponse(status: status, fields: answer.fields, body: []))
         }
         return isForSink == true ? sink.take(piece) : answer.body(piece)
     }
@@ -166,13 +166,13 @@ final class WebTransfer {
     }
 }
 
-// MARK: - What became of it
+// MARK: - Outcome
 
 extension WebTransfer {
     /// False before the first byte of the request was written: while names are resolved, and connections, proxies and TLS set up.
     var requestHasBegun: Bool {
         var microseconds: curl_off_t = 0
-        // If libcurl does not say, the careful answer.
+        // If libcurl cannot tell, assume that it has begun.
         guard mesh_easy_info_offset(easy, CURLINFO_PRETRANSFER_TIME_T, &microseconds) == CURLE_OK else { return true }
         return microseconds > 0
     }
@@ -181,7 +181,7 @@ extension WebTransfer {
         var status = 0
         _ = mesh_easy_info_long(easy, CURLINFO_RESPONSE_CODE, &status)
         if result == CURLE_OK, status > 0 {
-            return .success(WebAnswer(status: status, fields: answer.fields, body: answer.bytes))
+            return .success(WebResponse(status: status, fields: answer.fields, body: answer.bytes))
         }
         return .failure(
             WebError.of(
@@ -200,4 +200,144 @@ private struct EasyHandle: ~Copyable {
     }
 
     deinit { curl_easy_cleanup(pointer) }
+}
+
+/// Accumulates a response and enforces its size limits.
+struct WebResponseReader {
+    enum Refusal { case tooLarge, headTooLarge }
+
+    /// Maximum size of the body, in bytes.
+    var limit = 0
+    private(set) var fields: [(name: String, value: String)] = []
+    private(set) var bytes: [UInt8] = []
+    /// Why reading was aborted.
+    private(set) var refusal: Refusal?
+    private var headBytes = 0
+    private var hasBody = false
+
+    /// Processes one header line, including its line ending. Returns false to abort the call.
+    mutating func line(_ line: UnsafeRawBufferPointer) -> Bool {
+        // Ignore trailers.
+        guard !hasBody else { return true }
+        headBytes += line.count
+        guard headBytes <= WebLimits.answerHeadBytes, fields.count < WebLimits.answerFields else {
+            refusal = .headTooLarge
+            return false
+        }
+        // A new status line means that the previous head was informational (100, 103).
+        if line.starts(with: "HTTP/".utf8) { fields.removeAll(keepingCapacity: true) }
+        guard let colon = line.firstIndex(of: UInt8(ascii: ":")), colon > 0 else { return true }
+        let name = String(decoding: UnsafeRawBufferPointer(rebasing: line[..<colon]), as: UTF8.self).lowercased()
+        var value = line[(colon + 1)...]
+        while let first = value.first, Self.isSpace(first) { value.removeFirst() }
+        while let last = value.last, Self.isSpace(last) { value.removeLast() }
+        fields.append((name, String(decoding: UnsafeRawBufferPointer(rebasing: value), as: UTF8.self)))
+        return true
+    }
+
+    /// Processes a body chunk. Returns false to abort the call.
+    mutating func body(_ piece: UnsafeRawBufferPointer) -> Bool {
+        hasBody = true
+        guard piece.count <= limit - bytes.count else {
+            refusal = .tooLarge
+            return false
+        }
+        bytes.append(contentsOf: piece)
+        return true
+    }
+
+    private static func isSpace(_ byte: UInt8) -> Bool { byte == 32 || (9...13).contains(byte) }
+}
+
+/// Validates header names and values (RFC 9110 §5).
+enum WebFields {
+    static func isToken(_ text: String) -> Bool {
+        !text.isEmpty
+            && text.utf8.allSatisfy { byte in
+                switch byte {
+                case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
+                    UInt8(ascii: "0")...UInt8(ascii: "9"):
+                    true
+                default: "!#$%&'*+-.^_`|~".utf8.contains(byte)
+                }
+            }
+    }
+
+    /// Whether the value is free of control bytes that could end the header.
+    static func isValue(_ text: String) -> Bool { text.utf8.allSatisfy { $0 >= 32 && $0 != 127 || $0 == 9 } }
+
+    static func equal(_ a: String, _ b: String) -> Bool { a.utf8.count == b.utf8.count && a.lowercased() == b.lowercased() }
+}
+
+/// Owns libcurl's list of a request's fields.
+struct FieldList: ~Copyable {
+    private(set) var head: UnsafeMutablePointer<curl_slist>?
+
+    deinit { curl_slist_free_all(head) }
+
+    /// - Returns: an error if a header cannot be sent. It never includes the value.
+    mutating func fill(_ fields: [(name: String, value: String)], _ settings: WebClientSettings) -> WebError? {
+        for (name, value) in fields {
+            guard WebFields.isToken(name) else { return .unsendable("a header name is invalid") }
+            guard WebFields.isValue(value) else {
+                return .unsendable("the value of field \(name) holds a control character")
+            }
+            // libcurl drops a field without a value unless it is written this way.
+            guard append(value.isEmpty ? "\(name);" : "\(name): \(value)") else { return .noMemory }
+        }
+        func has(_ name: String) -> Bool { fields.contains { WebFields.equal($0.name, name) } }
+        if !has("User-Agent"), WebFields.isValue(settings.userAgent), !append("User-Agent: \(settings.userAgent)") {
+            return .noMemory
+        }
+        // Suppress libcurl's defaults: a wrong content type, and an `Expect` that costs a round trip.
+        for name in ["Expect", "Content-Type"] where !has(name) {
+            guard append("\(name):") else { return .noMemory }
+        }
+        return nil
+    }
+
+    private mutating func append(_ line: String) -> Bool {
+        guard let longer = curl_slist_append(head, line) else { return false }
+        head = longer
+        return true
+    }
+}
+
+/// A URL validated by libcurl's parser, the same one that will use it.
+struct WebDestination: Sendable {
+    /// The URL as normalized by libcurl.
+    let url: String
+    /// Host and port, for error messages. The path and query are omitted because they may contain secrets.
+    let name: String
+    /// The host, without IPv6 brackets.
+    let host: String
+
+    init(_ text: String) throws(WebError) {
+        guard let parsed = curl_url() else { throw WebError(.badURL, "no memory for a URL", mayHaveArrived: false) }
+        defer { curl_url_cleanup(parsed) }
+        guard curl_url_set(parsed, CURLUPART_URL, text, 0) == CURLUE_OK else { throw Self.refused("is not a URL") }
+        guard let scheme = Self.part(parsed, CURLUPART_SCHEME), scheme == "http" || scheme == "https" else {
+            throw Self.refused("is neither http nor https")
+        }
+        guard Self.part(parsed, CURLUPART_USER) == nil, Self.part(parsed, CURLUPART_PASSWORD) == nil else {
+            throw Self.refused("holds a user name or password")
+        }
+        guard let url = Self.part(parsed, CURLUPART_URL), let host = Self.part(parsed, CURLUPART_HOST),
+            let port = Self.part(parsed, CURLUPART_PORT, flags: UInt32(CURLU_DEFAULT_PORT))
+        else { throw Self.refused("names no host") }
+        self.url = url
+        self.host = host.hasPrefix("[") ? String(host.dropFirst().dropLast()) : host
+        name = "\(host):\(port)"
+    }
+
+    private static func part(_ parsed: OpaquePointer, _ part: CURLUPart, flags: UInt32 = 0) -> String? {
+        var text: UnsafeMutablePointer<CChar>?
+        guard curl_url_get(parsed, part, &text, flags) == CURLUE_OK, let text else { return nil }
+        defer { curl_free(text) }
+        return String(cString: text)
+    }
+
+    private static func refused(_ what: String) -> WebError {
+        WebError(.badURL, "the address of a call to another service \(what)", mayHaveArrived: false)
+    }
 }

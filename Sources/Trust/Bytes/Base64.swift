@@ -1,8 +1,8 @@
 import COpenSSL
 
-/// Base64 (RFC 4648 §4) and base64url without padding (§5), read strictly: one text for each byte sequence, and no other.
+/// Base64 (RFC 4648 §4) and unpadded base64url (§5). Decoding is strict: each byte sequence has exactly one accepted encoding.
 public enum Base64 {
-    /// Bytes that are encoded or decoded at most at once.
+    /// Maximum input size for one call.
     public static let maximumBytes = 64 << 20
 
     /// Standard alphabet with padding, on one line.
@@ -20,7 +20,7 @@ public enum Base64 {
 
     static func encoded(_ bytes: [UInt8]) -> [UInt8] {
         precondition(bytes.count <= maximumBytes, "more than 64 MiB to encode")
-        // One more for the zero that the library writes behind.
+        // One extra byte for OpenSSL's NUL terminator.
         return [UInt8](unsafeUninitializedCapacity: (bytes.count + 2) / 3 * 4 + 1) { buffer, filled in
             filled = Int(EVP_EncodeBlock(buffer.baseAddress, bytes, Int32(bytes.count)))
         }
@@ -63,7 +63,7 @@ public enum Base64 {
             isDecoded = count == text.count / 4 * 3
             filled = isDecoded ? count - padding : 0
         }
-        // The library forgives white space and unused bits: what does not come out the same is not accepted.
+        // OpenSSL tolerates whitespace and unused bits, so require an exact round trip.
         guard isDecoded, encoded(bytes) == text else { throw malformed }
         return bytes
     }

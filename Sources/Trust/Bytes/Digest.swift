@@ -3,8 +3,8 @@ import Glibc
 
 /// SHA-256 (FIPS 180-4) by OpenSSL's provider, and hexadecimal text.
 public enum Digest {
-    /// The digest of some bytes. Allocates nothing here after a thread's first call; OpenSSL 3.0 makes its own 112 bytes of state
-    /// anew each time (measured: 0.12 µs for a token, with looking it up).
+    /// Computes a digest without allocating after a thread's first call, except for the 112 bytes of state that OpenSSL 3.0 allocates each time
+    /// (measured: 0.12 µs for a token, including its lookup).
     public static func sha256(_ bytes: UnsafeRawBufferPointer) -> SHA256Digest {
         var words: (UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0)
         withUnsafeMutableBytes(of: &words) { sha256(bytes, into: $0) }
@@ -16,7 +16,7 @@ public enum Digest {
         precondition(output.count >= byteCount, "no room for a digest")
         let context = Workspace.ofThisThread()
         var count: UInt32 = 0
-        // These fail only where the library itself is broken; a wrong digest would be worse than an end.
+        // These only fail if OpenSSL is broken, and crashing is safer than a wrong digest.
         precondition(
             EVP_DigestInit_ex2(context, Workspace.algorithm, nil) == 1
                 && EVP_DigestUpdate(context, bytes.baseAddress, bytes.count) == 1
@@ -33,7 +33,7 @@ public enum Digest {
         }
     }
 
-    /// Lower-case hexadecimal digits, two a byte.
+    /// Lowercase hex, two digits per byte.
     public static func hex(_ bytes: [UInt8]) -> String {
         let digits = Array("0123456789abcdef".utf8)
         return String(unsafeUninitializedCapacity: bytes.count * 2) { buffer in
@@ -47,7 +47,7 @@ public enum Digest {
 
     static let byteCount = 32
 
-    /// One digest context a thread: OpenSSL's one-shot calls make and free one each time.
+    /// One digest context per thread, because OpenSSL's one-shot calls allocate one each time.
     private enum Workspace {
         // Written once, and the library's algorithm objects are immutable and reference counted.
         nonisolated(unsafe) static let algorithm: OpaquePointer = {
@@ -58,7 +58,7 @@ public enum Digest {
         static let key: pthread_key_t = {
             var key = pthread_key_t()
             let result = pthread_key_create(&key) { EVP_MD_CTX_free(OpaquePointer($0)) }
-            precondition(result == 0, "no room for a thread's own value")
+            precondition(result == 0, "no key left for thread-specific data")
             return key
         }()
 
@@ -68,5 +68,79 @@ public enum Digest {
             pthread_setspecific(key, UnsafeRawPointer(made))
             return made
         }
+    }
+}
+
+/// A SHA-256 digest (FIPS 180-4) stored inline, for use as a token lookup key.
+///
+/// `==` runs in constant time.
+public struct SHA256Digest: Hashable, Sendable, CustomStringConvertible {
+    /// The digest's bytes, most significant first in each word.
+    let words: (UInt64, UInt64, UInt64, UInt64)
+
+    init(words: (UInt64, UInt64, UInt64, UInt64)) { self.words = words }
+
+    /// - Parameter hex: 64 hexadecimal digits in either case; anything else gives nil.
+    public init?(hex: String) {
+        var words: [UInt64] = [0, 0, 0, 0]
+        var count = 0
+        for byte in hex.utf8 {
+            guard count < 64, let digit = hexadecimalValue(byte) else { return nil }
+            words[count / 16] = words[count / 16] << 4 | UInt64(digit)
+            count += 1
+        }
+        guard count == 64 else { return nil }
+        self.words = (words[0], words[1], words[2], words[3])
+    }
+
+    /// 64 lower-case hexadecimal digits.
+    public var hex: String { Digest.hex(bytes) }
+
+    /// The digest's 32 bytes.
+    public var bytes: [UInt8] {
+        let words = (words.0.bigEndian, words.1.bigEndian, words.2.bigEndian, words.3.bigEndian)
+        return withUnsafeBytes(of: words) { Array($0) }
+    }
+
+    public var description: String { hex }
+
+    public static func == (a: SHA256Digest, b: SHA256Digest) -> Bool {
+        (a.words.0 ^ b.words.0) | (a.words.1 ^ b.words.1) | (a.words.2 ^ b.words.2) | (a.words.3 ^ b.words.3) == 0
+    }
+
+    public func hash(into hasher: inout Hasher) {
+        // A digest is uniformly distributed, so half of it is enough for hashing.
+        hasher.combine(words.0)
+        hasher.combine(words.1)
+    }
+}
+
+private func hexadecimalValue(_ byte: UInt8) -> UInt8? {
+    switch byte {
+    case UInt8(ascii: "0")...UInt8(ascii: "9"): byte - UInt8(ascii: "0")
+    case UInt8(ascii: "a")...UInt8(ascii: "f"): byte - UInt8(ascii: "a") + 10
+    case UInt8(ascii: "A")...UInt8(ascii: "F"): byte - UInt8(ascii: "A") + 10
+    default: nil
+    }
+}
+
+extension Digest {
+    /// The 32-byte HMAC-SHA-256 (RFC 2104). Compare it with `constantTimeEqual`.
+    public static func hmac(_ bytes: [UInt8], key: [UInt8]) -> [UInt8] {
+        [UInt8](unsafeUninitializedCapacity: byteCount) { buffer, filled in
+            // This only fails if OpenSSL is broken, and crashing is safer than a wrong MAC.
+            let result = EVP_Q_mac(
+                nil, "HMAC", nil, "SHA256", nil, key, key.count, bytes, bytes.count, buffer.baseAddress, byteCount, &filled)
+            precondition(result != nil && filled == byteCount, "OpenSSL cannot compute HMAC-SHA-256")
+        }
+    }
+}
+
+/// Compares secrets in a time that depends only on their lengths.
+public func constantTimeEqual(_ a: [UInt8], _ b: [UInt8]) -> Bool {
+    guard a.count == b.count else { return false }
+    guard !a.isEmpty else { return true }
+    return a.withUnsafeBytes { left in
+        b.withUnsafeBytes { right in CRYPTO_memcmp(left.baseAddress, right.baseAddress, left.count) == 0 }
     }
 }

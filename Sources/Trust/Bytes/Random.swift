@@ -4,12 +4,12 @@ import COpenSSL
 public enum Random {
     /// `count` random bytes, 1 MiB at most.
     public static func bytes(_ count: Int) -> [UInt8] {
-        precondition((0...1_048_576).contains(count), "random bytes are asked for in small counts")
+        precondition((0...1_048_576).contains(count), "at most 1 MiB of random bytes can be requested")
         guard count > 0 else { return [] }
         return [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             ERR_clear_error()
-            // Without randomness nothing here is safe: there is no sensible way on.
-            precondition(RAND_bytes(buffer.baseAddress, Int32(count)) == 1, "OpenSSL gives no random bytes")
+            // Nothing is secure without randomness, so there is no way to continue.
+            precondition(RAND_bytes(buffer.baseAddress, Int32(count)) == 1, "OpenSSL cannot generate random bytes")
             filled = count
         }
     }

@@ -1,6 +1,7 @@
+import Base
 import COpenSSL
 
-/// Everything that goes into a certificate; nothing is checked, so that tests can make wrong ones.
+/// The contents of a certificate to be signed. Nothing is validated, so that tests can build invalid ones.
 struct CertificateBuilder {
     var commonName: String
     var notBefore: Int64
@@ -8,7 +9,7 @@ struct CertificateBuilder {
     var uris: [String] = []
     var dnsNames: [String] = []
     var addresses: [String] = []
-    /// Extensions in OpenSSL's words (x509v3_config(5)); only fixed text goes here, never names from outside.
+    /// Extensions in x509v3_config(5) syntax. Use only constant text here, never untrusted names.
     var extensions: [(identifier: Int32, value: String)]
 
     /// RFC 5280's upper bound for a common name.
@@ -38,9 +39,9 @@ struct CertificateBuilder {
     }
 
     /// - Parameters:
-    ///   - key: what the certificate is about.
-    ///   - issuer: who signs; nil signs with `signer` under the certificate's own name.
-    ///   - digest: name of the digest, of the signature.
+    ///   - key: the subject's public key.
+    ///   - issuer: the signer's certificate; if nil, the certificate names itself as issuer and is signed with `signer`.
+    ///   - digest: the name of the signature's digest algorithm.
     func sign(
         key: PublicKey, issuer: Certificate?, signer: PrivateKey, digest: String = "SHA256"
     ) throws(TrustError) -> Certificate {
@@ -58,7 +59,7 @@ struct CertificateBuilder {
         return try Certificate(adopting: made)
     }
 
-    /// As above, for a key of which both halves are here.
+    /// Signs a certificate for the public part of a private key.
     func sign(
         key: PrivateKey, issuer: Certificate?, signer: PrivateKey, digest: String = "SHA256"
     ) throws(TrustError) -> Certificate {
@@ -89,7 +90,7 @@ struct CertificateBuilder {
         ASN1_TIME_set(field, Int(seconds)) != nil
     }
 
-    /// 128 random bits: unique without a register, and not to be guessed (CA/Browser Forum BR §7.1 asks for 64).
+    /// 128 random bits: unique without a registry, and unpredictable (CA/Browser Forum BR §7.1 requires 64).
     private func setSerial(_ made: OpaquePointer) -> Bool {
         let bytes = Random.bytes(Self.serialByteCount)
         guard let number = BN_bin2bn(bytes, Int32(bytes.count), nil) else { return false }
@@ -104,6 +105,57 @@ struct CertificateBuilder {
         defer { mesh_GENERAL_NAMES_free(names) }
         guard X509_add1_ext_i2d(made, NID_subject_alt_name, UnsafeMutableRawPointer(names), 0, 0) == 1 else {
             throw .library("add names to a certificate")
+        }
+    }
+}
+
+/// The subject alternative names of a certificate or signing request (RFC 5280 §4.2.1.6).
+struct SubjectNames {
+    var uris: [String] = []
+    var dnsNames: [String] = []
+    var addresses: [String] = []
+
+    var isEmpty: Bool { uris.isEmpty && dnsNames.isEmpty && addresses.isEmpty }
+
+    /// The names as OpenSSL's GENERAL_NAMES. Free them with `mesh_GENERAL_NAMES_free`.
+    ///
+    /// - Throws: `.malformedName` for an invalid IP address.
+    func encoded() throws(TrustError) -> OpaquePointer {
+        guard let names = mesh_GENERAL_NAMES_new() else { throw .library("make a list of names") }
+        do throws(TrustError) {
+            for uri in uris { try Self.push(Self.text(uri), as: GEN_URI, onto: names) }
+            for name in dnsNames { try Self.push(Self.text(name), as: GEN_DNS, onto: names) }
+            for address in addresses {
+                guard let octets = a2i_IPADDRESS(address) else {
+                    throw TrustError(.malformedName, "\"\(printable(address.utf8, limit: 64))\" is not an IP address")
+                }
+                try Self.push(octets, as: GEN_IPADD, onto: names)
+            }
+        } catch {
+            mesh_GENERAL_NAMES_free(names)
+            throw error
+        }
+        return names
+    }
+
+    private static func text(_ string: String) -> UnsafeMutablePointer<ASN1_STRING>? {
+        guard let made = ASN1_STRING_type_new(V_ASN1_IA5STRING) else { return nil }
+        let bytes = Array(string.utf8)
+        guard ASN1_STRING_set(made, bytes, Int32(bytes.count)) == 1 else {
+            ASN1_STRING_free(made)
+            return nil
+        }
+        return made
+    }
+
+    private static func push(
+        _ value: UnsafeMutablePointer<ASN1_STRING>?, as kind: Int32, onto names: OpaquePointer
+    ) throws(TrustError) {
+        guard let value, let name = GENERAL_NAME_new() else { throw .library("make a name") }
+        GENERAL_NAME_set0_value(name, kind, value)
+        guard mesh_GENERAL_NAMES_push(names, name) > 0 else {
+            GENERAL_NAME_free(name)
+            throw .library("add a name")
         }
     }
 }

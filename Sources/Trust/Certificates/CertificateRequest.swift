@@ -1,25 +1,24 @@
 import Base
 import COpenSSL
 
-/// A request for a certificate (PKCS #10, RFC 2986): a public key, signed with its other half, so that nobody can have a
-/// certificate made for a key that is not theirs.
+/// A certificate signing request (PKCS #10, RFC 2986): a public key signed with its private key, as proof of possession.
 ///
-/// Of what it asks for only the key counts here: names are given by whoever signs. The names and uses are in it for
-/// authorities that copy them (`openssl x509 -req -copy_extensions copyall`, step-ca).
+/// MeshNode uses only the key; the signer assigns the names. Names and usages are included for authorities that copy them (`openssl x509 -req
+/// -copy_extensions copyall`, step-ca).
 public struct CertificateRequest: Sendable {
     /// The encoded request.
     public let der: [UInt8]
-    /// The key that the certificate is to be about; on P-256.
+    /// The P-256 key to be certified.
     public let publicKey: PublicKey
-    /// The subject asked for, after RFC 2253; for people, and not to be believed.
+    /// The requested subject in RFC 2253 format. Untrusted; for display only.
     public let subject: String
-    /// The URIs among the names asked for; not to be believed.
+    /// The requested URI names. Untrusted.
     public let uris: [String]
 
-    /// Bytes of the largest request that is looked at.
+    /// Maximum size of a request.
     public static let maximumBytes = 16 << 10
 
-    /// What a certificate is wanted for.
+    /// The intended use of the certificate.
     enum Purpose {
         /// A node: TLS server and client.
         case node
@@ -27,9 +26,9 @@ public struct CertificateRequest: Sendable {
         case issuer
     }
 
-    /// A request for a node's certificate.
+    /// Creates a request for a node certificate.
     ///
-    /// - Parameter id: the name that it will have.
+    /// - Parameter id: the node's identity.
     public init(
         key: PrivateKey, id: SPIFFEID, dnsNames: [String] = [], addresses: [String] = []
     ) throws(TrustError) {
@@ -62,7 +61,7 @@ public struct CertificateRequest: Sendable {
         return Array(UnsafeBufferPointer(start: encoded, count: Int(count)))
     }
 
-    /// Reads a request and checks that whoever made it has the key.
+    /// Parses a request and verifies its proof of possession.
     ///
     /// - Throws: `.malformedEncoding`, `.limitExceeded`, `.badSignature`, `.unusableKey` for a key not on P-256.
     public init(der: [UInt8]) throws(TrustError) {
@@ -80,14 +79,14 @@ public struct CertificateRequest: Sendable {
             throw TrustError(.malformedEncoding, "not a request for a certificate (PKCS #10): \(openSSLReason())")
         }
         defer { X509_REQ_free(found) }
-        guard used == der.count else { throw TrustError(.malformedEncoding, "more bytes behind a request") }
+        guard used == der.count else { throw TrustError(.malformedEncoding, "trailing bytes after a certificate request") }
         guard let key = X509_REQ_get_pubkey(found) else {
             throw TrustError(.unusableKey, "a request whose key cannot be read: \(openSSLReason())")
         }
         publicKey = PublicKey(adopting: key)
-        guard ES256.fits(key) else { throw TrustError(.unusableKey, "a node's key is on the curve P-256") }
+        guard ES256.fits(key) else { throw TrustError(.unusableKey, "a node's key must be on the curve P-256") }
         guard X509_REQ_verify(found, key) == 1 else {
-            throw TrustError(.badSignature, "the request is not signed with the key that it is about")
+            throw TrustError(.badSignature, "the request is not signed with its own key")
         }
         self.der = der
         subject = Self.subjectText(found)

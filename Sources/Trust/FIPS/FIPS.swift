@@ -1,29 +1,29 @@
 import Base
 import COpenSSL
 
-/// Cryptography from a validated module alone: OpenSSL's `fips` provider (NIST FIPS 140; fips_module(7)).
+/// Restricts cryptography to OpenSSL's validated `fips` provider (NIST FIPS 140; fips_module(7)).
 ///
-/// Switched on once, before anything else uses OpenSSL, for the whole process: everything here, and libcurl, fetches its algorithms
-/// from the library's default context, whose properties then are `fips=yes`. What the provider does not have cannot be had.
+/// Enable it once per process, before anything else uses OpenSSL. MeshNode and libcurl fetch all algorithms from the default library context,
+/// whose properties are then `fips=yes`. Algorithms that the provider lacks are unavailable.
 public enum FIPS {
-    /// What is in force, for people.
+    /// The active FIPS module, for display.
     public struct Module: Sendable, Equatable {
-        /// As the provider names itself: `OpenSSL FIPS Provider`.
+        /// The provider's own name, such as `OpenSSL FIPS Provider`.
         public var name: String
         public var version: String
     }
 
-    /// Whether this process takes cryptography from the provider alone.
+    /// Whether this process is in FIPS mode.
     public static var isOn: Bool { EVP_default_properties_is_fips_enabled(nil) == 1 }
 
-    /// Takes all cryptography of this process from the FIPS provider from now on. A second call changes nothing.
+    /// Puts the process in FIPS mode. Repeated calls have no effect.
     ///
-    /// - Throws: `.noFIPS` with what to do: there is no such provider, its checksum or a self-test failed, or algorithms would come
-    ///   from elsewhere all the same.
+    /// - Throws: `.noFIPS`, with advice, if the provider is missing, its checksum or a self-test fails, or algorithms would still come from
+    ///   another provider.
     @discardableResult
     public static func require() throws(TrustError) -> Module {
         ERR_clear_error()
-        // Names the provider's checksum and where it is: openssl.cnf, or the file in OPENSSL_CONF.
+        // Load the configuration (openssl.cnf or OPENSSL_CONF), which gives the provider's location and checksum.
         OPENSSL_init_crypto(UInt64(OPENSSL_INIT_LOAD_CONFIG | OPENSSL_INIT_LOAD_CRYPTO_STRINGS), nil)
         guard let provider = OSSL_PROVIDER_load(nil, "fips") else {
             throw refused("its provider `fips` cannot be loaded (\(firstReason()))")
@@ -41,18 +41,18 @@ public enum FIPS {
         return module(of: provider)
     }
 
-    /// The module in force; nil where FIPS is off.
+    /// The active module; nil if FIPS mode is off.
     public static var module: Module? {
-        // Loaded already: this counts one more use of it, which the process's end gives back.
+        // The provider is already loaded, so this only takes another reference.
         guard isOn, let provider = OSSL_PROVIDER_load(nil, "fips") else { return nil }
         defer { OSSL_PROVIDER_unload(provider) }
         return module(of: provider)
     }
 
-    /// The version of OpenSSL itself, as it runs.
+    /// The version of the OpenSSL library in use at run time.
     public static var library: String { String(cString: OpenSSL_version(OPENSSL_VERSION)) }
 
-    /// What is approved must be had from the provider, and what is not must not be had at all.
+    /// Checks that an approved algorithm comes from the provider and that an unapproved one is unavailable.
     private static func isFromModule() -> Bool {
         guard let digest = EVP_MD_fetch(nil, "SHA256", nil) else { return false }
         defer { EVP_MD_free(digest) }
@@ -68,7 +68,7 @@ public enum FIPS {
         return Module(name: text("name"), version: text("version"))
     }
 
-    /// The oldest reason in the library's queue: what went wrong at the bottom, with the file that it is about.
+    /// The oldest error in OpenSSL's queue, which is the root cause, with details such as the file name.
     private static func firstReason() -> String {
         var data: UnsafePointer<CChar>?
         var flags: Int32 = 0

@@ -1,12 +1,12 @@
 import Base
 import COpenSSL
 
-/// Which kinds of keys certificates may be about.
+/// Classification of the key types allowed in certificates.
 extension PublicKey {
     enum Kind: Equatable, Sendable, CustomStringConvertible {
         case p256, p384
         case rsa(bits: Int)
-        /// As OpenSSL calls it, such as `ED25519` or `EC secp224r1`.
+        /// OpenSSL's name for the type, such as `ED25519` or `EC secp224r1`.
         case other(String)
 
         var description: String {
@@ -18,7 +18,7 @@ extension PublicKey {
             }
         }
 
-        /// What this program uses under FIPS: ECDSA on P-256 and P-384, RSA from 2048 bits (NIST SP 800-131A).
+        /// Whether the type is allowed in FIPS mode: ECDSA on P-256 or P-384, or RSA of at least 2048 bits (NIST SP 800-131A).
         var isApproved: Bool {
             switch self {
             case .p256, .p384: true
@@ -48,6 +48,25 @@ extension PublicKey {
 }
 
 extension Certificate {
-    /// Whether its key is of a kind that FIPS allows here.
+    /// Whether the key type is allowed in FIPS mode.
     public var hasApprovedKey: Bool { publicKey.kind.isApproved }
+}
+
+extension TrustStore {
+    /// Checks the key types in a node's verified chain. The leaf key must be P-256, because a node signs its records with it using ES256.
+    func checkKeys(_ chain: OpaquePointer, of leaf: Certificate) throws(PeerRefusal) {
+        let own = leaf.publicKey.kind
+        guard own == .p256 else { throw .unsuitableKey(reason: "it is \(own), a node's is ECDSA P-256") }
+        try checkApproval(chain)
+    }
+
+    /// In FIPS mode, every key in the chain must be of an approved type.
+    func checkApproval(_ chain: OpaquePointer) throws(PeerRefusal) {
+        guard FIPS.isOn else { return }
+        for index in 0..<mesh_X509_count(chain) {
+            guard let key = mesh_X509_at(chain, index).flatMap({ X509_get_pubkey($0) }) else { continue }
+            let kind = PublicKey(adopting: key).kind
+            guard kind.isApproved else { throw .unsuitableKey(reason: "FIPS is required, and one is \(kind)") }
+        }
+    }
 }

@@ -2,40 +2,40 @@ import Base
 import COpenSSL
 import Glibc
 
-/// A federation's folder: the root that every node trusts, and the issuer that signs their certificates day by day.
+/// A federation's directory: the root that every node trusts, and the issuer that signs node certificates.
 ///
-/// `root.pem`, `root.key` (encrypted; absent where the key is kept elsewhere), `issuer.pem` and `issuer.key` (0600),
-/// `bundle.jws` (what nodes trust, signed by the root), and, written last, `federation.json`. Only `issuer.*` are needed where
-/// the federation runs; the root's key can be put away.
+/// It holds `root.pem`, `root.key` (encrypted; absent if the key is stored elsewhere), `issuer.pem` and `issuer.key` (0600), `bundle.jws` (the
+/// trust bundle, signed by the root) and, written last, `federation.json`. A running federation needs only `issuer.*`, so the root key can stay
+/// offline.
 public struct FederationAuthority: Sendable {
     public let federation: String
     /// The root's certificate.
     public let root: Certificate
     public let issuer: Issuer
-    /// The statement of what nodes trust, signed by the root; nil where the root's key cannot sign one.
+    /// The trust bundle, signed by the root; nil if the root's key cannot sign one.
     public let bundle: [UInt8]?
 
-    /// Days that a root lasts at most, and by default.
+    /// Maximum and default lifetime of a root, in days.
     public static let maximumValidDays = 36_500
     public static let validDays = 3650
-    /// Seconds that a root and an issuer begin early, for clocks that are behind.
+    /// How far root and issuer certificates are backdated, to allow for clock skew.
     public static let backdatingSeconds = Issuer.backdatingSeconds
     private static let secondsPerDay: Int64 = 86_400
 
-    /// Where the root's key comes from, and is kept.
+    /// The source and storage of the root key.
     public enum Root: Sendable {
-        /// A new key in the folder, encrypted by the passphrase; without one in the clear, for federations on one machine.
+        /// A new key in the directory, encrypted with the passphrase. Without one it is unencrypted, for single-machine federations.
         case made(passphrase: [UInt8]?)
-        /// A new root for a key that stays where it is (PKCS #11, a store of OpenSSL).
+        /// A new root certificate for an external key (PKCS #11 or another OpenSSL store).
         case held(PrivateKey)
-        /// An authority that is there already: its certificate, self-signed, and its key.
+        /// An existing authority: its self-signed certificate and its key.
         case existing(Certificate, PrivateKey)
     }
 
-    /// Makes a new federation and writes its folder, which is made if it is not there.
+    /// Creates a federation and writes its directory, creating that if needed.
     ///
     /// - Parameter now: seconds since 1970.
-    /// - Throws: `.alreadyExists` if any of its files is there: a federation is never overwritten; `.malformedName`; `.file`;
+    /// - Throws: `.alreadyExists` if any of its files exists, since a federation is never overwritten; `.malformedName`; `.file`;
     ///   `.unusableCertificate` for an authority that cannot sign an issuer.
     public static func create(
         federation: String, directory: String, root: Root = .made(passphrase: nil),
@@ -78,8 +78,8 @@ public struct FederationAuthority: Sendable {
     public static func load(directory: String) throws(TrustError) -> FederationAuthority {
         let root = try Certificate(pemFile: certificatePath(directory))
         let issuer = try Issuer(certificateFile: issuerPath(directory), keyFile: issuerKeyPath(directory))
-        guard access(describedPath(directory), F_OK) == 0 else {
-            throw TrustError(.file, "\(directory) is not finished: \(describedPath(directory)) is missing")
+        guard access(descriptionPath(directory), F_OK) == 0 else {
+            throw TrustError(.file, "\(directory) is not finished: \(descriptionPath(directory)) is missing")
         }
         var bundle: [UInt8]?
         if access(bundlePath(directory), F_OK) == 0 {
@@ -88,7 +88,7 @@ public struct FederationAuthority: Sendable {
         return FederationAuthority(federation: issuer.federation, root: root, issuer: issuer, bundle: bundle)
     }
 
-    /// A certificate for a node of which the key is here too. See `Issuer.issue`.
+    /// Issues a node certificate for a locally available private key. See `Issuer.issue`.
     public func issue(
         id: SPIFFEID, key nodeKey: PrivateKey, dnsNames: [String], addresses: [String], validSeconds: Int,
         now: Int64 = FederationAuthority.currentSeconds()
@@ -101,7 +101,7 @@ public struct FederationAuthority: Sendable {
     /// The machine's clock: seconds since 1970.
     public static func currentSeconds() -> Int64 { Int64(time(nil)) }
 
-    // MARK: Parts
+    // MARK: Helpers
 
     private static func check(federation: String, validDays: Int) throws(TrustError) {
         guard SPIFFEID.isFederation(federation) else {
@@ -124,7 +124,7 @@ public struct FederationAuthority: Sendable {
         return try builder.sign(key: key, issuer: nil, signer: key)
     }
 
-    /// The issuing certificate of a federation, below its root.
+    /// Signs a federation's issuing certificate with its root.
     static func sign(
         _ issuerKey: PublicKey, _ federation: String, by root: Certificate, _ rootKey: PrivateKey, now: Int64, until: Int64
     ) throws(TrustError) -> Certificate {
@@ -163,5 +163,91 @@ public struct FederationAuthority: Sendable {
     static func issuerPath(_ directory: String) -> String { directory + "/issuer.pem" }
     static func issuerKeyPath(_ directory: String) -> String { directory + "/issuer.key" }
     static func bundlePath(_ directory: String) -> String { directory + "/bundle.jws" }
-    static func describedPath(_ directory: String) -> String { directory + "/federation.json" }
+    static func descriptionPath(_ directory: String) -> String { directory + "/federation.json" }
+}
+
+extension FederationAuthority {
+    /// Creates the directory and checks that it holds no federation yet.
+    static func prepare(_ directory: String, federation: String, keepsIssuerKey: Bool = false) throws(TrustError) {
+        try SecretFile.makeDirectory(directory)
+        var paths = [
+            certificatePath(directory), keyPath(directory), issuerPath(directory), bundlePath(directory),
+            descriptionPath(directory),
+        ]
+        if !keepsIssuerKey { paths.append(issuerKeyPath(directory)) }
+        for path in paths where access(path, F_OK) == 0 {
+            throw TrustError(
+                .alreadyExists,
+                "\(path) is there already; give another --directory, or remove it if \(federation) is to begin anew")
+        }
+    }
+
+    /// Writes the public files, and last the file that marks the federation as complete.
+    static func finish(
+        _ directory: String, _ federation: String, _ root: Certificate, _ issuer: Issuer, _ bundle: [UInt8]?, now: Int64
+    ) throws(TrustError) -> FederationAuthority {
+        try issuer.certificate.write(pemFile: issuerPath(directory), issuers: Array(issuer.chain.dropFirst()))
+        try root.write(pemFile: certificatePath(directory))
+        if let bundle { try PublicFile.write(bundlePath(directory), bundle + [UInt8(ascii: "\n")]) }
+        // A federation's name has no character that JSON would escape.
+        let described = #"{"name":"\#(federation)","created":"\#(Timestamp.text(seconds: now))"}"# + "\n"
+        try PublicFile.write(descriptionPath(directory), Array(described.utf8))
+        return FederationAuthority(federation: federation, root: root, issuer: issuer, bundle: bundle)
+    }
+
+    /// Step one of founding a federation under an external authority: creates the issuer's key and a signing request for it. Repeated calls reuse
+    /// the key.
+    public static func request(federation: String, directory: String) throws(TrustError) -> CertificateRequest {
+        guard SPIFFEID.isFederation(federation) else {
+            throw TrustError(.malformedName, "\"\(printable(federation.utf8, limit: 64))\" cannot name a federation")
+        }
+        try prepare(directory, federation: federation, keepsIssuerKey: true)
+        let key: PrivateKey
+        if access(issuerKeyPath(directory), F_OK) == 0 {
+            key = try PrivateKey(pemFile: issuerKeyPath(directory))
+        } else {
+            key = try PrivateKey.generate()
+            try key.write(pemFile: issuerKeyPath(directory))
+        }
+        return try CertificateRequest(
+            key: key, commonName: "\(federation) mesh issuer", names: SubjectNames(uris: [Issuer.uriPrefix + federation]),
+            purpose: .issuer)
+    }
+
+    /// Step two: installs the certificate that the authority signed.
+    ///
+    /// - Parameters:
+    ///   - chain: the issuing certificate, then any intermediates up to the root.
+    ///   - root: the authority's own certificate.
+    /// - Throws: `.unusableCertificate` if node certificates would not verify under it.
+    public static func complete(
+        federation: String, directory: String, chain: [Certificate], root: Certificate,
+        now: Int64 = FederationAuthority.currentSeconds()
+    ) throws(TrustError) -> FederationAuthority {
+        try prepare(directory, federation: federation, keepsIssuerKey: true)
+        let key = try PrivateKey(pemFile: issuerKeyPath(directory))
+        // Some authorities include their root in the chain.
+        let chain = chain.filter { $0.thumbprint != root.thumbprint }
+        let issuer = try Issuer(chain: chain, key: key)
+        guard issuer.federation == federation else {
+            throw TrustError(
+                .unusableCertificate, "the certificate is of the federation \(issuer.federation), not of \(federation)")
+        }
+        try prove(issuer, root: root, now: now)
+        return try finish(directory, federation, root, issuer, nil, now: now)
+    }
+
+    /// Issues a trial certificate and verifies it as a node would.
+    private static func prove(_ issuer: Issuer, root: Certificate, now: Int64) throws(TrustError) {
+        let id = try SPIFFEID(federation: issuer.federation, site: "trial", node: "trial")
+        let leaf = try issuer.issue(
+            id: id, publicKey: try PrivateKey.generate().publicKey(), validSeconds: 60, now: now)
+        do throws(PeerRefusal) {
+            _ = try PeerVerifier(federation: issuer.federation, roots: [root]).verify(
+                leaf: leaf, intermediates: issuer.chain, now: now)
+        } catch {
+            throw TrustError(
+                .unusableCertificate, "nodes could not be verified by this issuing certificate and root: \(error)")
+        }
+    }
 }

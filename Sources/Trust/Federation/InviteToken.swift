@@ -1,20 +1,20 @@
 import Base
 
-/// What a federation's operator gives to a facility that is to join: one line of text.
+/// A one-line invitation that a federation's operator gives to a joining facility.
 ///
-/// It says which site it is for, where to ask, whom to believe, and proves by a secret that is good once that the facility was meant. After the
-/// join nothing in it is of use to anyone.
+/// It names the site, the address to contact and the root to trust, and carries a single-use secret that authorizes the join. It is useless
+/// afterwards.
 public struct InviteToken: Sendable, Equatable {
-    /// SHA-256 of the root's certificate (DER): whoever answers must show a certificate below it before the secret is sent.
+    /// SHA-256 of the root certificate (DER). The server must present a certificate under this root before the secret is sent.
     public let pin: SHA256Digest
     /// 16 random bytes.
     public let secret: [UInt8]
-    /// The mesh port to ask, `HOST:PORT`.
+    /// The mesh port to contact, as `HOST:PORT`.
     public let address: String
     /// The federation, and the site in it, that the invitation is for.
     public let federation: String
     public let site: String
-    /// The registration authority's own name: nobody else is sent the secret, not even another node of the federation.
+    /// The registration authority's identity. The secret is sent to no one else, not even another node of the federation.
     public let authoritySite: String
     public let authorityNode: String
 
@@ -23,11 +23,11 @@ public struct InviteToken: Sendable, Equatable {
     static let pinBytes = 32
     public static let secretBytes = 16
     static let checksumBytes = 4
-    /// Bytes of the longest address, and characters of the longest token.
+    /// Maximum length of the address in bytes, and of the token in characters.
     public static let maximumAddressBytes = 260
     public static let maximumCharacters = 512
 
-    /// - Throws: `.limitExceeded`, `.malformedName` for an address that cannot stand in a token.
+    /// - Throws: `.limitExceeded`, or `.malformedName` for an invalid address or name.
     public init(
         root: Certificate, secret: [UInt8] = Random.bytes(secretBytes), federation: String, site: String,
         authority: (site: String, node: String), address: String
@@ -36,7 +36,8 @@ public struct InviteToken: Sendable, Equatable {
             throw TrustError(.limitExceeded, "a secret of an invitation has \(Self.secretBytes) bytes")
         }
         guard Self.isAddress(address.utf8) else {
-            throw TrustError(.malformedName, "\"\(printable(address.utf8, limit: 64))\" is no address HOST:PORT")
+            throw TrustError(
+                .malformedName, "\"\(printable(address.utf8, limit: 64))\" is not a valid address: expected HOST:PORT")
         }
         guard SPIFFEID.isLabel(site), SPIFFEID.isFederation(federation), SPIFFEID.isLabel(authority.site),
             SPIFFEID.isLabel(authority.node)
@@ -54,9 +55,9 @@ public struct InviteToken: Sendable, Equatable {
         authorityNode = authority.node
     }
 
-    /// Reads a token, white space around it aside. That it is whole is told here, without asking anybody.
+    /// Parses a token, ignoring surrounding whitespace. A checksum verifies its integrity offline.
     ///
-    /// - Throws: `.malformedToken` saying whether this is no token, one of a later version, or one that was cut or altered.
+    /// - Throws: `.malformedToken`, saying whether the text is not a token, is from a later version, or was truncated or altered.
     public init(_ text: String) throws(TrustError) {
         let trimmed = text.utf8.drop { $0 <= 0x20 }
         let bytes = Array(trimmed.reversed().drop { $0 <= 0x20 }.reversed())
@@ -97,19 +98,19 @@ public struct InviteToken: Sendable, Equatable {
         authorityNode = names[3]
     }
 
-    /// The token, to be given to the facility by a channel that others cannot read.
+    /// The encoded token. Give it to the facility over a confidential channel.
     public var text: String {
         let names = "\(federation)/\(site)/\(authoritySite)/\(authorityNode)"
         let body = [Self.version] + pin.bytes + secret + Array("\(names)@\(address)".utf8)
         return Self.prefix + Base64.encodeURL(body + Self.checksum(of: body))
     }
 
-    /// What is kept of the secret at the node that takes the join.
+    /// The hash of the secret, which the node that accepts the join stores.
     public var digest: SHA256Digest { secret.withUnsafeBytes { Digest.sha256($0) } }
 
     private static func checksum(of body: [UInt8]) -> [UInt8] { Array(Digest.sha256(body).prefix(checksumBytes)) }
 
-    /// Visible ASCII with a port; who dials it reads it more strictly.
+    /// A loose check for visible ASCII with a port. The address is parsed strictly when it is dialed.
     private static func isAddress(_ bytes: some Collection<UInt8>) -> Bool {
         (3...maximumAddressBytes).contains(bytes.count) && bytes.allSatisfy { (0x21...0x7e).contains($0) }
             && bytes.contains(UInt8(ascii: ":"))

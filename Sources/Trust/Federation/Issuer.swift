@@ -1,29 +1,28 @@
 import Base
 
-/// What signs the certificates of a federation's nodes: a certificate below the root, and its key. The root itself signs
-/// nothing from day to day and can be kept away.
+/// The intermediate authority that signs a federation's node certificates, so that the root key can stay offline.
 public struct Issuer: Sendable {
     public let federation: String
     /// The issuing certificate.
     public let certificate: Certificate
-    /// What stands between a node's certificate and the root, and must be shown with it: `certificate` first.
+    /// The intermediates that a node must present with its certificate, starting with `certificate`.
     public let chain: [Certificate]
     let key: PrivateKey
 
-    /// Seconds that a node's certificate lasts, and the most that one may.
+    /// Default and maximum lifetime of a node certificate.
     public static let validSeconds = 7 * 86_400
     public static let maximumValidSeconds = 3650 * 86_400
-    /// Seconds that a new certificate's validity begins early, for clocks that are behind.
+    /// How far a new certificate is backdated, to allow for clock skew.
     public static let backdatingSeconds: Int64 = 300
-    /// Names beside the URI that a node's certificate carries at most.
+    /// Maximum number of names in a node certificate, besides its URI.
     public static let maximumNames = 64
-    /// Certificates between a node's and the root's.
+    /// Maximum number of intermediates between a node certificate and the root.
     public static let maximumChain = 2
 
     static let uriPrefix = "spiffe://"
 
-    /// - Parameter chain: the issuing certificate, then what stands above it, without the root.
-    /// - Throws: `.unusableCertificate` if it is no authority of a federation, `.unusableKey` if the key is another's.
+    /// - Parameter chain: the issuing certificate, then its intermediates, without the root.
+    /// - Throws: `.unusableCertificate` if it is not a federation's authority; `.unusableKey` if the key does not match.
     public init(chain: [Certificate], key: PrivateKey) throws(TrustError) {
         guard let certificate = chain.first else {
             throw TrustError(.unusableCertificate, "there is no issuing certificate")
@@ -34,7 +33,7 @@ public struct Issuer: Sendable {
         guard certificate.isAuthority else {
             throw TrustError(.unusableCertificate, "it is not the certificate of an authority")
         }
-        guard ES256.fits(key.handle) else { throw TrustError(.unusableKey, "an issuer's key is on the curve P-256") }
+        guard ES256.fits(key.handle) else { throw TrustError(.unusableKey, "an issuer's key must be on the curve P-256") }
         guard certificate.belongs(to: key) else {
             throw TrustError(.unusableKey, "the key does not belong to the issuing certificate")
         }
@@ -52,7 +51,7 @@ public struct Issuer: Sendable {
         try self.init(certificateFile: certificateFile, key: key)
     }
 
-    /// As above, for a key kept elsewhere.
+    /// Reads the certificate file, for a key that is stored elsewhere.
     public init(certificateFile: String, key: PrivateKey) throws(TrustError) {
         let chain = try Certificate.load(pemFile: certificateFile)
         do throws(TrustError) {
@@ -77,15 +76,15 @@ public struct Issuer: Sendable {
         return name
     }
 
-    /// A certificate for a node's key: TLS server and client, exactly one URI, the given names besides. It ends with the
-    /// issuer's own at the latest.
+    /// Issues a node certificate for TLS server and client use, with exactly one URI and the given names. It expires no later than the issuer's
+    /// certificate.
     ///
     /// - Parameters:
-    ///   - validSeconds: from now; it begins 5 minutes back.
+    ///   - validSeconds: the lifetime from now. The start is backdated by 5 minutes.
     ///   - now: seconds since 1970.
-    ///   - notBefore: it does not begin before this: a certificate must not reach behind the revocation of an earlier one.
-    /// - Throws: `.malformedName` for a name of another federation or no name at all; `.limitExceeded`; `.unusableKey`;
-    ///   `.unusableCertificate` once the issuer has expired.
+    ///   - notBefore: the earliest start, so that the certificate does not predate the revocation of an earlier one.
+    /// - Throws: `.malformedName` for an invalid name or one of another federation; `.limitExceeded`; `.unusableKey`; `.unusableCertificate` once
+    ///   the issuer has expired.
     public func issue(
         id: SPIFFEID, publicKey: PublicKey, dnsNames: [String] = [], addresses: [String] = [],
         validSeconds: Int = Issuer.validSeconds, now: Int64 = FederationAuthority.currentSeconds(), notBefore: Int64? = nil
@@ -100,9 +99,9 @@ public struct Issuer: Sendable {
             throw TrustError(.limitExceeded, "a certificate cannot be valid for \(validSeconds) s")
         }
         for name in dnsNames where !Self.isDNSName(name) {
-            throw TrustError(.malformedName, "\"\(printable(name.utf8, limit: 64))\" is no DNS name")
+            throw TrustError(.malformedName, "\"\(printable(name.utf8, limit: 64))\" is not a valid DNS name")
         }
-        guard ES256.fits(publicKey.handle) else { throw TrustError(.unusableKey, "a node's key is on the curve P-256") }
+        guard ES256.fits(publicKey.handle) else { throw TrustError(.unusableKey, "a node's key must be on the curve P-256") }
         guard now < certificate.notAfter else {
             throw TrustError(.unusableCertificate, "the issuer of \(federation) has expired; make a new one")
         }
@@ -117,4 +116,47 @@ public struct Issuer: Sendable {
 
     /// Letters, digits, inner dashes, dots between labels, 253 bytes (RFC 1123 §2.1).
     static func isDNSName(_ name: String) -> Bool { SPIFFEID.isFederation(name.lowercased()) }
+}
+
+extension Issuer {
+    /// Signs a statement by the federation's operator.
+    ///
+    /// - Parameters:
+    ///   - now: seconds since 1970.
+    ///   - previous: serial of the statement on the same subject that this one replaces; 0 if there is none.
+    /// - Returns: the token, for distribution to every node's ledger.
+    /// - Throws: `.limitExceeded` if ledgers would reject the statement.
+    public func sign(
+        _ body: Statement.Body, now: Int64 = FederationAuthority.currentSeconds(), previous: UInt64 = 0
+    ) throws(TrustError) -> [UInt8] {
+        try Statement(
+            federation: federation, serial: Statement.serial(now: now, previous: previous), issuedAt: UInt64(max(0, now)),
+            signers: chain.map { Base64.encode($0.der) }, body: body
+        ).signed(key: key, certificate: certificate)
+    }
+}
+
+extension Statement {
+    /// The serial of a new statement: milliseconds since 1970, but always above the previous serial.
+    ///
+    /// - Parameters:
+    ///   - now: seconds since 1970.
+    ///   - previous: serial of the last statement on the same subject; 0 if there is none.
+    public static func serial(now: Int64, previous: UInt64) -> UInt64 {
+        max(previous == .max ? previous : previous + 1, UInt64(max(0, now)) * 1000)
+    }
+}
+
+extension FederationAuthority {
+    /// The initial trust bundle. The root signs it, or the issuer if the root's key cannot sign statements, which the ledger allows.
+    static func firstBundle(
+        _ federation: String, root: Certificate, key: PrivateKey, issuer: Issuer, now: Int64
+    ) throws(TrustError) -> [UInt8] {
+        let body = Statement.Body.bundle(BundleStatement(roots: [Base64.encode(root.der)]))
+        guard ES256.fits(key.handle) else { return try issuer.sign(body, now: now) }
+        return try Statement(
+            federation: federation, serial: Statement.serial(now: now, previous: 0), issuedAt: UInt64(max(0, now)),
+            signers: [], body: body
+        ).signed(key: key, certificate: root)
+    }
 }

@@ -1,17 +1,16 @@
 import Glibc
 
-/// One root of a federation takes over from another without anybody losing trust in anybody: the new root beside the old, then
-/// an issuer below the new one, then the old root dropped. What is done here are files and signatures; that a phase has
-/// reached every node is for whoever calls to see (docs/internals/trust.md).
+/// Replaces a federation's root without interrupting trust: add the new root, switch to an issuer under it, then drop the old root. This type
+/// handles only files and signatures; the caller must check that each phase has reached every node (docs/internals/trust.md).
 ///
-/// While it runs the folder holds `root.next.pem` and `root.next.key` beside the root, and for a moment `issuer.next.*`. Each
-/// step may be cut short and done again.
+/// During a rollover the directory also holds `root.next.pem`, `root.next.key` and, briefly, `issuer.next.*`. Each step can be interrupted and
+/// repeated.
 public struct RootRollover: Sendable {
     public let directory: String
     public let federation: String
-    /// The root that nodes trusted first.
+    /// The root being replaced.
     public let old: Certificate
-    /// The one that takes over; nil before `start`.
+    /// The new root; nil until it is created.
     public private(set) var new: Certificate?
 
     /// Reads the folder of the federation.
@@ -30,13 +29,13 @@ public struct RootRollover: Sendable {
     private static func oldPath(_ directory: String, _ end: String) -> String { directory + "/root.old.\(end)" }
     private static func nextIssuerPath(_ directory: String, _ end: String) -> String { directory + "/issuer.next.\(end)" }
 
-    // MARK: 1. The new root beside the old
+    // MARK: 1. Add the new root
 
-    /// Makes the new root, unless an earlier start did.
+    /// Creates the new root, unless an earlier run did.
     ///
     /// - Parameters:
-    ///   - held: a key kept elsewhere; nil: one is made in the folder.
-    ///   - passphrase: encrypts the key that is made; nil: in the clear, for federations on one machine.
+    ///   - held: an external key; if nil, a key is generated in the directory.
+    ///   - passphrase: encrypts the generated key; if nil, it is unencrypted, for single-machine federations.
     ///   - now: seconds since 1970.
     public mutating func makeRoot(
         held: PrivateKey? = nil, passphrase: [UInt8]?, validDays: Int = FederationAuthority.validDays,
@@ -58,12 +57,12 @@ public struct RootRollover: Sendable {
         new = made
     }
 
-    /// Both roots, by the word of the old one; with `renewBefore`, all nodes are asked for new certificates.
+    /// Signs a bundle of both roots with the old one. With `renewBefore`, it asks all nodes to renew their certificates.
     ///
     /// - Parameters:
-    ///   - key: of the old root.
-    ///   - present: the bundle in force, whose sites' roots stay.
-    ///   - serial: of that bundle's statement; 0: there is none.
+    ///   - key: the old root's key.
+    ///   - present: the current bundle, whose site roots are preserved.
+    ///   - serial: the current bundle's serial; 0 if there is none.
     public func bundleOfBoth(
         key: PrivateKey, present: BundleStatement?, serial: UInt64, renewBefore: Int64? = nil,
         now: Int64 = FederationAuthority.currentSeconds()
@@ -79,17 +78,18 @@ public struct RootRollover: Sendable {
     private var next: Certificate {
         get throws(TrustError) {
             guard let new else {
-                throw TrustError(.file, "no rollover is under way in \(directory); run: meshnode federation rollover start")
+                throw TrustError(
+                    .file, "no rollover is in progress in \(directory); run: meshnode federation rollover start")
             }
             return new
         }
     }
 
-    // MARK: 2. An issuer below the new root
+    // MARK: 2. Switch to an issuer under the new root
 
-    /// Makes an issuing certificate below the new root and puts it in the old one's place; done before, it is kept.
+    /// Replaces the issuer with one under the new root, unless that was already done.
     ///
-    /// - Parameter key: of the new root.
+    /// - Parameter key: the new root's key.
     public func switchIssuer(
         key: PrivateKey, now: Int64 = FederationAuthority.currentSeconds()
     ) throws(TrustError) -> Issuer {
@@ -113,7 +113,7 @@ public struct RootRollover: Sendable {
         return try Issuer(chain: [certificate], key: issuerKey)
     }
 
-    /// Key first: whoever reads in between finds two that do not belong together, and waits.
+    /// Installs the staged issuer, key first. A concurrent reader sees a mismatched pair and waits.
     private func completeIssuer() throws(TrustError) {
         let (certificate, key) = (Self.nextIssuerPath(directory, "pem"), Self.nextIssuerPath(directory, "key"))
         guard access(certificate, F_OK) == 0 else { return }
@@ -121,11 +121,11 @@ public struct RootRollover: Sendable {
         try Self.move(certificate, FederationAuthority.issuerPath(directory))
     }
 
-    /// The operator's other statements anew, by the issuer below the new root, in the order in which they were made: what the old
-    /// root vouches for ends with it.
+    /// Re-signs all statements other than bundles with the new issuer, in their original order, because statements under the old root become
+    /// invalid with it.
     ///
     /// - Parameters:
-    ///   - statements: in force now.
+    ///   - statements: the current statements.
     public static func renew(
         _ statements: [Statement], by issuer: Issuer, now: Int64 = FederationAuthority.currentSeconds()
     ) throws(TrustError) -> [[UInt8]] {
@@ -143,11 +143,11 @@ public struct RootRollover: Sendable {
         return tokens
     }
 
-    // MARK: 3. The old root dropped
+    // MARK: 3. Drop the old root
 
-    /// The new root alone, by its own word.
+    /// Signs a bundle that contains only the new root, with the new root.
     ///
-    /// - Parameter key: of the new root.
+    /// - Parameter key: the new root's key.
     public func bundleOfNew(
         key: PrivateKey, present: BundleStatement?, serial: UInt64, now: Int64 = FederationAuthority.currentSeconds()
     ) throws(TrustError) -> [UInt8] {
@@ -156,7 +156,7 @@ public struct RootRollover: Sendable {
         return try sign(.bundle(body), by: root, key, serial: serial, now: now)
     }
 
-    /// The folder as it is from now on: the old root lies aside as `root.old.*`.
+    /// Installs the new root in the directory and archives the old one as `root.old.*`.
     public mutating func finish(bundle: [UInt8]) throws(TrustError) {
         let root = try next
         try PublicFile.write(FederationAuthority.bundlePath(directory), bundle + [UInt8(ascii: "\n")])
@@ -178,7 +178,7 @@ public struct RootRollover: Sendable {
             throw TrustError(.unusableKey, "the key does not belong to the root \(root.subject)")
         }
         guard root.signsStatements else {
-            // The ledger allows it where no root can.
+            // The ledger accepts an issuer's signature if no root can sign statements.
             let issuer = try Issuer(
                 certificateFile: FederationAuthority.issuerPath(directory),
                 keyFile: FederationAuthority.issuerKeyPath(directory))
@@ -192,5 +192,36 @@ public struct RootRollover: Sendable {
 
     private static func move(_ from: String, _ to: String) throws(TrustError) {
         guard rename(from, to) == 0 else { throw OpenFile.failure("replace", to, errno) }
+    }
+}
+
+extension RootRollover {
+    /// Signs a bundle that replaces the roots of a site with its own authority. They are valid only for that site's nodes, in addition to the
+    /// federation's roots.
+    ///
+    /// - Parameters:
+    ///   - roots: the site's roots; empty to remove them.
+    ///   - key: the federation's root key.
+    ///   - present: the current bundle.
+    ///   - serial: the current bundle's serial; 0 if there is none.
+    /// - Throws: `.alreadyExists` during a root rollover; `.unusableCertificate` for a certificate that is not an authority's.
+    public func bundle(
+        withRoots roots: [Certificate], of site: String, key: PrivateKey, present: BundleStatement?, serial: UInt64,
+        now: Int64 = FederationAuthority.currentSeconds()
+    ) throws(TrustError) -> [UInt8] {
+        guard new == nil else {
+            throw TrustError(.alreadyExists, "a rollover of the federation's root is in progress: finish it first")
+        }
+        guard old.belongs(to: key) else {
+            throw TrustError(.unusableKey, "the key does not belong to the root in \(directory)")
+        }
+        for root in roots where !root.isAuthority {
+            throw TrustError(.unusableCertificate, "\(root.subject) is not the certificate of an authority")
+        }
+        var body = present ?? BundleStatement(roots: [Base64.encode(old.der)])
+        body.siteRoots[site] = roots.isEmpty ? nil : roots.map { Base64.encode($0.der) }
+        let token = try sign(.bundle(body), by: old, key, serial: serial, now: now)
+        try PublicFile.write(FederationAuthority.bundlePath(directory), token + [UInt8(ascii: "\n")])
+        return token
     }
 }

@@ -10,7 +10,7 @@ public struct SPIFFEID: Hashable, Sendable, CustomStringConvertible {
     public let site: String
     public let node: String
 
-    /// Bytes of the longest URI that is looked at.
+    /// Maximum length of a URI.
     public static let maximumBytes = 512
     static let maximumFederationBytes = 253
 
@@ -63,7 +63,7 @@ public struct SPIFFEID: Hashable, Sendable, CustomStringConvertible {
     private static func malformed(_ part: String, _ text: String) -> TrustError {
         TrustError(
             .malformedName,
-            "\"\(printable(text.utf8, limit: 64))\" is no name of a \(part): a-z, 0-9 and inner -, at most 63 bytes"
+            "\"\(printable(text.utf8, limit: 64))\" is not a valid \(part) name: a-z, 0-9 and inner -, at most 63 bytes"
                 + (part == "federation" ? " a label, labels joined by dots" : ""))
     }
 }

@@ -1,12 +1,12 @@
 import COpenSSL
 
-/// OpenSSL's stream over memory, freed with its owner. Its memory is wiped before it is given back: keys pass through it.
+/// An OpenSSL memory BIO, freed on deinit. Its memory is wiped when freed, because keys pass through it.
 struct MemoryBIO: ~Copyable {
     let pointer: OpaquePointer
 
     init() throws(TrustError) { try self.init([]) }
 
-    /// A stream that gives `bytes`.
+    /// Creates a BIO that contains `bytes`.
     init(_ bytes: [UInt8]) throws(TrustError) {
         ERR_clear_error()
         guard bytes.count <= Int(Int32.max), let made = BIO_new(BIO_s_secmem()) else {
@@ -21,7 +21,7 @@ struct MemoryBIO: ~Copyable {
 
     deinit { BIO_free_all(pointer) }
 
-    /// What was written and not read yet.
+    /// The bytes written and not yet read.
     var bytes: [UInt8] {
         var start: UnsafeMutablePointer<CChar>?
         let count = mesh_BIO_get_mem_data(pointer, &start)
@@ -30,12 +30,12 @@ struct MemoryBIO: ~Copyable {
     }
 }
 
-/// Overwrites secret bytes that are no longer needed, in a way that the compiler does not leave out.
+/// Overwrites secret bytes in a way that the compiler cannot optimize away.
 func wipe(_ bytes: inout [UInt8]) {
     bytes.withUnsafeMutableBytes { OPENSSL_cleanse($0.baseAddress, $0.count) }
 }
 
-/// Answers OpenSSL's question for a PEM passphrase with "there is none": otherwise it would ask at the terminal.
+/// A PEM passphrase callback that supplies none, so that OpenSSL does not prompt on the terminal.
 let noPassphrase: @convention(c) (UnsafeMutablePointer<CChar>?, Int32, Int32, UnsafeMutableRawPointer?) -> Int32 = {
     _, _, _, _ in -1
 }

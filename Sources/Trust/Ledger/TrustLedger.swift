@@ -1,19 +1,19 @@
 import Base
 
-/// All that the federation's operator has said and that still holds: whom to trust, which sites are admitted, what is revoked.
-/// Every node has one; they are equal where `digest` is.
+/// The operator's statements that are in effect: trusted roots, admitted sites and revocations. Every node has a ledger, and two are equal if
+/// their `digest` is.
 ///
-/// A bundle must be signed by a root in force before it; all else by a root or by an issuing certificate of the whole federation below
-/// one. What a root signed that is no longer in force holds no more: who takes a root out signs what should stay anew first.
+/// A bundle must be signed by an already trusted root; other statements by a root or a federation-wide issuer under one. Statements become
+/// invalid when their root is removed, so they must be re-signed first.
 public final class TrustLedger: Sendable {
-    /// A statement as it is passed on.
+    /// A statement with the signed token that is forwarded to peers.
     public struct Held: Sendable, Equatable {
         public let statement: Statement
         public let token: [UInt8]
         /// Thumbprint of the certificate that signed it, in hexadecimal.
         let keyID: String
 
-        /// Whether a statement that was verified before still holds under another bundle.
+        /// Whether a previously verified statement is still valid under another bundle.
         func stands(under bundle: TrustBundle, now: Int64) -> Bool {
             statement.signer(under: bundle, keyID: keyID, now: now) != nil
         }
@@ -21,7 +21,7 @@ public final class TrustLedger: Sendable {
 
     private struct State {
         var bundle: TrustBundle
-        /// By subject.
+        /// The statements, keyed by subject.
         var held: [String: Held] = [:]
         var digest = ""
     }
@@ -33,7 +33,7 @@ public final class TrustLedger: Sendable {
     public let federation: String
     private let state: Locked<State>
 
-    /// - Parameter roots: what the node was set up with; a bundle statement takes their place.
+    /// - Parameter roots: the node's initially configured roots, which a bundle statement replaces.
     public init(federation: String, roots: [Certificate]) {
         self.federation = federation
         state = Locked(State(bundle: TrustBundle(serial: 0, roots: roots)))
@@ -41,10 +41,10 @@ public final class TrustLedger: Sendable {
 
     public var bundle: TrustBundle { state.withLock { $0.bundle } }
 
-    /// Names all that is held: equal at two nodes that hold the same. Empty where nothing is.
+    /// A hash of all statements, equal on nodes that hold the same ones; empty if there are none.
     public var digest: String { state.withLock { $0.digest } }
 
-    /// What is held, by subject.
+    /// The statements, sorted by subject.
     public var held: [Held] { state.withLock { $0.held.sorted { $0.key < $1.key }.map(\.value) } }
 
     public func admission(of site: String) -> Admission? {
@@ -53,10 +53,10 @@ public final class TrustLedger: Sendable {
         }
     }
 
-    /// Why a certificate is no longer good; nil: it is.
+    /// The revocation that applies to a certificate, if any.
     ///
     /// - Parameters:
-    ///   - notBefore: when the certificate began; seconds since 1970.
+    ///   - notBefore: the start of the certificate's validity, in seconds since 1970.
     ///   - now: seconds since 1970.
     public func revocation(site: String, node: String, notBefore: Int64, now: Int64) -> Revocation? {
         state.withLock { state in
@@ -65,7 +65,7 @@ public final class TrustLedger: Sendable {
                     !Self.isOver(held.statement, in: state.held, now: now)
                 else { continue }
                 if notBefore < Int64(clamping: revocation.revokedAt) { return revocation }
-                // A site with an authority of its own could make itself new certificates.
+                // A site with its own authority could issue itself new certificates.
                 if revocation.node == nil, !Self.isAdmittedSince(held.statement, site: site, in: state.held) {
                     return revocation
                 }
@@ -74,10 +74,10 @@ public final class TrustLedger: Sendable {
         }
     }
 
-    /// Takes a statement that came from anywhere.
+    /// Verifies and stores a statement from any source.
     ///
     /// - Parameter now: seconds since 1970.
-    /// - Returns: the statement if it is news; nil if it, or a newer one on its subject, is held already.
+    /// - Returns: the statement if it is new; nil if the ledger already has it or a newer one on its subject.
     public func take(_ token: [UInt8], now: Int64) throws(StatementRefusal) -> Statement? {
         let (statement, parsed) = try Statement.parse(token)
         guard statement.federation == federation else { throw .foreignFederation }
@@ -93,7 +93,7 @@ public final class TrustLedger: Sendable {
         return try put(Held(statement: statement, token: token, keyID: parsed.keyID ?? ""), next, now: now) ? statement : nil
     }
 
-    /// Forgets revocations that are over; true if there were any. A site's are not before it is admitted anew.
+    /// Drops expired revocations and returns whether there were any. A site's revocation stays until the site is admitted again.
     public func expire(now: Int64) -> Bool {
         state.withLock { state in
             let before = state.held
@@ -106,7 +106,7 @@ public final class TrustLedger: Sendable {
 
     private func heldStatement(_ subject: String) -> Held? { state.withLock { $0.held[subject] } }
 
-    /// False if another thread brought the same or a newer one meanwhile.
+    /// Stores a statement. Returns false if another thread stored the same or a newer one meanwhile.
     private func put(_ held: Held, _ bundle: TrustBundle?, now: Int64) throws(StatementRefusal) -> Bool {
         let result = state.withLock { state -> Result<Bool, StatementRefusal> in
             let subject = held.statement.subject
@@ -126,14 +126,14 @@ public final class TrustLedger: Sendable {
         return try result.get()
     }
 
-    /// Of two with one serial all nodes must keep the same.
+    /// Breaks ties on the token bytes, so that all nodes choose the same statement.
     private static func isNewer(_ one: Held, than other: Held) -> Bool {
         if one.statement.serial != other.statement.serial { return one.statement.serial > other.statement.serial }
         return other.token.lexicographicallyPrecedes(one.token)
     }
 
-    /// Whether a statement can be forgotten. A site's revocation cannot before the site is admitted anew, whatever it says of its end:
-    /// the admission before it, which anyone may have kept, would bring the site back.
+    /// Whether a statement can be dropped. A site's revocation stays past its expiry until the site is admitted again; otherwise replaying the
+    /// old admission would restore the site.
     private static func isOver(_ statement: Statement, in held: [String: Held], now: Int64) -> Bool {
         guard case .revocation(let revocation) = statement.body, Int64(clamping: revocation.expires) <= now else {
             return false
@@ -150,5 +150,107 @@ public final class TrustLedger: Sendable {
         var tokens: [UInt8] = []
         for (_, value) in held.sorted(by: { $0.key < $1.key }) { tokens += value.token + [0] }
         return Digest.hex(Array(Digest.sha256(tokens).prefix(16)))
+    }
+}
+
+extension TrustLedger {
+    /// Verifies a statement's signature and its signer's authority.
+    static func check(
+        _ statement: Statement, _ parsed: JWS.Parsed, _ bundle: TrustBundle, now: Int64
+    ) throws(StatementRefusal) {
+        guard let signer = statement.signer(under: bundle, keyID: parsed.keyID, now: now) else { throw .notAuthorised }
+        do throws(TrustError) {
+            try JWS.verify(parsed, certificate: signer)
+        } catch { throw .badSignature }
+    }
+}
+
+extension Statement {
+    /// The signer's certificate, if it is authorized to make this statement under `bundle`.
+    ///
+    /// - Parameter keyID: the token's `kid`.
+    func signer(under bundle: TrustBundle, keyID: String?, now: Int64) -> Certificate? {
+        guard let first = signers.first else {
+            return bundle.roots.first { $0.notAfter >= now && Digest.hex($0.thumbprint) == keyID }
+        }
+        // An issuer's key must not be able to change the trusted roots, unless no root can sign statements.
+        if case .bundle = body, bundle.roots.contains(where: \.signsStatements) { return nil }
+        guard let issuer = Self.certificate(first), Digest.hex(issuer.thumbprint) == keyID,
+            issuer.isIssuer(of: federation)
+        else { return nil }
+        let others = signers.dropFirst().compactMap(Self.certificate)
+        return TrustStore(bundle.roots).issuerFailure(issuer, intermediates: others, now: now) == nil ? issuer : nil
+    }
+
+    private static func certificate(_ encoded: String) -> Certificate? {
+        (try? Base64.decode(encoded)).flatMap { try? Certificate(der: $0) }
+    }
+}
+
+extension Certificate {
+    /// Whether this is a federation-wide issuer: an authority whose only URI is the federation's (X509-SVID §4.1).
+    func isIssuer(of federation: String) -> Bool {
+        let uris = uriNames
+        return isAuthority && uris.count == 1 && uris[0] == Array("spiffe://\(federation)".utf8)
+    }
+
+    /// Whether its key can sign statements, which are ES256.
+    var signsStatements: Bool { ES256.fits(publicKey.handle) }
+}
+
+extension TrustLedger {
+    /// Why the ledger rejects an otherwise valid certificate; nil if it does not.
+    ///
+    /// - Parameter now: seconds since 1970.
+    public func refusal(of identity: SPIFFEID, _ certificate: Certificate, now: Int64) -> PeerRefusal? {
+        guard identity.federation == federation,
+            let revocation = revocation(
+                site: identity.site, node: identity.node, notBefore: certificate.notBefore, now: now)
+        else { return nil }
+        return .revoked(at: Int64(clamping: revocation.revokedAt), reason: revocation.reason)
+    }
+}
+
+extension Statement {
+    /// Parses a token without verifying it. Only for display and sorting.
+    ///
+    /// - Throws: `.malformed`.
+    public init(unverified token: [UInt8]) throws(StatementRefusal) { self = try Self.parse(token).0 }
+}
+
+/// The currently trusted authorities.
+public struct TrustBundle: Sendable {
+    /// Serial of the bundle's statement; 0 for the node's initially configured roots.
+    public let serial: UInt64
+    public let roots: [Certificate]
+    /// Roots by site, valid only for that site's nodes.
+    public let siteRoots: [String: [Certificate]]
+    /// Certificates valid from before this time must be renewed immediately; seconds since 1970.
+    public let renewBefore: UInt64?
+
+    public init(
+        serial: UInt64, roots: [Certificate], siteRoots: [String: [Certificate]] = [:], renewBefore: UInt64? = nil
+    ) {
+        self.serial = serial
+        self.roots = roots
+        self.siteRoots = siteRoots
+        self.renewBefore = renewBefore
+    }
+
+    init(_ statement: BundleStatement, serial: UInt64) throws(StatementRefusal) {
+        func certificates(_ encoded: [String]) throws(StatementRefusal) -> [Certificate] {
+            var found: [Certificate] = []
+            for text in encoded {
+                guard let der = try? Base64.decode(text), let certificate = try? Certificate(der: der),
+                    certificate.isAuthority
+                else { throw .malformed }
+                found.append(certificate)
+            }
+            return found
+        }
+        var sites: [String: [Certificate]] = [:]
+        for (site, encoded) in statement.siteRoots { sites[site] = try certificates(encoded) }
+        self.init(
+            serial: serial, roots: try certificates(statement.roots), siteRoots: sites, renewBefore: statement.renewBefore)
     }
 }

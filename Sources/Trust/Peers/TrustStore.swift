@@ -1,12 +1,12 @@
 import COpenSSL
 
-/// The authorities that count for a certificate, as OpenSSL wants them.
+/// A set of trusted roots in an OpenSSL X509_STORE.
 ///
-/// `@unchecked Sendable`: filled in `init` and only read afterwards; OpenSSL locks an X509_STORE for its own look-ups.
+/// `@unchecked Sendable`: it is filled in `init` and only read afterwards, and OpenSSL locks the store for its own lookups.
 final class TrustStore: @unchecked Sendable {
     private let handle: OpaquePointer?
 
-    /// Issuers between a node and the root at most: the root stands at depth 3 (depth counts those in between).
+    /// Maximum number of intermediates between a node and the root. OpenSSL's depth limit counts only those.
     static let maximumIntermediates: Int32 = 2
     /// Security level 2 is 112 bits (SSL_CTX_set_security_level(3)).
     private static let securityLevel: Int32 = 2
@@ -23,9 +23,9 @@ final class TrustStore: @unchecked Sendable {
 
     deinit { X509_STORE_free(handle) }
 
-    /// What a leaf's path goes by.
+    /// The result of verifying a leaf's chain.
     struct Path {
-        /// Of each issuer, up to and with the root.
+        /// The scope of each issuer, including the root.
         let scopes: [IssuerScope]
         /// SHA-256 of the root.
         let root: [UInt8]
@@ -41,8 +41,8 @@ final class TrustStore: @unchecked Sendable {
         }
     }
 
-    /// Builds and checks the path of an issuing certificate as of `now`: nil if it holds. None above it may be bounded more
-    /// narrowly than it says of itself: an authority of one site must not make itself one of the whole federation.
+    /// Verifies an issuer's chain as of `now`; returns nil if it is valid. No authority above it may have a narrower scope, so that a site's
+    /// authority cannot create a federation-wide issuer.
     func issuerFailure(_ issuer: Certificate, intermediates: [Certificate], now: Int64) -> PeerRefusal? {
         let own = IssuerScope(uris: issuer.uriNames)
         do throws(PeerRefusal) {
@@ -85,7 +85,7 @@ final class TrustStore: @unchecked Sendable {
         return try then(chain)
     }
 
-    /// The path holds for servers; a mesh certificate is a client's too, and so must its issuers allow.
+    /// The chain was verified for TLS servers. Mesh certificates are also client certificates, so the issuers must allow that too.
     private func checkClients(_ chain: OpaquePointer) throws(PeerRefusal) {
         for index in 0..<mesh_X509_count(chain)
         where X509_check_purpose(mesh_X509_at(chain, index), X509_PURPOSE_SSL_CLIENT, index > 0 ? 1 : 0) < 1 {

@@ -1,16 +1,16 @@
 import Glibc
 
-/// A node's certificate and key on disk, replaced as a pair so that a crash at any moment leaves a pair that belongs together.
+/// A node's certificate and key files, replaced so that a crash at any point leaves a matching pair.
 ///
-/// The new key lies in `KEYFILE.next` before anybody is asked for its certificate. Then the certificate file is replaced
-/// whole, then the key renamed. A start in between finds a certificate that belongs to the key in `.next`, and renames.
+/// The new key is written to `KEYFILE.next` before its certificate is requested. The certificate file is then replaced atomically, and the key is
+/// renamed. A restart in between finds that the certificate matches the `.next` key and completes the rename.
 public struct IdentityFiles: Sendable {
     public let certificateFile: String
     public let keyFile: String
-    /// Where the key of a renewal under way lies.
+    /// Path of the staged key during a renewal.
     public var nextKeyFile: String { keyFile + ".next" }
 
-    /// A node's certificate, those of its issuers that peers do not have, and its key.
+    /// A node's certificate, the intermediates that peers need, and its key.
     public struct Identity: Sendable {
         public let certificate: Certificate
         public let issuers: [Certificate]
@@ -28,9 +28,9 @@ public struct IdentityFiles: Sendable {
         self.keyFile = keyFile
     }
 
-    /// Reads the pair, and completes a renewal that was cut short.
+    /// Reads the pair, completing an interrupted renewal if necessary.
     ///
-    /// - Throws: `TrustError` naming the file that cannot be used; `.unusableKey` if the two do not belong together.
+    /// - Throws: `TrustError` naming the file that cannot be used; `.unusableKey` if key and certificate do not match.
     public func load() throws(TrustError) -> Identity {
         let chain = try Certificate.load(pemFile: certificateFile)
         guard let certificate = chain.first else {
@@ -46,16 +46,16 @@ public struct IdentityFiles: Sendable {
         return Identity(certificate: certificate, issuers: Array(chain.dropFirst()), key: key)
     }
 
-    /// Makes the key of a renewal and writes it down. One left by an earlier try is replaced: nobody certified it.
+    /// Generates and stages the key for a renewal. A key left by an earlier attempt was never certified and is replaced.
     public func stageKey() throws(TrustError) -> PrivateKey {
         let key = try PrivateKey.generate()
         try key.write(pemFile: nextKeyFile)
         return key
     }
 
-    /// Puts the renewed pair in place, the certificate first.
+    /// Installs the renewed pair, certificate first.
     ///
-    /// - Throws: `.unusableKey` if the key is not the staged one's; `.file`.
+    /// - Throws: `.unusableKey` if the certificate does not match the staged key; `.file`.
     public func commit(_ identity: Identity) throws(TrustError) {
         let staged = try PrivateKey(pemFile: nextKeyFile)
         guard identity.certificate.belongs(to: staged) else {
@@ -66,7 +66,7 @@ public struct IdentityFiles: Sendable {
     }
 
     private func adoptNextKey() throws(TrustError) {
-        // Whoever else read the pair at this moment, such as the doctor, may have done it already.
+        // Another reader of the pair, such as the doctor command, may already have renamed it.
         guard rename(nextKeyFile, keyFile) == 0 || errno == ENOENT && access(keyFile, F_OK) == 0 else {
             throw OpenFile.failure("replace", keyFile, errno)
         }

@@ -1,33 +1,32 @@
-/// When a node's certificate is to be renewed, and how loudly to complain while that fails. Pure: the clock and the random
-/// number are the caller's.
+/// When to renew a node's certificate, and how severely to report failures. The caller supplies time and randomness.
 ///
-/// It is renewed at half life, as SPIRE does: the other half is the time in which an authority may be away.
+/// Renewal starts at half of the lifetime, as in SPIRE, which leaves the other half to ride out an authority's outage.
 public struct RenewalSchedule: Sendable, Equatable {
-    /// How the life of a certificate stands.
+    /// How urgent the renewal is.
     public enum Urgency: Int, Sendable, Comparable {
-        /// Before half life.
+        /// Less than half of the lifetime has passed.
         case none
-        /// From half life: each failure is a warning.
+        /// At least half has passed; failures are warnings.
         case due
-        /// From 80 %: each failure is an error.
+        /// At least 80 % has passed; failures are errors.
         case pressing
-        /// Past its end: peers refuse it.
+        /// The certificate has expired, and peers reject it.
         case over
 
         public static func < (a: Urgency, b: Urgency) -> Bool { a.rawValue < b.rawValue }
     }
 
-    /// Seconds since 1970 between which it counts: when it was issued, and its end.
+    /// Issue and expiry time, in seconds since 1970.
     public let issuedAt: Int64
     public let endsAt: Int64
 
-    /// The parts of a life at which a renewal is due, and pressing.
-    static let duePart = 0.5
-    static let pressingPart = 0.8
-    /// The part of a life over which nodes that were certified together are spread.
-    static let spreadPart = 0.05
-    /// Seconds between two tries: this part of the life, within these bounds.
-    static let retryPart = 0.025
+    /// Fractions of the lifetime at which renewal becomes due, and urgent.
+    static let dueFraction = 0.5
+    static let urgentFraction = 0.8
+    /// Fraction of the lifetime over which the renewals of nodes certified together are spread.
+    static let jitterFraction = 0.05
+    /// The retry interval: this fraction of the lifetime, clamped to these bounds.
+    static let retryFraction = 0.025
     static let retrySeconds: ClosedRange<Double> = 1...600
 
     public init(issuedAt: Int64, endsAt: Int64) {
@@ -35,7 +34,7 @@ public struct RenewalSchedule: Sendable, Equatable {
         self.endsAt = endsAt
     }
 
-    /// Of a certificate: its validity begins `FederationAuthority.backdatingSeconds` before it was issued.
+    /// The schedule for a certificate, whose validity starts `FederationAuthority.backdatingSeconds` before it was issued.
     public init(_ certificate: Certificate) {
         let issued = certificate.notBefore + FederationAuthority.backdatingSeconds
         self.init(issuedAt: issued < certificate.notAfter ? issued : certificate.notBefore, endsAt: certificate.notAfter)
@@ -43,27 +42,27 @@ public struct RenewalSchedule: Sendable, Equatable {
 
     private var life: Double { Double(endsAt - issuedAt) }
 
-    /// The share of its life that is over: 0 when issued, 1 at its end.
+    /// The elapsed fraction of the lifetime: 0 when issued, 1 at expiry.
     public func spent(now: Int64) -> Double { life > 0 ? Double(now - issuedAt) / life : 1 }
 
     public func urgency(now: Int64) -> Urgency {
         let spent = spent(now: now)
         if now >= endsAt { return .over }
-        return spent >= Self.pressingPart ? .pressing : spent >= Self.duePart ? .due : .none
+        return spent >= Self.urgentFraction ? .pressing : spent >= Self.dueFraction ? .due : .none
     }
 
-    /// Seconds since 1970 of the first try.
+    /// Time of the first attempt, in seconds since 1970.
     ///
-    /// - Parameter spread: from 0 to 1, each node's own.
+    /// - Parameter spread: this node's jitter, from 0 to 1.
     public func firstTry(spread: Double) -> Double {
-        Double(issuedAt) + life * (Self.duePart + Self.spreadPart * min(max(spread, 0), 1))
+        Double(issuedAt) + life * (Self.dueFraction + Self.jitterFraction * min(max(spread, 0), 1))
     }
 
-    /// Seconds from one failed try to the next.
+    /// Seconds from a failed attempt to the next.
     ///
-    /// - Parameter spread: from 0 to 1, another each time.
+    /// - Parameter spread: jitter from 0 to 1, drawn for each retry.
     public func retry(spread: Double) -> Double {
-        let base = min(max(life * Self.retryPart, Self.retrySeconds.lowerBound), Self.retrySeconds.upperBound)
+        let base = min(max(life * Self.retryFraction, Self.retrySeconds.lowerBound), Self.retrySeconds.upperBound)
         return base * (0.75 + 0.5 * min(max(spread, 0), 1))
     }
 }

@@ -12,12 +12,12 @@ private let me = NodeID(site: "site-a", node: "n1")
 
 @Suite struct KeptIDTests {
     @Test func itSaysWhoKeepsIt() throws {
-        let id = KeptID(.response, at: me)
+        let id = StoredObjectID(.response, at: me)
         let text = "\(id)"
         #expect(text.hasPrefix("resp_site-a_n1_") && text.utf8.count == 15 + 32)
-        #expect(KeptID(text) == id)
-        #expect(KeptID(text)?.keeper == me)
-        #expect(KeptID(.response, at: me) != id)
+        #expect(StoredObjectID(text) == id)
+        #expect(StoredObjectID(text)?.keeper == me)
+        #expect(StoredObjectID(.response, at: me) != id)
     }
 
     private static let digits = String(repeating: "0", count: 32)
@@ -28,20 +28,21 @@ private let me = NodeID(site: "site-a", node: "n1")
         "resp_a_b/../c_\(digits)", "resp_\(String(repeating: "a", count: 64))_b_\(digits)",
         String(repeating: "_", count: 100_000),
     ])
-    func anythingElseIsNone(_ text: String) { #expect(KeptID(text) == nil) }
+    func anythingElseIsNone(_ text: String) { #expect(StoredObjectID(text) == nil) }
 }
 
 @Suite struct KeptAskerTests {
     private static let alice = UserIdentity(subject: "u-1", username: "alice@x.org", domain: "x.org")
     private static let token = UserIdentity(staticToken: "robot")
-    private static let proof = KeptProof.of(Array("the robot's token".utf8), for: KeptID(.response, at: me), from: me)
+    private static let proof = OwnershipProof.of(
+        Array("the robot's token".utf8), for: StoredObjectID(.response, at: me), from: me)
 
-    private func asks(_ user: UserIdentity, here: Bool, proof: [UInt8]? = nil, for owner: KeptOwner) -> Bool {
-        KeptAsker(user: user, entry: NodeID(site: "alpha", node: "a1"), isOurs: here, proof: proof).owns(owner)
+    private func asks(_ user: UserIdentity, here: Bool, proof: [UInt8]? = nil, for owner: ResourceOwner) -> Bool {
+        StoredObjectRequester(user: user, entry: NodeID(site: "alpha", node: "a1"), isOurs: here, proof: proof).owns(owner)
     }
 
     @Test func aUserIsKnownByTheSubject() {
-        let owner = KeptOwner(subject: "u-1", username: "alice@x.org")
+        let owner = ResourceOwner(subject: "u-1", username: "alice@x.org")
         #expect(asks(Self.alice, here: true, for: owner) && asks(Self.alice, here: false, for: owner))
         let namesake = UserIdentity(subject: "u-2", username: "alice@x.org", domain: "x.org")
         #expect(!asks(namesake, here: true, for: owner))
@@ -51,27 +52,30 @@ private let me = NodeID(site: "site-a", node: "n1")
     @Test func aUserWhoseSubjectIsNotProvenIsKnownByTheName() {
         var told = UserIdentity(subject: "u-9", username: "alice@x.org", domain: "x.org")
         told.provesSubject = false
-        #expect(asks(told, here: false, for: KeptOwner(subject: "u-1", username: "alice@x.org")))
+        #expect(asks(told, here: false, for: ResourceOwner(subject: "u-1", username: "alice@x.org")))
         told.subject = "u-2"
-        #expect(!asks(told, here: false, for: KeptOwner(subject: "u-2", username: "bob@x.org")))
-        #expect(!asks(told, here: false, for: KeptOwner(subject: "static:x", username: "alice@x.org", proof: Self.proof)))
+        #expect(!asks(told, here: false, for: ResourceOwner(subject: "u-2", username: "bob@x.org")))
+        #expect(
+            !asks(told, here: false, for: ResourceOwner(subject: "static:x", username: "alice@x.org", proof: Self.proof)))
     }
 
     /// What another site gets, and with it whoever took that site: the tokens that people think up are tried in no time.
     @Test func aProofForAnotherSiteHelpsNobodyToGuessTheToken() {
-        let batches = KeptID(.siteBatch, at: NodeID(site: "site-b", node: "b1"))
+        let batches = StoredObjectID(.siteBatch, at: NodeID(site: "site-b", node: "b1"))
         let weak = Array("summer-2026".utf8)
-        let proof = KeptProof.of(weak, for: batches, from: me)
+        let proof = OwnershipProof.of(weak, for: batches, from: me)
         let guesses = ["winter-2026", "summer-2025", "summer-2026"].map {
-            KeptProof.of(Array($0.utf8), for: batches, from: batches.keeper)
+            OwnershipProof.of(Array($0.utf8), for: batches, from: batches.keeper)
         }
         #expect(!guesses.contains(proof))
         // A node of release 0.1.0 knows its user again by it.
-        #expect(proof == KeptProof.of(weak, for: batches, from: me))
-        #expect(proof != KeptProof.of(Array("summer-2027".utf8), for: batches, from: me))
+        #expect(proof == OwnershipProof.of(weak, for: batches, from: me))
+        #expect(proof != OwnershipProof.of(Array("summer-2027".utf8), for: batches, from: me))
         // What nobody guesses proves the user at whichever site has the token.
         let strong = Array("9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08".utf8)
-        #expect(KeptProof.of(strong, for: batches, from: me) == KeptProof.of(strong, for: batches, from: batches.keeper))
+        #expect(
+            OwnershipProof.of(strong, for: batches, from: me)
+                == OwnershipProof.of(strong, for: batches, from: batches.keeper))
     }
 
     @Test(arguments: [
@@ -96,25 +100,27 @@ private let me = NodeID(site: "site-a", node: "n1")
     /// Without a proof: the node that the user came to says whose token it is, and can say it of its own site's alone.
     @Test func aSiteSpeaksForItsOwnTokens() {
         let robot = UserIdentity(staticToken: "robot@alpha")
-        let begun = KeptOwner(subject: "static:robot@alpha", username: "robot@alpha", proof: [1])
+        let begun = ResourceOwner(subject: "static:robot@alpha", username: "robot@alpha", proof: [1])
         #expect(asks(robot, here: false, for: begun) && asks(robot, here: false, proof: [2], for: begun))
-        #expect(!asks(robot, here: false, for: KeptOwner(subject: "static:robot", username: "robot", proof: [1])))
-        #expect(!asks(robot, here: false, for: KeptOwner(subject: "static:robot@beta", username: "robot@beta", proof: [1])))
+        #expect(!asks(robot, here: false, for: ResourceOwner(subject: "static:robot", username: "robot", proof: [1])))
+        #expect(
+            !asks(robot, here: false, for: ResourceOwner(subject: "static:robot@beta", username: "robot@beta", proof: [1])))
     }
 
     @Test func aStaticTokenIsProvenElsewhere() {
-        let owner = KeptOwner(subject: "static:robot", username: "robot", proof: Self.proof)
+        let owner = ResourceOwner(subject: "static:robot", username: "robot", proof: Self.proof)
         #expect(asks(Self.token, here: true, for: owner))
         let elsewhere = UserIdentity(staticToken: "robot@site-b")
         #expect(asks(elsewhere, here: false, proof: Self.proof, for: owner))
         #expect(!asks(elsewhere, here: false, for: owner))
-        let begunElsewhere = KeptOwner(subject: "static:robot@site-b", username: "robot@site-b", proof: Self.proof)
+        let begunElsewhere = ResourceOwner(subject: "static:robot@site-b", username: "robot@site-b", proof: Self.proof)
         #expect(asks(Self.token, here: true, proof: Self.proof, for: begunElsewhere))
         #expect(!asks(Self.token, here: true, for: begunElsewhere))
-        let another = KeptProof.of([1], for: KeptID(.response, at: me), from: me)
+        let another = OwnershipProof.of([1], for: StoredObjectID(.response, at: me), from: me)
         #expect(!asks(elsewhere, here: false, proof: another, for: owner))
         #expect(!asks(Self.token, here: false, for: owner), "the name alone is no proof")
-        #expect(!asks(elsewhere, here: false, proof: Self.proof, for: KeptOwner(subject: "u-1", username: "robot@site-b")))
+        #expect(
+            !asks(elsewhere, here: false, proof: Self.proof, for: ResourceOwner(subject: "u-1", username: "robot@site-b")))
     }
 }
 

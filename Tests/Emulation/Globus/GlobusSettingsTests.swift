@@ -50,7 +50,7 @@ struct GlobusSettingsTests {
 
     @Test("a seed decides ids and tokens")
     func seeds() {
-        let (a, b, c) = (MadeUpNames(seed: 1), MadeUpNames(seed: 1), MadeUpNames(seed: 2))
+        let (a, b, c) = (IdentifierGenerator(seed: 1), IdentifierGenerator(seed: 1), IdentifierGenerator(seed: 2))
         let (first, second, third) = (a.uuid(), b.uuid(), c.uuid())
         #expect(first == second && first != third && a.uuid() != first)
         #expect(first.utf8.count == 36 && Array(first)[14] == "4" && a.token().hasPrefix("Ag"))

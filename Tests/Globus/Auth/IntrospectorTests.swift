@@ -215,7 +215,7 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
 
     @Test func oneClientsUnknownTokensLeaveRoomForOthers() {
         var settings = IntrospectionSettings(client: gateway())
-        settings.cache.questionsPerClient = 8
+        settings.cache.maxQueriesPerClient = 8
         var machine = IntrospectionMachine(settings.cache)
         func arrives(_ text: String, _ client: String?, now: UInt64 = 0) -> IntrospectionMachine.Step {
             machine.arrived(key(text), from: client, now: now, wall: 0)
@@ -250,8 +250,8 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
         let callers = Callers()
         let most = Locked((now: 0, most: 0))
         let rig = try await Rig({
-            $0.cache.concurrentQuestions = 4
-            $0.cache.waitingQuestions = 8
+            $0.cache.maxConcurrentQueries = 4
+            $0.cache.maxQueuedQueries = 8
         }) { request in
             most.withLock {
                 $0.now += 1

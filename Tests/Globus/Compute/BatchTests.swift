@@ -4,8 +4,8 @@ import Testing
 
 /// Batches: hours of work that write files, so that none may run twice, and that outlive the program which submitted them.
 struct BatchTests {
-    private func order() -> ComputeOrder {
-        var order = ComputeOrder.test(deadlineSeconds: 86_400)
+    private func order() -> ComputeTaskRequest {
+        var order = ComputeTaskRequest.test(deadlineSeconds: 86_400)
         order.isBatch = true
         return order
     }

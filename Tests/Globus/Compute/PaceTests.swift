@@ -3,7 +3,7 @@ import Testing
 @testable import Globus
 
 /// Waits for submission with polls inside the same budget of 20 requests in 10 s. FIRST's Executor has medians of 4.44 s at one
-/// request a second on one endpoint, 4.43 s at five, and 16.5 s and 6.7 s over five endpoints (FIRST.md §4.4).
+/// request a second on one endpoint, 4.43 s at five, and 16.5 s and 6.7 s over five endpoints.
 struct PaceTests {
     struct Load: Sendable, CustomStringConvertible {
         var perSecond: Double

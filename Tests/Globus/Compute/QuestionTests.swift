@@ -120,7 +120,7 @@ struct ReplyTests {
         ("<html>502</html>", "", "<html>502</html>"), ("", "", ""), ("[1]", "", "[1]"),
     ])
     func errorsHaveManyShapes(_ body: String, _ code: String, _ message: String) {
-        let failure = CallFailure(WebAnswer(status: 404, fields: [], body: Array(body.utf8)))
+        let failure = CallFailure(WebResponse(status: 404, fields: [], body: Array(body.utf8)))
         #expect(failure.kind == .status(404))
         #expect(failure.code == code)
         #expect(failure.message == message)
@@ -130,13 +130,13 @@ struct ReplyTests {
         arguments: [("5", 5), ("0.5", 0.5), ("-1", nil), ("nan", nil), ("Tue, 24 Nov 2026 18:00:00 GMT", nil)]
             as [(String, Double?)])
     func retryAfterIsSeconds(_ text: String, _ seconds: Double?) {
-        let failure = CallFailure(WebAnswer(status: 429, fields: [("retry-after", text)], body: []))
+        let failure = CallFailure(WebResponse(status: 429, fields: [("retry-after", text)], body: []))
         #expect(failure.retryAfterSeconds == seconds)
     }
 
     @Test func longErrorsAreShortened() {
         let text = String(repeating: "x", count: 100_000) + "\n"
-        let failure = CallFailure(WebAnswer(status: 500, fields: [], body: Array(text.utf8)))
+        let failure = CallFailure(WebResponse(status: 500, fields: [], body: Array(text.utf8)))
         #expect(failure.message.unicodeScalars.count == 501)
     }
 
@@ -196,7 +196,7 @@ struct ReplyTests {
     /// The size that the machine reckons with is never less than the body's.
     @Test(arguments: ["plain", "é😀\u{1}\"\\\n", String(repeating: "\u{7f}\t/", count: 300)])
     func theReckonedSizeIsEnough(_ text: String) throws {
-        let order = ComputeOrder(
+        let order = ComputeTaskRequest(
             endpoint: "e", function: "f", arguments: text, endpointConfig: #"{"é": "é"}"#, deadlineSeconds: 1)
         let batch = SubmitBatch(
             queue: QueueKey(endpoint: "e", endpointConfig: order.endpointConfig),

@@ -216,7 +216,7 @@ struct ServiceTests {
         let service = ComputeService.test(stub)
         #expect(throws: ComputeFailure.self) {
             try service.submit(
-                ComputeOrder(endpoint: id, function: ComputeService.functionID, arguments: "", deadlineSeconds: 1))
+                ComputeTaskRequest(endpoint: id, function: ComputeService.functionID, arguments: "", deadlineSeconds: 1))
         }
         await #expect(throws: ComputeFailure.self) { try await service.status(of: id) }
         #expect(stub.requests.isEmpty)

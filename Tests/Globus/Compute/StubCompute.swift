@@ -105,7 +105,7 @@ extension ComputeService {
 
     func order(_ arguments: String = "6\n11\n[1]5\n11\n{}", deadlineSeconds: Double = 30) throws -> ComputeTask {
         try submit(
-            ComputeOrder(
+            ComputeTaskRequest(
                 endpoint: Self.endpointID, function: Self.functionID, arguments: arguments, deadlineSeconds: deadlineSeconds)
         )
     }

@@ -5,7 +5,7 @@ import Testing
 /// A Globus Compute service and a clock for the machine's tests: nothing takes time but as it says here.
 struct VirtualService {
     enum Event {
-        case order(ComputeOrder)
+        case order(ComputeTaskRequest)
         case submitted(UInt64, Result<SubmitReply, CallFailure>)
         case polled(UInt64, Result<[TaskReport], CallFailure>)
         case started(UInt64), ending(UInt64), settled(UInt64), givenUp(UInt64)
@@ -90,7 +90,9 @@ struct VirtualService {
     private mutating func handle(_ event: Event) {
         switch event {
         case .order(let order):
-            do throws(ComputeFailure) { carry(try machine.onOrder(order, now: now).1) } catch { refusals.append(error) }
+            do throws(ComputeFailure) { carry(try machine.onTaskRequest(order, now: now).1) } catch {
+                refusals.append(error)
+            }
         case .submitted(let request, .success(let reply)): carry(machine.onSubmitted(request, reply, now: now))
         case .submitted(let request, .failure(let failure)), .polled(let request, .failure(let failure)):
             carry(machine.onFailed(request, failure, now: now))
@@ -98,9 +100,9 @@ struct VirtualService {
         case .started(let number): carry(machine.onStarted(number, now: now))
         case .ending(let number): carry(machine.onEnding(number, now: now))
         case .settled(let number): carry(machine.onSettled(number, now: now))
-        case .givenUp(let number): carry(machine.onGivenUp(number, now: now))
+        case .givenUp(let number): carry(machine.onAbandoned(number, now: now))
         case .question:
-            do throws(ComputeFailure) { carry(try machine.onQuestion(now: now).1) } catch { refusals.append(error) }
+            do throws(ComputeFailure) { carry(try machine.onQuery(now: now).1) } catch { refusals.append(error) }
         }
     }
 
@@ -169,12 +171,12 @@ struct VirtualService {
     }
 }
 
-extension ComputeOrder {
+extension ComputeTaskRequest {
     static func test(
         endpoint: String = "e1", function: String = "f1", arguments: String = "x", config: String? = nil,
         deadlineSeconds: Double = 300
-    ) -> ComputeOrder {
-        ComputeOrder(
+    ) -> ComputeTaskRequest {
+        ComputeTaskRequest(
             endpoint: endpoint, function: function, arguments: arguments, endpointConfig: config,
             deadlineSeconds: deadlineSeconds)
     }

@@ -61,11 +61,11 @@ import Testing
 
     @Test func wholeAnswers() throws {
         let text = "{\n    \"id\": \"c1\",\n    \"logprob\": NaN,\n    \"response_time\": 1.0\n}"
-        let whole = FIRSTAnswer.whole(#"{"id":"c1","logprob":null,"response_time":1.0}"#)
-        #expect(try FIRSTAnswer(.string(text)) == whole)
-        #expect(try FIRSTAnswer(WireJSON.parse(text)) == whole)
+        let whole = FIRSTResult.whole(#"{"id":"c1","logprob":null,"response_time":1.0}"#)
+        #expect(try FIRSTResult(.string(text)) == whole)
+        #expect(try FIRSTResult(WireJSON.parse(text)) == whole)
         for other in [WireValue.null, .string("plain"), .list([]), .string("[]")] {
-            #expect(throws: WireError.self) { try FIRSTAnswer(other) }
+            #expect(throws: WireError.self) { try FIRSTResult(other) }
         }
     }
 
@@ -84,7 +84,7 @@ import Testing
         (#""status": "error", "error": "E", "total_chunks": 0, "chunks_sent_to_server": 0"#, false, false),
     ])
     func streamReports(members: String, isTruncated: Bool, isWhole: Bool) throws {
-        let answer = try FIRSTAnswer(.string("{\"streaming\": true, \"task_id\": \"t\", \(members)}"))
+        let answer = try FIRSTResult(.string("{\"streaming\": true, \"task_id\": \"t\", \(members)}"))
         guard case .streamed(let report) = answer else {
             Issue.record("not read as a report of a stream")
             return
@@ -98,7 +98,7 @@ import Testing
         let error =
             #"API request failed with status code: 400\nResponse text: {\"error\": {\"message\": \"too long\"}}\nResponse headers: {}"#
         guard
-            case .streamed(let report) = try FIRSTAnswer(
+            case .streamed(let report) = try FIRSTResult(
                 .string("{\"streaming\": true, \"status\": \"error\", \"error\": \"\(error)\"}"))
         else {
             Issue.record("not read as a report of a stream")

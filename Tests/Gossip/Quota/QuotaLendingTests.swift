@@ -16,13 +16,13 @@ struct QuotaLendingTests {
                 me: NodeID(site: "home", node: "n"), isAlone: true, settings: settings, numbersFrom: 0,
                 now: Instant(nanoseconds: 0), wall: 60_000)
             for node in [NodeID(site: "greedy", node: "n"), NodeID(site: "modest", node: "n")] + others {
-                _ = machine.onQuestion(question([]), from: node, wall: 60_000)
+                _ = machine.onQuery(question([]), from: node, wall: 60_000)
             }
         }
 
-        private mutating func question(_ wants: [QuotaQuestion.Want]) -> QuotaQuestion {
+        private mutating func question(_ wants: [QuotaLoanRequest.Want]) -> QuotaLoanRequest {
             lastNumber += 1
-            return QuotaQuestion(number: lastNumber, isNew: false, wants: wants)
+            return QuotaLoanRequest(number: lastNumber, isNew: false, wants: wants)
         }
 
         /// - Parameter minute: by this node's clock; `ahead` is how many windows the asker is in front.
@@ -32,8 +32,8 @@ struct QuotaLendingTests {
             // Two seconds before the next minute a clock may be there already.
             let wall = minute * 60_000 + (ahead == 0 ? 0 : 58_000)
             let window = wall / quota.key.window.milliseconds + ahead
-            let want = QuotaQuestion.Want(key: quota.key, limit: quota.limit, window: window, amount: amount)
-            let reply = machine.onQuestion(question([want]), from: NodeID(site: site, node: node), wall: wall)
+            let want = QuotaLoanRequest.Want(key: quota.key, limit: quota.limit, window: window, amount: amount)
+            let reply = machine.onQuery(question([want]), from: NodeID(site: site, node: node), wall: wall)
             return reply?.leases.first?.amount ?? -1
         }
 
@@ -94,7 +94,7 @@ struct QuotaLendingTests {
 
     @Test("A restart does not make it forgotten who holds what")
     func restart() {
-        let greedy = QuotaAccount.Asker(site: "greedy", isOurs: false, sites: 3)
+        let greedy = QuotaAccount.Requester(site: "greedy", isOurs: false, sites: 3)
         let quota = QuotaTests.quota(900, .day)
         var account = QuotaAccount(quota, now: 0)
         account.setShare(300, round: 1)

@@ -23,14 +23,14 @@ final class QuotaNetwork {
         var life = 0
         var isUp = true
         var hasLeft = false
-        var memory: QuotaMemory?
+        var memory: QuotaSnapshot?
         /// What it granted of days since it last wrote its memory.
         var unwritten = 0
     }
 
     private enum Event {
         case tick(Int, life: Int)
-        case question(from: Int, life: Int, to: Int, QuotaQuestion)
+        case question(from: Int, life: Int, to: Int, QuotaLoanRequest)
         case reply(from: Int, to: Int, life: Int, QuotaReply)
         case failure(at: Int, life: Int, of: Int, UInt64)
         case memory(Int)
@@ -84,7 +84,7 @@ final class QuotaNetwork {
         UInt64(clamping: Int(settings.beginning) + Int(seconds * 1000) + nodes[index].offset)
     }
 
-    private func machine(_ index: Int, _ memory: QuotaMemory?, wall: UInt64) -> QuotaMachine {
+    private func machine(_ index: Int, _ memory: QuotaSnapshot?, wall: UInt64) -> QuotaMachine {
         QuotaMachine(
             me: id(index), isAlone: settings.nodes == 1, settings: settings.quota, memory: memory,
             numbersFrom: random.next(),
@@ -165,7 +165,7 @@ final class QuotaNetwork {
 
     // MARK: - What happens in it
 
-    private func count(_ answer: QuotaAnswer, _ request: Request) {
+    private func count(_ answer: QuotaDecision, _ request: Request) {
         guard case .taken = answer else {
             refused += 1
             return
@@ -224,7 +224,7 @@ final class QuotaNetwork {
             schedule(.tick(index, life: life), after: 1)
         case .question(let from, let life, let to, let question):
             guard nodes[to].isUp else { return }
-            var reply = nodes[to].machine.onQuestion(question, from: id(from), wall: wall(to))
+            var reply = nodes[to].machine.onQuery(question, from: id(from), wall: wall(to))
             // Lent of a day, and forgotten if the lender dies before it has written that down.
             for lease in reply?.leases ?? [] where lease.key.window == .day { nodes[to].unwritten += lease.amount }
             if liars.contains(to) { reply = lie(question) }
@@ -247,12 +247,12 @@ final class QuotaNetwork {
 
     private func isAsking(_ index: Int, _ other: Int, _ number: UInt64) -> Bool {
         guard let conversation = nodes[index].machine.conversations[id(other)] else { return false }
-        return conversation.isUnderWay && (liars.contains(other) || conversation.question?.number == number)
+        return conversation.isInFlight && (liars.contains(other) || conversation.question?.number == number)
     }
 
     /// Lends all that is asked for, more, or of another window.
-    private func lie(_ question: QuotaQuestion) -> QuotaReply {
-        var reply = QuotaReply.ignorant(of: question)
+    private func lie(_ question: QuotaLoanRequest) -> QuotaReply {
+        var reply = QuotaReply.unsupportedReply(of: question)
         for index in reply.leases.indices {
             reply.leases[index].amount = question.wants[index].amount
             if random.unit() < 0.2 { reply.leases[index].amount = .max }

@@ -82,13 +82,13 @@ struct QuotaTests {
     func ofOneSiteAlone() {
         let wall: UInt64 = 2_000_000_000_000
         let key = QuotaKey(rule: "guests", subject: "peer:b", unit: .requests, window: .minute, site: "a")
-        let want = QuotaQuestion.Want(key: key, limit: 100, window: wall / 60_000, amount: 10)
+        let want = QuotaLoanRequest.Want(key: key, limit: 100, window: wall / 60_000, amount: 10)
         func lent(to peer: NodeID) -> Int? {
             var machine = QuotaMachine(
                 me: NodeID(site: "a", node: "1"), isAlone: true, settings: QuotaSettings(), memory: nil, numbersFrom: 1,
                 now: Instant(nanoseconds: 1), wall: wall)
-            let question = QuotaQuestion(number: 1, isNew: false, wants: [want])
-            return machine.onQuestion(question, from: peer, wall: wall)?.leases[0].amount
+            let question = QuotaLoanRequest(number: 1, isNew: false, wants: [want])
+            return machine.onQuery(question, from: peer, wall: wall)?.leases[0].amount
         }
         #expect(lent(to: NodeID(site: "a", node: "2")) == 10)
         #expect(lent(to: NodeID(site: "b", node: "1")) == 0)
@@ -240,10 +240,10 @@ struct QuotaTests {
         let (me, peer) = (NodeID(site: "a", node: "n"), NodeID(site: "b", node: "n"))
         var machine = QuotaMachine(me: me, isAlone: true, numbersFrom: 0, now: Instant(nanoseconds: 0), wall: 60_000)
         let quota = Self.quota(1000)
-        let want = QuotaQuestion.Want(key: quota.key, limit: 1000, window: 1, amount: 100)
-        let question = QuotaQuestion(number: 9, isNew: false, wants: [want])
-        let first = machine.onQuestion(question, from: peer, wall: 60_000)
-        let again = machine.onQuestion(question, from: peer, wall: 60_001)
+        let want = QuotaLoanRequest.Want(key: quota.key, limit: 1000, window: 1, amount: 100)
+        let question = QuotaLoanRequest(number: 9, isNew: false, wants: [want])
+        let first = machine.onQuery(question, from: peer, wall: 60_000)
+        let again = machine.onQuery(question, from: peer, wall: 60_001)
         #expect(first?.leases.map(\.amount) == [100])
         #expect(again == first)
         let stand = machine.stand(of: quota.key, limit: 1000, wall: 60_001)
@@ -251,8 +251,8 @@ struct QuotaTests {
 
         var long = want
         long.key.subject = String(repeating: "x", count: QuotaKey.textBytes)
-        for wants in [Array(repeating: want, count: QuotaQuestion.most + 1), [long]] {
-            let reply = machine.onQuestion(QuotaQuestion(number: 10, isNew: false, wants: wants), from: peer, wall: 60_001)
+        for wants in [Array(repeating: want, count: QuotaLoanRequest.most + 1), [long]] {
+            let reply = machine.onQuery(QuotaLoanRequest(number: 10, isNew: false, wants: wants), from: peer, wall: 60_001)
             #expect(reply == nil)
         }
     }
@@ -263,8 +263,8 @@ struct QuotaTests {
         var machine = QuotaMachine(me: me, isAlone: true, numbersFrom: 0, now: Instant(nanoseconds: 0), wall: 60_000)
         let quota = Self.quota(1000)
         for window in 1...2 as ClosedRange<UInt64> {
-            let want = QuotaQuestion.Want(key: quota.key, limit: .max, window: window, amount: .max)
-            _ = machine.onQuestion(QuotaQuestion(number: window, isNew: false, wants: [want]), from: peer, wall: 60_000)
+            let want = QuotaLoanRequest.Want(key: quota.key, limit: .max, window: window, amount: .max)
+            _ = machine.onQuery(QuotaLoanRequest(number: window, isNew: false, wants: [want]), from: peer, wall: 60_000)
         }
         _ = machine.take(1, of: quota.key, limit: 1000, wall: 60_000)
         let later = machine.take(1, of: quota.key, limit: 1000, wall: 120_000)

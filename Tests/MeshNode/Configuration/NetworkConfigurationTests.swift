@@ -2,6 +2,7 @@ import Gossip
 import Testing
 import Transport
 
+@testable import Configuration
 @testable import MeshNode
 
 private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfiguration {
@@ -74,7 +75,7 @@ private func topology(_ site: String) throws(ConfigurationErrors) -> Topology {
     func byChoice() throws {
         #expect(try decode("carrier: {}").carrier == nil)
         #expect(try decode("carrier: { enabled: false }").carrier == nil)
-        #expect(try decode("carrier: { enabled: true }").carrier == CarrierConfiguration())
+        #expect(try decode("carrier: { enabled: true }").carrier == RelayConfiguration())
     }
 
     @Test("carriers of a topology's sites")

@@ -1,8 +1,10 @@
-import API
 import Glibc
 import Routing
+import TestSupport
 import Testing
 
+@testable import API
+@testable import Configuration
 @testable import MeshNode
 
 /// Loading from files: round trip, relative paths, files that are named.

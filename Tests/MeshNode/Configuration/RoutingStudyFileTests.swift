@@ -1,6 +1,8 @@
 import Simulation
 import Testing
 
+@testable import Configuration
+@testable import Lab
 @testable import MeshNode
 
 private func decode(_ text: String) throws(ConfigurationErrors) -> RoutingStudy {

@@ -2,6 +2,9 @@ import Gossip
 import Simulation
 import Testing
 
+@testable import Client
+@testable import Configuration
+@testable import Lab
 @testable import MeshNode
 
 private func decode(_ text: String) throws(ConfigurationErrors) -> Scenario {

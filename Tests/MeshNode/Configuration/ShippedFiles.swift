@@ -1,6 +1,8 @@
 import Glibc
 import Testing
 
+@testable import MeshNode
+
 /// A file of /topology, wherever the sources were checked out.
 func shipped(_ name: String) throws -> String {
     var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))

@@ -2,6 +2,7 @@ import Base
 import Routing
 import Testing
 
+@testable import Configuration
 @testable import MeshNode
 
 /// `start` of a model.

@@ -1,6 +1,8 @@
 import Routing
 import Testing
 
+@testable import Client
+@testable import Configuration
 @testable import MeshNode
 
 private func decode(_ text: String) throws(ConfigurationErrors) -> Topology {
@@ -21,7 +23,7 @@ private func simulated(_ fields: String) -> String {
         #expect(topology.tokens == nil && topology.timing == Topology.Timing() && topology.loops == 0)
         let model = topology.sites[0].models[0]
         #expect(model.state == .running && model.policy == .federation)
-        var server = SimulatedServer()
+        var server = SimulatedServerOptions()
         server.contextTokens = 4096
         #expect(model.backend == .simulated(server))
     }
@@ -50,7 +52,7 @@ private func simulated(_ fields: String) -> String {
         #expect(
             topology.sites[0].models[0].backend
                 == .simulated(
-                    SimulatedServer(
+                    SimulatedServerOptions(
                         timeToFirstTokenSeconds: 0, tokensPerSecond: 1.5, slots: 2, startupSeconds: 3, failureRate: 0.25,
                         contextTokens: 50)))
         #expect(

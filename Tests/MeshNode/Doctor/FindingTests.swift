@@ -1,9 +1,10 @@
-import API
 import Gossip
 import Routing
 import Testing
 import Transport
 
+@testable import Client
+@testable import Configuration
 @testable import MeshNode
 @testable import Trust
 

@@ -1,8 +1,11 @@
-import API
 import Foundation
 import Testing
 import Trust
 
+@testable import Client
+@testable import Configuration
+@testable import Federation
+@testable import Host
 @testable import MeshNode
 
 /// What `join` writes is what `serve` reads.

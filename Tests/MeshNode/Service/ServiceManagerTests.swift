@@ -27,7 +27,7 @@ import Transport
         let workers = [try Worker(index: 0), try Worker(index: 1)]
         workers[0].start()
         defer { for worker in workers { worker.stop() } }
-        var pulse = Pulse(of: workers, watchdog: 4)
+        var pulse = WatchdogHeartbeat(of: workers, watchdog: 4)
         let first = pulse.beats(now: 1)
         await workers[0].run { _ in }
         // One of the loops has not answered.

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import Host
 @testable import MeshNode
 
 @Suite struct SocketActivationTests {

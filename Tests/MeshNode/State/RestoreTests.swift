@@ -2,8 +2,12 @@ import Glibc
 import Testing
 import Trust
 
+@testable import Configuration
+@testable import Federation
+@testable import Host
 @testable import MeshNode
 @testable import Storage
+@testable import Usage
 
 private func write(_ text: String, _ path: String) throws {
     try SecretFile.makeDirectory(ConfigurationFile.directory(of: path))
@@ -145,7 +149,7 @@ private func account(_ requests: [String], in directory: String, from minute: UI
     let thread = StorageThread()
     try thread.start()
     let now = 1_797_595_200_000 + minute * 60_000
-    let shelf = try AccountShelf.open("\(directory)/usage.db", me: "s/n", thread: thread, now: now).shelf
+    let shelf = try AccountStore.open("\(directory)/usage.db", me: "s/n", thread: thread, now: now).shelf
     let rows = requests.map { id in
         var row = AccountRow(
             requestID: id, entry: "s/n", server: "s/n", at: now, user: "u@x.org", subject: "1", model: "m", route: "chat",
@@ -160,7 +164,7 @@ private func outputTokens(in directory: String) async throws -> [Int] {
     let thread = StorageThread()
     try thread.start()
     let reader = try UsageReader("\(directory)/usage.db", thread: thread)
-    return try await reader.sums(UsageQuestion(by: [.user])).map(\.outputTokens)
+    return try await reader.sums(UsageQuery(by: [.user])).map(\.outputTokens)
 }
 
 /// What requests took since the backup stays in the books, and nothing is in them twice.

@@ -114,17 +114,17 @@ private func record(_ number: Int) -> RequestRecord {
     /// Groups stay until they are written; who begins to write is told once.
     @Test func groupsStayUntilTheyAreWritten() {
         let queue = WriteQueue<RequestRecord>(limit: 100)
-        #expect(queue.endsWait())
+        #expect(queue.stopIfEmpty())
         #expect(queue.put(records(0..<3)))
         #expect(!queue.put(records(3..<5)) && !queue.put(records(5..<9)))
         #expect(queue.first()?.records.count == 3 && queue.first()?.isAll == false)
         #expect(queue.first(about: 4).map(\.count) == [3, 2])
-        #expect(!queue.endsWait())
+        #expect(!queue.stopIfEmpty())
         queue.wrote(groups: 2)
         #expect(queue.first()?.records.map(\.tokens.output) == [5, 6, 7, 8] && queue.first()?.isAll == true)
         queue.wrote()
         #expect(queue.first() == nil && queue.first(about: 4).isEmpty)
-        #expect(queue.endsWait())
+        #expect(queue.stopIfEmpty())
         #expect(queue.put(records(9..<10)))
         #expect(queue.counts == (1, 9, 0))
     }

@@ -58,11 +58,11 @@ private final class Accepted {
     var alarm: Alarm?
 }
 
-private func makeGate(slots: Int, queueLimit: Int, refusesLate: Bool = true) -> Gate {
+private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> Gate {
     var settings = Gate.Settings()
     settings.queueLimit = queueLimit
     settings.queueNanoseconds = 600_000_000_000
-    settings.refusesLate = refusesLate
+    settings.rejectsLate = rejectsLate
     return Gate(slots: slots, settings: settings)
 }
 
@@ -99,22 +99,22 @@ private func makeGate(slots: Int, queueLimit: Int, refusesLate: Bool = true) -> 
         let gate = makeGate(slots: 2, queueLimit: 4)
         for _ in 0..<2 {
             #expect(gate.tryEnter(.batch))
-            gate.runsYieldable()
+            gate.beginPreemptible()
         }
-        #expect(!gate.isToYield(now: .max), "nobody waits")
+        #expect(!gate.claimYield(now: .max), "nobody waits")
         async let hasEntered = withClient { client, _ in
             (try? await gate.enter(AdmissionRequest(deadline: .max), for: client)) != nil
         }
         while gate.counts.waiting == 0 { await Task.yield() }
         let now = mesh_monotonic_ns()
-        #expect(!gate.isToYield(now: now - min(now, 60_000_000_000)))
-        #expect(gate.isToYield(now: now + 10 * Gate.patienceNanoseconds))
-        #expect(!gate.isToYield(now: now + 20 * Gate.patienceNanoseconds), "one is enough")
+        #expect(!gate.claimYield(now: now - min(now, 60_000_000_000)))
+        #expect(gate.claimYield(now: now + 10 * Gate.preemptionDelayNanoseconds))
+        #expect(!gate.claimYield(now: now + 20 * Gate.preemptionDelayNanoseconds), "one is enough")
         gate.leave()
-        gate.runsNoMore(hasYielded: true)
+        gate.endPreemptible(hasYielded: true)
         #expect(try await hasEntered)
         #expect(gate.counts == (2, 2, 0))
-        #expect(!gate.isToYield(now: .max), "nobody waits any more")
+        #expect(!gate.claimYield(now: .max), "nobody waits any more")
     }
 
     /// A model that is to be stopped has nobody in it, and lets nobody in.
@@ -248,7 +248,7 @@ private func makeGate(slots: Int, queueLimit: Int, refusesLate: Bool = true) -> 
     @Test func whatIsDoneIsCounted() {
         let gate = makeGate(slots: 1, queueLimit: 1)
         #expect(gate.tryEnter())
-        #expect(!gate.tryEnter() && !gate.tryEnter(orRefuses: false))
+        #expect(!gate.tryEnter() && !gate.tryEnter(rejectWhenFull: false))
         let snapshot = gate.snapshot
         #expect(snapshot.statistics.enteredAtOnce == 1 && snapshot.statistics.refused == [.full: 1])
         #expect(snapshot.slots == 1 && snapshot.running == 1 && snapshot.expectedSeconds == nil)
@@ -274,7 +274,7 @@ private func makeGate(slots: Int, queueLimit: Int, refusesLate: Bool = true) -> 
 
     /// The slot comes at the moment the wait ends: it must be had or given back, never lost.
     @Test func noSlotIsLostWhenGivenToOneThatGivesUp() async throws {
-        let gate = makeGate(slots: 1, queueLimit: 8, refusesLate: false)
+        let gate = makeGate(slots: 1, queueLimit: 8, rejectsLate: false)
         try await withClient { client, _ in
             for _ in 0..<60 {
                 guard gate.tryEnter() else {

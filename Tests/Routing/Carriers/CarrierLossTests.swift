@@ -6,7 +6,7 @@ import Testing
 @testable import Transport
 
 /// Carriers of which the first ones are lost, each in the middle of a handshake.
-private final class DyingCarriers: StreamDialler {
+private final class DyingCarriers: StreamDialer {
     private let address: SocketAddress
     private let code: TransportError.Code
     private let left: Atomic<Int>
@@ -17,11 +17,11 @@ private final class DyingCarriers: StreamDialler {
         left = Atomic(lost)
     }
 
-    func dial(with dialler: Dialler, for client: RequestCancellation?, deadline: UInt64) async throws(TransportError)
+    func dial(with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64) async throws(TransportError)
         -> Transport.Stream
     {
         guard left.subtract(1, ordering: .relaxed).newValue < 0 else { throw TransportError(code, "the carrier is gone") }
-        return try await connect(dialler.loop, to: address, for: client, deadline: deadline)
+        return try await connect(dialer.loop, to: address, for: client, deadline: deadline)
     }
 }
 

@@ -8,7 +8,7 @@ import Testing
     private let choice = Choice()
 
     private func rests(_ site: Candidate, at seconds: Double) -> Bool {
-        choice.isResting(site.load.sample(), now: Case.at(seconds))
+        choice.isInBackoff(site.load.sample(), now: Case.at(seconds))
     }
 
     @Test func eachFailureMoreDoublesTheRestUpToItsLimit() {

@@ -26,7 +26,7 @@ struct ColdNode {
     ///   - way: how the server at an address is called.
     init(
         _ servers: [Answering], keepAlive: UInt64 = 30_000_000, patience: Double = 30,
-        way: (SocketAddress) -> Way = { _ in .direct }
+        way: (SocketAddress) -> DialPath = { _ in .direct }
     ) async throws {
         workers = [try Worker(index: 0), try Worker(index: 0)]
         client = try Worker(index: 0)
@@ -162,7 +162,7 @@ enum Answers {
     }
 
     private static func begin(_ exchange: HTTPExchange) {
-        exchange.startAnswer(200)
+        exchange.startResponse(200)
         exchange.field("Content-Type", "text/event-stream")
         exchange.endFields(.streamed)
     }
@@ -174,7 +174,7 @@ enum Answers {
         do throws(TransportError) {
             try await exchange.write(chunk(#"{"role":"assistant","content":"well"}"#))
             try await exchange.write(chunk(#"{"content":" done"}"#) + chunk("{}", #""stop""#) + "data: [DONE]\n\n")
-            try await exchange.finishAnswer()
+            try await exchange.finishResponse()
         } catch {}
     }
 

@@ -28,7 +28,7 @@ import Testing
 
     /// Late by half of what was promised at first, whatever it has told since.
     @Test func whatIsLateIsReliedOnWhereNobodyElseStartsItAlone() {
-        var wait = ColdWait(StartPromises(), model: "m")
+        var wait = ColdWait(StartEstimates(), model: "m")
         #expect(wait.waits(for: node("a"), seconds: 20, now: at(100)) == 20)
         #expect(wait.waits(for: node("a"), seconds: 15, now: at(129)) == 15)
         #expect(awaited(wait, among: ["a", "b"]) == "a")
@@ -47,7 +47,7 @@ import Testing
     }
 
     @Test func whatIsNotToldIsGuessedAndPasses() {
-        var wait = ColdWait(StartPromises(), model: "m")
+        var wait = ColdWait(StartEstimates(), model: "m")
         #expect(wait.waits(for: node("a"), seconds: nil, now: at(100)) == 600)
         #expect(wait.waits(for: node("a"), seconds: nil, now: at(400)) == 300)
         #expect(wait.waits(for: node("a"), seconds: nil, now: at(900)) == 0)
@@ -57,7 +57,7 @@ import Testing
     }
 
     @Test func whoWouldNotStartItIsTold() {
-        var wait = ColdWait(StartPromises(), model: "m")
+        var wait = ColdWait(StartEstimates(), model: "m")
         let failure = RoutingFailure(.noneRunning, status: 503, "no site runs it")
         #expect(wait.told(failure).message == "no site runs it")
         wait.refused(node("a"), "it is full")

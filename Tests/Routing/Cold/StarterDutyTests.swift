@@ -23,7 +23,7 @@ import Testing
     private func look(
         _ starter: Starter, _ raw: ModelState, at seconds: Double, busy: Bool = false, entered: Int = 0,
         mayStart: Bool = true
-    ) -> Starter.Duty {
+    ) -> Starter.MaintenanceAction {
         let seen = starter.seen(Observation(state: raw), now: at(seconds))
         return starter.duty(
             after: Starter.Look(raw: raw, state: seen.state, isBusy: busy, entered: entered, mayStart: mayStart),
@@ -133,7 +133,7 @@ import Testing
         let starter = starter(Self.releases)
         _ = look(starter, .running, at: 1)
         #expect(look(starter, .running, at: 102) == .release)
-        starter.beginsStop(now: at(102))
+        starter.beginStop(now: at(102))
         // Its server answers still.
         let seen = starter.seen(Observation(state: .running), now: at(103))
         #expect(seen.state == .stopped && seen.reason == "released: no request for 100 s")
@@ -156,7 +156,7 @@ import Testing
             $0.sites = ["other"]
             $0.nodeHoursPerDay = 1
         }
-        starter.beginsStop(now: at(10))
+        starter.beginStop(now: at(10))
         #expect(
             starter.ask(from: "third", nil, now: at(11), wallSeconds: 0) == .refused("it is not started for users of third"))
         #expect(starter.ask(from: "other", nil, now: at(11), wallSeconds: 0) == .underWay(seconds: nil))
@@ -178,13 +178,13 @@ import Testing
         _ = look(starter, .running, at: 1, entered: 1)
         _ = look(starter, .running, at: 2, entered: 2)
         #expect(look(starter, .running, at: 20, entered: 2) == .release)
-        starter.beginsStop(now: at(20))
+        starter.beginStop(now: at(20))
         starter.stopFailed(now: at(21))
         #expect(starter.seen(Observation(state: .running), now: at(22)).state == .running)
         #expect(look(starter, .running, at: 80, entered: 2) == .none)
         #expect(look(starter, .running, at: 82, entered: 2) == .release)
         // A scheduler has its time to end a job, but not for ever.
-        starter.beginsStop(now: at(82))
+        starter.beginStop(now: at(82))
         starter.stopEnded()
         #expect(look(starter, .running, at: 380, entered: 2) == .none)
         #expect(look(starter, .running, at: 383, entered: 2) == .runsOn)

@@ -89,7 +89,7 @@ import Testing
         _ = ask(starter, from: nil, at: 10)
         #expect(starter.seen(Observation(state: .running), now: at(20)).walltimeRemainingSeconds == 3600)
         let stopped = Starter.Look(raw: .stopped, state: .stopped, isBusy: false, entered: 0, mayStart: true)
-        for second in 0..<Starter.stoppedLooks { _ = starter.duty(after: stopped, now: at(3700 + Double(second))) }
+        for second in 0..<Starter.stoppedPolls { _ = starter.duty(after: stopped, now: at(3700 + Double(second))) }
         #expect(starter.seen(Observation(state: .running), now: at(4000)).walltimeRemainingSeconds == nil)
     }
 
@@ -100,11 +100,11 @@ import Testing
         let again = starter()
         again.remember(first.memory(now: at(1010), wallSeconds: 10_000), now: at(50_000), wallSeconds: 46_000)
         _ = again.seen(Observation(state: .running), now: at(50_001))
-        #expect(again.offer.toldSeconds == 100)
+        #expect(again.offer.knownSeconds == 100)
     }
 
     @Test func onlySoManyAreStartedForOthersAtOnce() {
-        let others = StartsForOthers(limit: 2)
+        let others = RemoteStartLimiter(limit: 2)
         #expect(["a", "b", "a", "c"].map(others.begin) == [.begun, .begun, .underWay, .tooMany])
         others.end("a")
         #expect(["c", "a"].map(others.begin) == [.begun, .tooMany])

@@ -5,8 +5,8 @@ import Transport
 
 /// What each route demands of a body, beside a model.
 @Suite struct DemandTests {
-    private func check(_ route: InferenceRoute, _ text: String) throws(UnmetDemand) {
-        let made = MadeBody(Array(text.utf8))
+    private func check(_ route: InferenceRoute, _ text: String) throws(UnmetRequirement) {
+        let made = GeneratedBody(Array(text.utf8))
         guard let body = try? route.scan(made.bytes, contentTypes: []) else {
             Issue.record("\(text) is no JSON")
             return
@@ -33,7 +33,7 @@ import Transport
         (.images, #"{"prompt":["x"]}"#, "prompt", false), (.images, "{}", "prompt", true),
     ]
     @Test(arguments: unmet) func isNot(_ route: InferenceRoute, _ text: String, _ field: String, _ isMissing: Bool) {
-        do throws(UnmetDemand) {
+        do throws(UnmetRequirement) {
             try check(route, text)
             Issue.record("accepted")
         } catch {
@@ -42,7 +42,7 @@ import Transport
     }
 
     @Test func aFormHasOneType() {
-        let made = MadeBody(Array("--b--".utf8))
+        let made = GeneratedBody(Array("--b--".utf8))
         let type = "multipart/form-data; boundary=b"
         #expect(throws: Never.self) { try InferenceRoute.transcriptions.scan(made.bytes, contentTypes: [type]) }
         #expect(throws: JSONSyntaxError.self) {

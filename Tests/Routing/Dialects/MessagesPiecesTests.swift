@@ -4,7 +4,7 @@ import Transport
 @testable import Routing
 
 /// An answer that comes in pieces of a few bytes.
-private final class Pieces: AnswerSource {
+private final class Pieces: ResponseSource {
     let status = 200
     /// Known until the body is read, as with a real connection, whose head is gone then.
     var isEventStream: Bool { at == 0 && isStream }
@@ -35,7 +35,7 @@ private final class Pieces: AnswerSource {
 /// What the client gets of a chat completion.
 private func rewritten(_ text: String, isEventStream: Bool, piece: Int) async throws -> String {
     let rewriter = MessageRewriter(MessageHead(id: "msg_1", model: "m", stopSequences: []))
-    let answer = RewrittenAnswer(Pieces(text, isEventStream: isEventStream, piece: piece), [rewriter])
+    let answer = RewrittenResponse(Pieces(text, isEventStream: isEventStream, piece: piece), [rewriter])
     var output: [UInt8] = []
     while let part = try await answer.nextBodyPart(deadline: .max) { output.append(contentsOf: part) }
     return String(decoding: output, as: UTF8.self)

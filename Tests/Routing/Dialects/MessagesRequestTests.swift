@@ -85,7 +85,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
             ),
             (
                 #"{"role":"user","content":[{"type":"tool_result","tool_use_id":"t1","content":"read"},{"type":"document","source":{"type":"base64","media_type":"application/pdf","data":""}}]}"#,
-                #"{"role":"tool","tool_call_id":"t1","content":"read"},{"role":"user","content":"\#(LeftOut.document)"}"#
+                #"{"role":"tool","tool_call_id":"t1","content":"read"},{"role":"user","content":"\#(ContentPlaceholder.document)"}"#
             ),
             (
                 #"{"role":"user","content":[{"type":"tool_result","tool_use_id":"t1","content":[{"type":"tool_reference","tool_name":"f"}]}]}"#,
@@ -207,7 +207,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
         let result = messages(#"{"role":"user","content":[{"type":"tool_result","tool_use_id":"t","content":[\#(image)]}]}"#)
         #expect(
             try WireJSON.parse(chat(result, blind))["messages"]
-                == WireJSON.parse(#"[{"role":"tool","tool_call_id":"t","content":"\#(LeftOut.image)"}]"#))
+                == WireJSON.parse(#"[{"role":"tool","tool_call_id":"t","content":"\#(ContentPlaceholder.image)"}]"#))
         let failure = #expect(throws: RoutingFailure.self) {
             try chat(messages(#"{"role":"user","content":[\#(image)]}"#), blind)
         }

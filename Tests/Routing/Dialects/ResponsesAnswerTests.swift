@@ -5,7 +5,7 @@ import Testing
 
 private let request = #"{"model":"m","input":"Hello.","temperature":0.5,"metadata":{"a":"b"}}"#
 
-private func rewriter() throws -> any AnswerRewriter {
+private func rewriter() throws -> any ResponseRewriter {
     try ResponsesTranslation.of(try WireJSON.parse(request), requestID: "req_00").rewriter
 }
 
@@ -21,7 +21,7 @@ private func chunk(_ delta: String, reason: String? = nil, more: String = "") ->
 
 /// The events that a client gets, and what comes beside them.
 private func events(
-    _ stream: [String], by given: (any AnswerRewriter)? = nil
+    _ stream: [String], by given: (any ResponseRewriter)? = nil
 ) throws -> (events: [WireValue], rest: String) {
     let rewriter = try given ?? rewriter()
     var output: [UInt8] = []
@@ -196,7 +196,7 @@ private func names(_ events: [WireValue]) -> [String] {
         func item(_ response: WireValue?) -> WireValue? {
             response?["output"]?.items?.first?.without(["id", "call_id", "status"])
         }
-        func made() throws -> any AnswerRewriter { try ResponsesTranslation.of(root, requestID: "req_00").rewriter }
+        func made() throws -> any ResponseRewriter { try ResponsesTranslation.of(root, requestID: "req_00").rewriter }
         let function = WireValue.members(["name": .string(name), "arguments": .string(arguments)])
         let said = WireValue.members(["index": .integer(0), "id": .string("c1"), "function": function])
         let whole = WireValue.members([

@@ -37,8 +37,8 @@ import Testing
         ("Access-Control-Allow-Origin", false), ("Strict-Transport-Security", false), ("Content-Security-Policy", false),
         ("X-Frame-Options", false), ("Refresh", false), ("Location", false), ("Link", false), ("Set-Cookie2", false),
     ])
-    func comesBack(_ name: String, _ isExpected: Bool) {
-        #expect(Array(name.utf8).withUnsafeBytes { HeaderForwarding.comesBack($0) } == isExpected)
+    func isReturnedToClient(_ name: String, _ isExpected: Bool) {
+        #expect(Array(name.utf8).withUnsafeBytes { HeaderForwarding.isReturnedToClient($0) } == isExpected)
     }
 
     @Test(arguments: [

@@ -7,8 +7,8 @@ import Testing
 
 /// What `status.py` may return, and what is taken of it.
 @Suite struct EndpointReportTests {
-    private func read(_ json: String) throws -> [String: EndpointJudgement.Report] {
-        EndpointWatch.read(try WireJSON.parse(json))
+    private func read(_ json: String) throws -> [String: EndpointAssessment.Report] {
+        EndpointMonitor.read(try WireJSON.parse(json))
     }
 
     @Test func modelsWithTheirTimesAndReasons() throws {

@@ -31,12 +31,12 @@ import Transport
         return progress
     }
 
-    private enum Way: CaseIterable {
+    private enum DialPath: CaseIterable {
         case secondWins, firstWins, secondRefuses, secondFails, firstFails, bothFail, firstRefuses
     }
 
-    @Test(arguments: Way.allCases, UInt64(0)..<20)
-    private func itReplays(way: Way, seed: UInt64) throws {
+    @Test(arguments: DialPath.allCases, UInt64(0)..<20)
+    private func itReplays(way: DialPath, seed: UInt64) throws {
         let routes = routes()
         var progress = begun(routes)
         var random = SplitMix64(seed: seed)
@@ -46,7 +46,7 @@ import Transport
         hedge.exchange(&progress.receipt)
         let second = try #require(hedge.pick(choice, needs, now: now + 1, random: &random))
         #expect(second.index != step.index)
-        hedge.isMade()
+        hedge.recordSecondAttempt()
         #expect(hedge.pick(choice, needs, now: now + 2, random: &random) == nil, "one more, and no third")
         let failure = Attempt.failed(RoutingFailure(.unreachable, status: 502, "gone"))
         var attempt = Attempt.answered
@@ -90,7 +90,7 @@ import Transport
         #expect(decision.steps.allSatisfy { $0.picked == nil || !$0.ended.isEmpty })
         let read = try Receipt(json: Array(try #require(receipt.json).utf8))
         #expect(read == receipt && read.decision?.replaysTheSame == true)
-        #expect(progress.receipt.isTroubled, "such a one is kept")
+        #expect(progress.receipt.isNoteworthy, "such a one is kept")
     }
 
     /// All else is full, or is not another node's: nothing of the second choice is left in the receipt.

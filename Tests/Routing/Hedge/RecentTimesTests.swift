@@ -17,8 +17,8 @@ import Testing
     }
 
     @Test func tooFewTellNothing() {
-        #expect(times(Array(repeating: 1, count: RecentTimes.fewest - 1)).quantile(0.95, promptTokens: 100) == nil)
-        #expect(times(Array(repeating: 1, count: RecentTimes.fewest)).quantile(0.95, promptTokens: 100) == 1)
+        #expect(times(Array(repeating: 1, count: RecentTimes.minSamples - 1)).quantile(0.95, promptTokens: 100) == nil)
+        #expect(times(Array(repeating: 1, count: RecentTimes.minSamples)).quantile(0.95, promptTokens: 100) == 1)
         #expect(RecentTimes().quantile(0.95, promptTokens: 100) == nil)
     }
 
@@ -38,7 +38,7 @@ import Testing
     /// Of a clock, or of a peer's estimate of a prompt: whatever comes stays a number.
     @Test func absurdNumbersAreBounded() {
         var known = RecentTimes()
-        for _ in 0..<RecentTimes.fewest {
+        for _ in 0..<RecentTimes.minSamples {
             known.add(seconds: .nan, promptTokens: 1)
             known.add(seconds: -5, promptTokens: .min)
             known.add(seconds: .infinity, promptTokens: .max)

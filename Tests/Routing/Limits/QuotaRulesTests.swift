@@ -14,7 +14,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
 
     private func take(
         _ rules: QuotaRules, _ request: QuotaRequest? = nil, _ tokens: Int = 100
-    ) async throws(QuotaRefusal) -> QuotaHold? {
+    ) async throws(QuotaRefusal) -> QuotaReservation? {
         try await rules.take(
             request ?? self.request(), TokenEstimate(expected: tokens, least: tokens), now: now, deadline: .max)
     }
@@ -27,7 +27,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
     }
 
     /// What is left now of the least of the counts in a unit that a request met.
-    private func left(_ hold: QuotaHold, _ unit: QuotaKey.Unit) -> Int? {
+    private func left(_ hold: QuotaReservation, _ unit: QuotaKey.Unit) -> Int? {
         hold.meters.compactMap { meter in
             guard case .counted(let counter, unit, _) = meter.count else { return nil }
             return counter.stand(nowMilliseconds: now).remaining
@@ -38,22 +38,22 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
     @Test func linesOfBatchesLeaveSome() async throws {
         let rules = QuotaRules(
             [QuotaRule(name: "user", each: .user, requestsPerMinute: 8)], site: "alpha", ledger: QuotaLedger())
-        func takes(leavesSome: Bool) async -> Bool {
+        func takes(leavesHeadroom: Bool) async -> Bool {
             let tokens = TokenEstimate(expected: 1, least: 1)
             return
-                (try? await rules.take(request(), tokens, leavesSome: leavesSome, now: now, deadline: .max)) != nil
+                (try? await rules.take(request(), tokens, leavesHeadroom: leavesHeadroom, now: now, deadline: .max)) != nil
         }
-        for _ in 0..<6 { #expect(await takes(leavesSome: true)) }
-        #expect(await !takes(leavesSome: true))
-        for _ in 0..<2 { #expect(await takes(leavesSome: false)) }
-        #expect(await !takes(leavesSome: false))
+        for _ in 0..<6 { #expect(await takes(leavesHeadroom: true)) }
+        #expect(await !takes(leavesHeadroom: true))
+        for _ in 0..<2 { #expect(await takes(leavesHeadroom: false)) }
+        #expect(await !takes(leavesHeadroom: false))
     }
 
     /// A line that needs more than it may leave is not put off for ever.
     @Test func aLineOfABatchMayTakeAllOfAnUntouchedLimit() async throws {
         let rules = QuotaRules([QuotaRule(name: "all", tokensPerMinute: 100)], site: "alpha", ledger: QuotaLedger())
         let tokens = TokenEstimate(expected: 90, least: 90)
-        #expect(try await rules.take(request(), tokens, leavesSome: true, now: now, deadline: .max) != nil)
+        #expect(try await rules.take(request(), tokens, leavesHeadroom: true, now: now, deadline: .max) != nil)
     }
 
     /// What is known only when it is over counts all the same.
@@ -77,7 +77,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         }
         #expect(left(first, .requests) == 9)
         #expect(
-            first.met.tokens == QuotaStand(limit: 150, remaining: 50, resetSeconds: first.met.tokens?.resetSeconds ?? -1))
+            first.met.tokens == QuotaStatus(limit: 150, remaining: 50, resetSeconds: first.met.tokens?.resetSeconds ?? -1))
         #expect(first.met.requests?.limit == 10 && first.met.requests?.remaining == 9)
         // It used less than was thought: others may have the rest.
         first.settle(40)

@@ -50,7 +50,7 @@ struct RetryBudgetTests {
 
     @Test("the budget of all workers counts what it gives and what it does not")
     func shared() {
-        let retries = Retries()
+        let retries = SharedRetryBudget()
         for _ in 0..<10 { retries.began() }
         for _ in 0..<200 { _ = retries.take(now: 0) }
         #expect(retries.taken.load(ordering: .relaxed) == 102)

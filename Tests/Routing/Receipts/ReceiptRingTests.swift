@@ -27,7 +27,7 @@ import Testing
         trail.begin(
             requestID: name, user: user, entry: NodeID(site: "a", node: "a1"), needs: RequestNeeds(model: "m"),
             candidates: candidates, at: 0, now: 1)
-        var journey = Journey()
+        var journey = AttemptPlan()
         var random = SplitMix64(seed: 1)
         _ = trail.next(&journey, Choice(), for: RequestNeeds(model: "m"), now: 1, random: &random)
         trail.outcome = outcome

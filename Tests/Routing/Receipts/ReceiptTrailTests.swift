@@ -23,14 +23,14 @@ import Testing
         return trail
     }
 
-    private func step(_ trail: inout ReceiptTrail, _ journey: inout Journey, now: UInt64 = 2_000) -> Journey.Step? {
+    private func step(_ trail: inout ReceiptTrail, _ journey: inout AttemptPlan, now: UInt64 = 2_000) -> AttemptPlan.Step? {
         var random = SplitMix64(seed: 1)
         return trail.next(&journey, Choice(), for: RequestNeeds(model: "m"), now: now, random: &random)
     }
 
     @Test func aFailoverIsToldWhole() throws {
         var trail = begun(candidates(2))
-        var journey = Journey()
+        var journey = AttemptPlan()
         let first = try #require(step(&trail, &journey))
         trail.tries = 1
         trail.ended(.failed(RoutingFailure(.unreachable, status: 502, "it died")), now: 500_002_000)
@@ -48,12 +48,12 @@ import Testing
         #expect(steps.map(\.consequence) == [.failed, .none])
         #expect(steps.map(\.afterSeconds) == [0, 0.5] && steps.map(\.tookSeconds) == [0.5, 1])
         #expect(Set(trail.triedSites) == ["s0", "s1"])
-        #expect(trail.isTroubled)
+        #expect(trail.isNoteworthy)
     }
 
     @Test func whatWasOutIsNamedWithItsReason() throws {
         var trail = begun(candidates(3) { $0 == 1 ? .dead : .alive })
-        var journey = Journey()
+        var journey = AttemptPlan()
         _ = step(&trail, &journey)
         let receipt = trail.receipt(Choice())
         #expect(receipt.candidates.map(\.excluded) == [nil, "the node is dead", nil])
@@ -66,7 +66,7 @@ import Testing
 
     @Test func itNamesEveryKeyAndTheUnknownIsNull() throws {
         var trail = begun(candidates(2) { _ in .dead })
-        var journey = Journey()
+        var journey = AttemptPlan()
         #expect(step(&trail, &journey) == nil)
         trail.outcome = "failed: no site runs m just now"
         let json = try #require(trail.receipt(Choice(), whole: false).json)
@@ -85,7 +85,7 @@ import Testing
     /// Nothing that a server answered stays behind: it is the user's.
     @Test func ofAnAnswerNothingIsKept() throws {
         var trail = begun(candidates(1))
-        var journey = Journey()
+        var journey = AttemptPlan()
         _ = step(&trail, &journey)
         var failure = RoutingFailure(.unreachable, status: 500, "the server at site s0 answered 500")
         failure.answer = (500, "application/json", Array("a secret of the user".utf8))
@@ -101,37 +101,37 @@ import Testing
             edit(&trail)
             return trail
         }
-        #expect(!trail { _ in }.isTroubled)
-        #expect(!trail { $0.bounces = 1 }.isTroubled)
-        #expect(!trail { $0.outcome = "clientGone" }.isTroubled)
-        #expect(trail { $0.bounces = 2 }.isTroubled)
-        #expect(trail { $0.reason = .continued }.isTroubled)
-        #expect(trail { $0.outcome = "failed: why" }.isTroubled)
-        #expect(trail { $0.outcome = "interrupted: why" }.isTroubled)
+        #expect(!trail { _ in }.isNoteworthy)
+        #expect(!trail { $0.bounces = 1 }.isNoteworthy)
+        #expect(!trail { $0.outcome = "clientGone" }.isNoteworthy)
+        #expect(trail { $0.bounces = 2 }.isNoteworthy)
+        #expect(trail { $0.reason = .continued }.isNoteworthy)
+        #expect(trail { $0.outcome = "failed: why" }.isNoteworthy)
+        #expect(trail { $0.outcome = "interrupted: why" }.isNoteworthy)
     }
 
     @Test func aWayWithoutEndIsCutAndStillSound() {
         var trail = begun(candidates(3))
-        for _ in 0..<(ReceiptTrail.marksKept + 20) {
-            var journey = Journey()
+        for _ in 0..<(ReceiptTrail.maxMarks + 20) {
+            var journey = AttemptPlan()
             #expect(step(&trail, &journey) != nil)
             trail.ended(.refused(retryAfterSeconds: 1), now: 3_000)
         }
-        #expect(trail.marks.count == ReceiptTrail.marksKept)
+        #expect(trail.marks.count == ReceiptTrail.maxMarks)
         #expect(trail.receipt(Choice()).decision?.isSound == true)
     }
 
     /// A cold start, or a broken answer: other candidates, of another number.
     @Test func itGoesOnAmongOthers() throws {
         var trail = begun(candidates(5))
-        var journey = Journey()
+        var journey = AttemptPlan()
         let first = try #require(step(&trail, &journey))
         trail.ended(.interrupted("it died"), now: 3_000)
         let others = Array(candidates(3).reversed())
         trail.begin(
             requestID: "req_1", user: "alice", entry: NodeID(site: "here", node: "h1"), needs: RequestNeeds(model: "m"),
             candidates: others, at: 9, now: 9)
-        var second = Journey()
+        var second = AttemptPlan()
         let next = try #require(step(&trail, &second, now: 4_000))
         trail.ended(.answered, now: 5_000)
         let receipt = trail.receipt(Choice())
@@ -149,7 +149,7 @@ import Testing
 
     @Test func clearingKeepsTheStorageAndNothingElse() {
         var trail = begun(candidates(40))
-        var journey = Journey()
+        var journey = AttemptPlan()
         _ = step(&trail, &journey)
         let (samples, marks) = (trail.samples.capacity, trail.marks.capacity)
         trail.clear()

@@ -95,7 +95,7 @@ private final class Over: Sendable {
             trail.begin(
                 requestID: "r", user: "", entry: NodeID(site: "a", node: "a1"), needs: needs, candidates: candidates, at: 0,
                 now: now)
-            var journey = Journey()
+            var journey = AttemptPlan()
             var random = SplitMix64(seed: seed)
             let step = trail.next(&journey, Choice(), for: needs, now: now, random: &random)
             if trail.receipt(Choice()).decision?.replay() != [step] { different += 1 }

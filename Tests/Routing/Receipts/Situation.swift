@@ -96,7 +96,7 @@ struct Situation {
             requestID: "req_\(random.next())", user: "alice@example.org", entry: NodeID(site: "s0", node: "n0"),
             needs: needs,
             candidates: candidates, at: (random.next() % 2_000_000_000_000) * 1_000_000, now: now)
-        var journey = Journey()
+        var journey = AttemptPlan()
         while let step = trail.next(&journey, choice, for: needs, now: now, random: &random) {
             trail.tries += 1
             trail.site = candidates[step.index].node.siteName
@@ -129,7 +129,7 @@ struct Situation {
         if random.next() % 3 == 0 {
             let others = Array(candidates.shuffled(using: &random).prefix(Int(random.next() % 5) + 1))
             trail.goesOn(among: others)
-            var second = Journey()
+            var second = AttemptPlan()
             while let step = trail.next(&second, choice, for: needs, now: now, random: &random), trail.tries < 12 {
                 trail.tries += 1
                 trail.ended(.failed(RoutingFailure(.unreachable, status: 502, "again")), now: now)

@@ -124,7 +124,7 @@ private let offers: [OfferCase] = [
         let uses = DirectUses()
         for number in 0..<1200 { uses.note(DirectUse(requestID: "\(number)", user: "u", model: "m", at: 1), of: "c") }
         let taken = uses.take(of: "c")
-        #expect(taken.count == DirectUses.keptPerSite)
+        #expect(taken.count == DirectUses.maxPerSite)
         #expect(taken.last?.requestID == "1199")
         #expect(uses.take(of: "c").isEmpty)
         uses.putBack(taken, of: "c")

@@ -13,7 +13,7 @@ private func ping(_ connection: HTTPClientConnection, _ context: WorkerContext) 
 }
 
 private func tend(
-    _ context: WorkerContext, _ upstream: Upstream, _ warmth: ConnectionPool.Warmth = ConnectionPool.Warmth()
+    _ context: WorkerContext, _ upstream: Upstream, _ warmth: ConnectionPool.KeepWarmPolicy = ConnectionPool.KeepWarmPolicy()
 ) async -> Bool {
     do throws(TransportError) {
         try await context.pool.tend(upstream, warmth, deadline: soon(context)) { (connection) throws(TransportError) in
@@ -85,7 +85,7 @@ private func tend(
         defer { servers.stop() }
         let upstream = servers.upstream { $0.isKeptWarm = true }
         let dialled = await servers.client.run { context in
-            var warmth = ConnectionPool.Warmth()
+            var warmth = ConnectionPool.KeepWarmPolicy()
             warmth.pingAfter = 0
             for _ in 0..<4 { _ = await tend(context, upstream, warmth) }
             return context.pool.dialled
@@ -116,7 +116,7 @@ private func tend(
             }
             #expect(context.pool.idleCount == 3)
             held = []
-            var warmth = ConnectionPool.Warmth()
+            var warmth = ConnectionPool.KeepWarmPolicy()
             warmth.pingAfter = 0
             _ = await tend(context, upstream, warmth)
         }

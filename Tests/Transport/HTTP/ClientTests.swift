@@ -75,7 +75,7 @@ import Testing
 
     @Test func aDeadlineEndsTheWait() async throws {
         let servers = try await Servers.start { exchange in
-            let parking = Parking()
+            let parking = OneShotWaiter()
             _ = await parking.wait(for: exchange.cancellation, deadline: .max)
         }
         defer { servers.stop() }
@@ -114,11 +114,11 @@ import Testing
                     size = try await exchange.readBody(limit: 1 << 20).count
                 }
             } catch { size = -error.status }
-            exchange.startAnswer(200)
+            exchange.startResponse(200)
             exchange.endFields(.streamed)
             do throws(TransportError) {
                 for _ in 0..<10 { try await exchange.write(String(repeating: "x", count: size / 10)) }
-                try await exchange.finishAnswer()
+                try await exchange.finishResponse()
             } catch {}
         }
         defer { servers.stop() }

@@ -28,7 +28,7 @@ private final class Collector: BodyForwarder {
         let taken = Counter()
         let servers = try await Servers.start { exchange in
             let alarm = Alarm(loop: exchange.worker.loop)
-            exchange.startAnswer(200)
+            exchange.startResponse(200)
             exchange.endFields(.streamed)
             for (index, text) in writes.enumerated() {
                 while taken.count < index { await alarm.sleep(nanoseconds: 1_000_000) }

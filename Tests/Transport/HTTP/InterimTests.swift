@@ -36,15 +36,15 @@ import Testing
 
     @Test func anAnswerThatTakesItsTimeGivesSignsOfLife() async throws {
         let text = try await heard { exchange in
-            exchange.sayProcessing(every: 20_000_000)
+            exchange.startKeepAlives(every: 20_000_000)
             // Its head is being made, and may still be taken back.
             await Self.passTime(exchange)
-            exchange.startAnswer(200)
+            exchange.startResponse(200)
             await Self.passTime(exchange)
             exchange.endFields(.length(2))
             do throws(TransportError) {
                 try await exchange.write("ok")
-                try await exchange.finishAnswer()
+                try await exchange.finishResponse()
             } catch {}
         }
         #expect(text.hasPrefix(Self.interim + Self.interim + Self.interim))
@@ -57,15 +57,15 @@ import Testing
 
     @Test func aSilentStreamSaysACommentBetweenEvents() async throws {
         let text = try await heard { exchange in
-            exchange.sayProcessing(every: 20_000_000)
-            exchange.startAnswer(200)
+            exchange.startKeepAlives(every: 20_000_000)
+            exchange.startResponse(200)
             exchange.endFields(.streamed)
-            exchange.answersWithEvents = true
+            exchange.respondsWithEvents = true
             do throws(TransportError) {
                 try await exchange.write("data: 1\n\n")
                 await Self.passTime(exchange)
                 try await exchange.write("data: 2\n\n")
-                try await exchange.finishAnswer()
+                try await exchange.finishResponse()
             } catch {}
         }
         let comment = "3\r\n:\n\n\r\n"
@@ -76,14 +76,14 @@ import Testing
     /// The server said at once that it will stream, and its first event takes its time: the head waits for that.
     @Test func aHeadThatWaitsForItsFirstEvent() async throws {
         let text = try await heard { exchange in
-            exchange.sayProcessing(every: 20_000_000)
-            exchange.startAnswer(200)
+            exchange.startKeepAlives(every: 20_000_000)
+            exchange.startResponse(200)
             exchange.endFields(.streamed)
-            exchange.answersWithEvents = true
+            exchange.respondsWithEvents = true
             await Self.passTime(exchange)
             do throws(TransportError) {
                 try await exchange.write("data: 1\n\n")
-                try await exchange.finishAnswer()
+                try await exchange.finishResponse()
             } catch {}
         }
         #expect(text.hasPrefix(Self.interim + Self.interim))
@@ -94,19 +94,19 @@ import Testing
     @Test func aClientThatReadsSlowlyGetsWholeEvents() async throws {
         let bytes = 16 << 20
         let text = try await heard(pause: 200_000_000) { exchange in
-            exchange.sayProcessing(every: 20_000_000)
-            exchange.startAnswer(200)
+            exchange.startKeepAlives(every: 20_000_000)
+            exchange.startResponse(200)
             exchange.endFields(.streamed)
-            exchange.answersWithEvents = true
+            exchange.respondsWithEvents = true
             let event = UnsafeMutableRawBufferPointer.allocate(byteCount: bytes, alignment: 1)
             defer { event.deallocate() }
             event.initializeMemory(as: UInt8.self, repeating: UInt8(ascii: "x"))
             do throws(TransportError) {
                 try await exchange.write(UnsafeRawBufferPointer(event))
-                while !exchange.stream.takesMore { await Self.passTime(exchange) }
+                while !exchange.stream.isSocketWritable { await Self.passTime(exchange) }
                 await Self.passTime(exchange)
                 try await exchange.write("data: 2\n\n")
-                try await exchange.finishAnswer()
+                try await exchange.finishResponse()
             } catch {}
         }
         let comment = "3\r\n:\n\n\r\n"
@@ -119,7 +119,7 @@ import Testing
 
     @Test func aQuickAnswerIsAsEver() async throws {
         let text = try await heard { exchange in
-            exchange.sayProcessing(every: 20_000_000_000)
+            exchange.startKeepAlives(every: 20_000_000_000)
             await exchange.respond(status: 200, contentType: "text/plain", body: "ok")
         }
         #expect(text.hasPrefix("HTTP/1.1 200 OK\r\n"))

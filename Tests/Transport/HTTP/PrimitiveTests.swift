@@ -15,7 +15,7 @@ import Testing
             if exchange.path == "/fast" {
                 return await exchange.respond(status: 200, contentType: "text/plain", body: "fast")
             }
-            let outcome = await Parking().wait(for: exchange.cancellation, deadline: .max)
+            let outcome = await OneShotWaiter().wait(for: exchange.cancellation, deadline: .max)
             if outcome == .clientGone { gone.raise() }
             exchange.stream.close()
         }
@@ -54,7 +54,7 @@ import Testing
         let cancelled = Counter()
         let far = try await Servers.start { exchange in
             asked.raise()
-            if await Parking().wait(for: exchange.cancellation, deadline: .max) == .clientGone { cancelled.raise() }
+            if await OneShotWaiter().wait(for: exchange.cancellation, deadline: .max) == .clientGone { cancelled.raise() }
             exchange.stream.close()
         }
         defer { far.stop() }
@@ -86,15 +86,15 @@ import Testing
     }
 
     /// Dials only once the client, whom nothing tells it of, has gone.
-    private struct LateDialler: StreamDialler {
+    private struct LateDialler: StreamDialer {
         let address: SocketAddress
 
         func dial(
-            with dialler: Dialler, for client: RequestCancellation?, deadline: UInt64
+            with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
         ) async throws(TransportError) -> Transport.Stream {
-            let alarm = Alarm(loop: dialler.loop)
+            let alarm = Alarm(loop: dialer.loop)
             while client?.receiverIsGone == false { await alarm.sleep(nanoseconds: 1_000_000) }
-            return try await connect(dialler.loop, to: address, for: client, deadline: deadline)
+            return try await connect(dialer.loop, to: address, for: client, deadline: deadline)
         }
     }
 
@@ -190,7 +190,7 @@ import Testing
     }
 
     @Test func aParkingEndsOnce() async {
-        let parking = Parking()
+        let parking = OneShotWaiter()
         let granted = Counter()
         await withTaskGroup(of: Void.self) { group in
             for _ in 0..<8 {
@@ -211,6 +211,6 @@ extension Stream {
         where stream.canRead || stream.failure != nil || !stream.isOpen || !stream.input.isEmpty {
             return
         }
-        await waitForNews(first, second)
+        await waitForActivity(first, second)
     }
 }

@@ -44,10 +44,10 @@ private func part(_ name: String, _ value: String, _ more: String = "") -> Strin
     }
 
     static let refused: [(String, String)] = [
-        ("", "first boundary"), ("hello", "first boundary"), ("x--b\r\n", "first boundary"), ("--b", "midst"),
+        ("", "first boundary"), ("hello", "first boundary"), ("x--b\r\n", "first boundary"), ("--b", "truncated"),
         (part("model", "m"), "inside a part"),
         ("--b\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\nm", "inside a part"),
-        (part("model", "m") + "--b", "midst"), (part("model", "m") + "--bad\r\n\r\n", "followed by text"),
+        (part("model", "m") + "--b", "truncated"), (part("model", "m") + "--bad\r\n\r\n", "followed by text"),
         (part("file", "a\r\n--bX") + "--b--", "followed by text"),
         (part("model", "a") + part("model", "a") + "--b--", "`model` stands twice"),
         (part("stream", "true") + part("stream", "true") + "--b--", "`stream` stands twice"),

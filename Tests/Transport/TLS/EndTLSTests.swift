@@ -11,8 +11,8 @@ import Trust
         let files = try Certificates()
         defer { files.remove() }
         let verify = TLSContext.Verification.custom { _ in "somebody" }
-        let server = try files.context(.server, "a", verify, protocols: ["meshnode/1"], onlyNewest: true)
-        let client = try files.context(.client, "b", verify, protocols: ["meshnode/1"], onlyNewest: true)
+        let server = try files.context(.server, "a", verify, protocols: ["meshnode/1"], requiresTLS13: true)
+        let client = try files.context(.client, "b", verify, protocols: ["meshnode/1"], requiresTLS13: true)
         let servers = try await Servers.start(tls: server) { exchange in
             exchange.prepareToSwitch()
             guard let socket = try? await exchange.switchToRaw(deadline: exchange.worker.loop.now + 10_000_000_000),
@@ -35,7 +35,7 @@ import Trust
         let heard = await servers.client.run { context in
             var heard: [String] = []
             do throws(TransportError) {
-                let stream = try await context.pool.dialler.switched(
+                let stream = try await context.pool.dialer.switched(
                     over: upstream, target: "/", deadline: soon(context),
                     checkPeer: { heard.append("\($0.peerIdentity as? String ?? "nobody")") })
                 heard.append("\(stream.peerIdentity as? String ?? "nobody") \(stream.isSecure)")

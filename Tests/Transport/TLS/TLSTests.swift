@@ -32,13 +32,13 @@ struct Certificates {
 
     func context(
         _ role: TLSContext.Role, _ node: String?, _ verification: TLSContext.Verification, protocols: [String] = [],
-        onlyNewest: Bool = false
+        requiresTLS13: Bool = false
     ) throws -> TLSContext {
         var settings = TLSContext.Settings(role: role, verification: verification)
         settings.certificateFile = node.map(certificate)
         settings.keyFile = node.map(key)
         settings.applicationProtocols = protocols
-        settings.onlyNewest = onlyNewest
+        settings.requiresTLS13 = requiresTLS13
         return try TLSContext(settings)
     }
 }
@@ -82,11 +82,11 @@ private func echo(_ exchange: HTTPExchange) async {
         let files = try Certificates()
         defer { files.remove() }
         let verify = TLSContext.Verification.custom { "leaf of \($0.leaf.count > 100 ? "somebody" : "nothing")" }
-        let server = try files.context(.server, "a", verify, protocols: ["meshnode/1"], onlyNewest: true)
+        let server = try files.context(.server, "a", verify, protocols: ["meshnode/1"], requiresTLS13: true)
         let servers = try await Servers.start(tls: server, echo)
         defer { servers.stop() }
         let client = servers.upstream(
-            tls: try files.context(.client, "b", verify, protocols: ["meshnode/1"], onlyNewest: true))
+            tls: try files.context(.client, "b", verify, protocols: ["meshnode/1"], requiresTLS13: true))
         #expect(await servers.client.run { await ask($0, client) } == "200 leaf of somebody meshnode/1")
     }
 
@@ -97,7 +97,7 @@ private func echo(_ exchange: HTTPExchange) async {
         let refusals = Refusals()
         let accept = TLSContext.Verification.custom { _ in "ok" }
         let check: TLSContext.Verification = how == "refused" ? .custom { _ in throw Refused() } : accept
-        let server = try files.context(.server, "a", check, protocols: ["meshnode/1"], onlyNewest: true)
+        let server = try files.context(.server, "a", check, protocols: ["meshnode/1"], requiresTLS13: true)
         let servers = try await Servers.start(tls: server, refusals: refusals, echo)
         defer { servers.stop() }
         let protocols = how == "other protocol" ? ["http/1.1"] : how == "no protocol" ? [] : ["meshnode/1"]
@@ -161,15 +161,15 @@ private func echo(_ exchange: HTTPExchange) async {
             if refusing.count > 0 { throw Refused() }
             return "a"
         }
-        let server = try files.context(.server, "a", check, protocols: ["meshnode/1"], onlyNewest: true)
+        let server = try files.context(.server, "a", check, protocols: ["meshnode/1"], requiresTLS13: true)
         let servers = try await Servers.start(tls: server) { exchange in
-            let isGood = exchange.stream.isStillProven(asOf: UInt64(round.count))
+            let isGood = exchange.stream.isStillTrusted(asOf: UInt64(round.count))
             await exchange.respond(status: 200, contentType: "text/plain", body: "\(isGood)")
         }
         defer { servers.stop() }
         let accept = TLSContext.Verification.custom { _ in "a" }
         let client = servers.upstream(
-            tls: try files.context(.client, "b", accept, protocols: ["meshnode/1"], onlyNewest: true))
+            tls: try files.context(.client, "b", accept, protocols: ["meshnode/1"], requiresTLS13: true))
         let answers = await servers.client.run { context in
             var answers = [await ask(context, client)]
             refusing.raise()
@@ -249,18 +249,18 @@ private func echo(_ exchange: HTTPExchange) async {
         defer { files.remove() }
         let leaf = TLSContext.Verification.custom { Trust.Digest.hex(Trust.Digest.sha256($0.leaf)) }
         func context(_ role: TLSContext.Role, _ node: String) throws -> TLSContext {
-            try files.context(role, node, leaf, protocols: ["meshnode/1"], onlyNewest: true)
+            try files.context(role, node, leaf, protocols: ["meshnode/1"], requiresTLS13: true)
         }
         let renewed = Counter()
         let servers = try await Servers.start(tls: try context(.server, "a")) { exchange in
             let alarm = Alarm(loop: exchange.worker.loop)
-            exchange.startAnswer(200)
+            exchange.startResponse(200)
             exchange.endFields(.streamed)
             do throws(TransportError) {
                 try await exchange.write(exchange.stream.peerIdentity as? String ?? "")
                 while renewed.count == 0 { await alarm.sleep(nanoseconds: 1_000_000) }
                 for _ in 0..<1000 { try await exchange.write(array: [UInt8](repeating: 120, count: 1000)) }
-                try await exchange.finishAnswer()
+                try await exchange.finishResponse()
             } catch {}
         }
         defer { servers.stop() }

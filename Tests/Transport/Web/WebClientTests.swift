@@ -83,7 +83,7 @@ func call(_ client: WebClient, _ request: WebRequest) async -> String {
         }
         #expect(Set(answers).count == 100 && answers.allSatisfy { $0.hasPrefix("200 get /") })
         #expect(servers.service.openConnections <= 4)
-        #expect(client.callsUnderWay == 0)
+        #expect(client.callsInFlight == 0)
     }
 
     @Test(arguments: [
@@ -108,10 +108,10 @@ func call(_ client: WebClient, _ request: WebRequest) async -> String {
         let client = WebClient(settings)
         let request = WebRequest(url: "http://127.0.0.1:\(server.port)/", timeoutSeconds: 60)
         let tasks = (0..<3).map { _ in Task { await call(client, request) } }
-        while client.callsUnderWay < 3 { await Task.yield() }
+        while client.callsInFlight < 3 { await Task.yield() }
         #expect(await call(client, request) == "tooManyCalls/false")
         for task in tasks { task.cancel() }
         for task in tasks { #expect(await task.value.hasPrefix("cancelled/")) }
-        #expect(client.callsUnderWay == 0)
+        #expect(client.callsInFlight == 0)
     }
 }

@@ -1,7 +1,7 @@
 import Base
 import Trust
 
-/// The state of the stand-in for Globus Auth. Lives on one worker.
+/// The state of the emulated Globus Auth. Confined to one worker.
 final class GlobusAuth {
     let settings: GlobusEmulationSettings
     private(set) var tokens: [String: IssuedToken] = [:]
@@ -9,12 +9,12 @@ final class GlobusAuth {
     var codes: [String: AuthorizationCode] = [:]
     /// Scopes that clients have created. Tokens are issued for a client's other scopes too.
     var createdScopes: [CreatedScope] = []
-    /// Tokens kept at most; the oldest that ended go first.
-    static let tokensKept = 100_000
-    let names: MadeUpNames
+    /// Number of stored tokens above which the expired ones are purged.
+    static let tokenPurgeThreshold = 100_000
+    let names: IdentifierGenerator
     private let startedAt: Double
 
-    init(settings: GlobusEmulationSettings, names: MadeUpNames, now: Double) {
+    init(settings: GlobusEmulationSettings, names: IdentifierGenerator, now: Double) {
         self.settings = settings
         self.names = names
         startedAt = now
@@ -30,7 +30,7 @@ final class GlobusAuth {
         }
     }
 
-    /// A good token of a resource server; nil for any other.
+    /// Returns the token if it is valid for the resource server, otherwise nil.
     func token(_ text: String?, of server: String, now: Double) -> IssuedToken? {
         guard let text, let token = tokens[text], token.isGood(at: now), token.resourceServer == server else { return nil }
         return token
@@ -41,14 +41,14 @@ final class GlobusAuth {
         refreshTokens[token] = nil
     }
 
-    /// When a holder logged in; seconds since 1970.
+    /// The user's login time, in seconds since 1970.
     func authenticatedAt(_ user: GlobusEmulationSettings.User) -> Int { Int(startedAt - user.authenticatedSecondsAgo) }
 
-    /// Gives out a token for each resource server, in the shape of an answer.
+    /// Issues one token per resource server, formatted for a token response.
     func issue(
         _ grants: [(server: String, scopes: [String])], holder: TokenHolder, client: String, withRefresh: Bool, now: Double
     ) -> [WireValue] {
-        if tokens.count + grants.count > Self.tokensKept { tokens = tokens.filter { $0.value.isGood(at: now) } }
+        if tokens.count + grants.count > Self.tokenPurgeThreshold { tokens = tokens.filter { $0.value.isGood(at: now) } }
         return grants.map { grant in
             let text = names.token()
             tokens[text] = IssuedToken(
@@ -79,9 +79,9 @@ final class GlobusAuth {
         return text
     }
 
-    /// A client's own credentials: Basic (RFC 6749 §2.3.1); of a native application its id alone, in the form.
+    /// Authenticates a client by HTTP Basic (RFC 6749 §2.3.1), or a native application by the client id in the form.
     ///
-    /// - Returns: nil for a client that is unknown or has shown a wrong secret.
+    /// - Returns: nil if the client is unknown or its secret is wrong.
     func client(_ request: GlobusRequest, _ form: [(String, String)]) -> GlobusEmulationSettings.Client? {
         if let (id, secret) = Self.basic(request.authorization) {
             guard let client = settings.clients.first(where: { $0.id == id }), let own = client.secret,
@@ -103,8 +103,8 @@ final class GlobusAuth {
     }
 }
 
-/// Ids and tokens that a seed decides.
-final class MadeUpNames {
+/// Generates ids and tokens deterministically from a seed.
+final class IdentifierGenerator {
     private var numbers: SeededNumbers
 
     init(seed: UInt64) { numbers = SeededNumbers(seed: seed) }
@@ -120,5 +120,96 @@ final class MadeUpNames {
         bytes[8] = bytes[8] & 0x3F | 0x80
         let hex = Array(Digest.hex(bytes))
         return [0..<8, 8..<12, 12..<16, 16..<20, 20..<32].map { String(hex[$0]) }.joined(separator: "-")
+    }
+}
+
+/// The identity that a token represents.
+enum TokenHolder: Sendable, Equatable {
+    /// An index into the configured users.
+    case user(Int)
+    /// A service account: a client's id.
+    case client(String)
+}
+
+/// An issued or preconfigured access token. Times are seconds since 1970.
+struct IssuedToken: Sendable {
+    var holder: TokenHolder
+    /// The client that it was issued to.
+    var client: String
+    var resourceServer: String
+    var scopes: [String]
+    var issuedAt: Double
+    var expiresAt: Double
+
+    func isGood(at now: Double) -> Bool { now < expiresAt }
+}
+
+/// A refresh token and the grant that it renews.
+struct IssuedRefreshToken: Sendable {
+    var holder: TokenHolder
+    var client: String
+    var resourceServer: String
+    var scopes: [String]
+}
+
+/// An OAuth authorization code, issued at login and exchanged for tokens.
+struct AuthorizationCode: Sendable {
+    static let seconds = 600.0
+
+    var user: Int
+    var client: String
+    var redirect: String
+    var scopes: [String]
+    /// SHA-256 of the verifier in base64url (RFC 7636 §4.2).
+    var challenge: String?
+    var isOffline: Bool
+    var expiresAt: Double
+}
+
+/// Scopes, and the resource servers that they belong to.
+enum Scopes {
+    static let computeClient = "facd7ccc-c5f4-42aa-916b-a0e270e2c2a9"
+    static let computeServer = "funcx_service"
+    static let groupsServer = "groups.api.globus.org"
+    static let authServer = "auth.globus.org"
+    static let groups = "urn:globus:auth:scope:groups.api.globus.org:view_my_groups_and_memberships"
+    private static let prefix = "https://auth.globus.org/scopes/"
+
+    static func all(of client: String) -> String { "\(prefix)\(client)/action_all" }
+
+    /// The resource server that a scope belongs to; nil for an unknown scope.
+    static func server(_ scope: String, clients: [GlobusEmulationSettings.Client]) -> String? {
+        if ["openid", "profile", "email"].contains(scope) { return authServer }
+        if scope.hasPrefix("urn:globus:auth:scope:groups.api.globus.org:") { return groupsServer }
+        if scope.hasPrefix("urn:globus:auth:scope:auth.globus.org:") { return authServer }
+        guard scope.hasPrefix(prefix) else { return nil }
+        let client = scope.dropFirst(prefix.count).prefix { $0 != "/" }
+        if client == computeClient { return computeServer }
+        return clients.contains { $0.id == client } ? String(client) : nil
+    }
+
+    /// Splits a `scope` parameter, drops the bracketed dependent scopes, and groups the rest by resource server.
+    ///
+    /// - Returns: the groups in order of first appearance; nil if any scope is unknown.
+    static func grouped(
+        _ parameter: String, clients: [GlobusEmulationSettings.Client]
+    ) -> [(server: String, scopes: [String])]? {
+        var depth = 0
+        var plain = ""
+        for character in parameter {
+            if character == "[" { depth += 1 }
+            if depth == 0, character != "*" { plain.append(character) }
+            if character == "]" { depth -= 1 }
+        }
+        var found: [(server: String, scopes: [String])] = []
+        for scope in plain.split(separator: " ").map(String.init) {
+            guard let server = server(scope, clients: clients) else { return nil }
+            if let index = found.firstIndex(where: { $0.server == server }) {
+                if !found[index].scopes.contains(scope) { found[index].scopes.append(scope) }
+            } else {
+                found.append((server, [scope]))
+            }
+        }
+        return found
     }
 }

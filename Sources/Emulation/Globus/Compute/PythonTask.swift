@@ -3,61 +3,61 @@ import CLinux
 import Glibc
 import Transport
 
-/// What became of a process that ran one task.
+/// The outcome of a process that ran one task.
 enum PythonOutcome: Sendable {
     /// - Parameters:
-    ///   - success: false: `text` tells the failure.
-    ///   - text: a JSON string literal, with its quotes.
+    ///   - success: if false, `text` describes the failure.
+    ///   - text: a JSON string literal, including its quotes.
     case ended(success: Bool, text: String, start: Double, end: Double, system: String, python: String)
-    /// The process ended without a word.
+    /// The process exited without a reply.
     case lost
     case notStarted(String)
 }
 
-/// A process of Python that runs one task, the leader of a process group that ends with it.
+/// A Python process that runs one task. It leads a process group that is killed when it exits.
 ///
-/// A thread waits for it, so that no loop does.
+/// A dedicated thread waits for it, so that no event loop blocks.
 final class PythonTask: Sendable {
-    /// What a process needs to know.
-    struct Order: Sendable {
+    /// The parameters for launching the process.
+    struct Launch: Sendable {
         var python: String
         var environment: [String: String]
-        /// Descriptor that takes what the function prints.
+        /// The file descriptor that receives the function's output.
         var output: Int32
-        /// For the worker's own program: JSON.
+        /// JSON input for the worker script.
         var message: [UInt8]
     }
 
     private enum Phase { case fresh, running(pid_t), over }
     private let phase = Locked(Phase.fresh)
 
-    /// The process, while it runs.
+    /// The process id while it runs.
     var pid: pid_t? {
         phase.withLock { if case .running(let pid) = $0 { pid } else { nil } }
     }
 
-    /// Starts a process for `order`.
+    /// Starts the process.
     ///
-    /// - Parameter ended: called once, on a thread of its own, after the process and its group are gone.
-    func start(_ order: Order, ended: @escaping @Sendable (PythonOutcome) -> Void) {
-        if !startThread(name: "python", { ended(self.run(order)) }) { ended(.notStarted("no thread is left")) }
+    /// - Parameter ended: called once, on a separate thread, after the process and its group have exited.
+    func start(_ order: Launch, ended: @escaping @Sendable (PythonOutcome) -> Void) {
+        if !startThread(name: "python", { ended(self.run(order)) }) { ended(.notStarted("cannot start a thread")) }
     }
 
-    /// Ends the process and all that it started; also one that has not started yet.
+    /// Kills the process and its children, or prevents it from starting.
     func kill() {
         phase.withLock {
             if case .running(let pid) = $0 { Glibc.kill(-pid, SIGKILL) } else { $0 = .over }
         }
     }
 
-    private func run(_ order: Order) -> PythonOutcome {
+    private func run(_ order: Launch) -> PythonOutcome {
         var pair: [Int32] = [-1, -1]
         guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0, &pair) == 0 else {
             return .notStarted("no descriptors left")
         }
         defer { close(pair[0]) }
         var pid: pid_t = 0
-        // Under the lock: `kill` meets either no process or one that can be killed.
+        // Spawn under the lock, so that `kill` sees either no process or one that it can kill.
         let result: Int32 = phase.withLock {
             guard case .fresh = $0 else { return ECANCELED }
             let result: Int32
@@ -68,7 +68,7 @@ final class PythonTask: Sendable {
         close(pair[1])
         guard result == 0 else { return result == ECANCELED ? .lost : .notStarted(String(cString: strerror(result))) }
         let reply = Self.send(order.message, to: pair[0]) ? Self.receive(from: pair[0]) : []
-        // Before it is reaped its number cannot be another's.
+        // Kill the group before reaping, while the pid cannot be reused.
         phase.withLock {
             Glibc.kill(-pid, SIGKILL)
             $0 = .over
@@ -78,10 +78,10 @@ final class PythonTask: Sendable {
         return Self.outcome(reply)
     }
 
-    /// The worker's program is compiled under a name of its own, so that its frames can be told from a function's.
+    /// Compiles the worker script under its own file name, to distinguish its stack frames from a function's.
     private static let bootstrap = "import sys; exec(compile(sys.argv.pop(1), '<worker>', 'exec'))"
 
-    private static func launch(_ order: Order, socket: Int32) -> ProgramLaunch {
+    private static func launch(_ order: Launch, socket: Int32) -> ProgramLaunch {
         ProgramLaunch(
             [order.python, "-c", bootstrap, String(decoding: PackageResources.worker_py, as: UTF8.self)],
             environment: ProgramEnvironment.variables().merging(order.environment) { $1 },
@@ -103,7 +103,7 @@ final class PythonTask: Sendable {
         return true
     }
 
-    /// Bytes of an answer that are read at most: a result at its limit with each character as two `\uXXXX`.
+    /// Maximum reply size in bytes: enough for the largest result with every character escaped as two `\uXXXX`.
     private static let replyLimit = 512 << 20
 
     private static func receive(from descriptor: Int32) -> [UInt8] {

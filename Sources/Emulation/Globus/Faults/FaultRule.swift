@@ -1,28 +1,28 @@
 import Base
 
-/// What is to go wrong, and for which requests.
+/// A fault to inject, and the requests that it applies to.
 struct FaultRule {
     enum Cut { case before, after }
 
     var route: String?
     var client: String?
     var endpoint: String?
-    /// Requests, or tasks, that it is still good for; nil: until faults are cleared.
+    /// Remaining number of requests or tasks to affect; nil means until the faults are cleared.
     var timesLeft: Int?
 
     var status: Int?
     var body: WireValue?
     var retryAfterSeconds: Int?
-    /// The request is handled so much later; a worker dies so late.
+    /// Delay before the request is handled or the worker is killed.
     var delaySeconds = 0.0
-    /// The connection is cut instead of an answer: before the request is handled, or after.
+    /// Closes the connection instead of responding, before or after the request is handled.
     var cut: Cut?
     /// The task is accepted and never runs.
     var losesTask = false
     /// The process that runs the task is killed.
     var losesWorker = false
 
-    var concernsTasks: Bool { losesTask || losesWorker }
+    var appliesToTasks: Bool { losesTask || losesWorker }
 
     init(_ cursor: inout SettingsCursor) throws(JSONError) {
         if let match = cursor.value("match") {
@@ -50,12 +50,12 @@ struct FaultRule {
     }
 
     func matches(_ route: GlobusRoute, client: String?, endpoint: String?) -> Bool {
-        !concernsTasks && (self.route == nil || self.route == route.rawValue)
+        !appliesToTasks && (self.route == nil || self.route == route.rawValue)
             && (self.client == nil || self.client == client) && (self.endpoint == nil || self.endpoint == endpoint)
     }
 }
 
-/// The faults that were asked for. Lives on one worker.
+/// The active injected faults. Confined to one worker.
 final class FaultRules {
     static let rulesAllowed = 1000
 
@@ -63,7 +63,7 @@ final class FaultRules {
     /// Services that do not answer: `auth`, `groups`, `compute`.
     var down: Set<String> = []
 
-    /// - Returns: false: there are too many.
+    /// - Returns: false if the rule limit is reached.
     func add(_ rule: FaultRule) -> Bool {
         guard rules.count < Self.rulesAllowed else { return false }
         rules.append(rule)
@@ -75,7 +75,7 @@ final class FaultRules {
         down = []
     }
 
-    /// The rule for a request, which has then been used once.
+    /// Returns the first rule that matches a request and consumes one of its uses.
     func take(_ route: GlobusRoute, client: String?, endpoint: String?) -> FaultRule? {
         guard let index = rules.firstIndex(where: { $0.matches(route, client: client, endpoint: endpoint) }) else {
             return nil
@@ -83,10 +83,10 @@ final class FaultRules {
         return use(index)
     }
 
-    /// What is to become of a task that is just submitted.
+    /// Returns the fault to inject into a newly submitted task.
     func fate(endpoint: String, owner: String) -> (isLost: Bool, workerDiesAfter: Double?) {
         let index = rules.firstIndex {
-            $0.concernsTasks && ($0.endpoint ?? endpoint) == endpoint && ($0.client ?? owner) == owner
+            $0.appliesToTasks && ($0.endpoint ?? endpoint) == endpoint && ($0.client ?? owner) == owner
         }
         guard let index else { return (false, nil) }
         let rule = use(index)

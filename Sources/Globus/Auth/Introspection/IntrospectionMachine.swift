@@ -1,54 +1,54 @@
 import Trust
 
-/// What is remembered of tokens and of Globus Auth itself, and what to do with a caller. Pure: time is passed in.
+/// Caches token results, tracks Globus Auth outages and decides how to handle each caller. Pure: time is passed in.
 struct IntrospectionMachine: Sendable {
-    struct Known: Sendable {
+    struct AcceptedEntry: Sendable {
         var identity: GlobusIdentity
         /// Monotonic nanoseconds.
         var refreshAt: UInt64
         var freshUntil: UInt64
         var staleUntil: UInt64
-        /// Questions that failed since the last answer.
+        /// Failed queries since the last successful one.
         var failures = 0
     }
 
-    struct Refused: Sendable {
+    struct RejectedEntry: Sendable {
         var refusal: GlobusRefusal
         var until: UInt64
     }
 
     enum Step: Sendable, Equatable {
         case answer(Introspection)
-        /// The answer, and a question in the background.
-        case answerAndAsk(Introspection)
-        /// A question, and wait for its answer.
+        /// Return this result and refresh it in the background.
+        case answerAndRefresh(Introspection)
+        /// Start a query and wait for its result.
         case ask
-        /// Another caller's question is under way, or in line.
+        /// Wait for another caller's query, which is in flight or queued.
         case wait
     }
 
     private let settings: TokenCacheSettings
-    private(set) var known: BoundedTable<SHA256Digest, Known>
-    private(set) var refused: BoundedTable<SHA256Digest, Refused>
-    /// Tokens that a question is under way for.
+    private(set) var known: BoundedTable<SHA256Digest, AcceptedEntry>
+    private(set) var refused: BoundedTable<SHA256Digest, RejectedEntry>
+    /// Tokens with a query in flight.
     private(set) var asking: Set<SHA256Digest> = []
-    /// Which client brought an unknown token that is asked about, and how many of these each client has.
-    private var bringers: [SHA256Digest: String] = [:]
+    /// The client that presented each unknown token being queried, and the number of such queries per client.
+    private var clientByToken: [SHA256Digest: String] = [:]
     private(set) var questions: [String: Int] = [:]
-    /// Until then unknown tokens are not asked about.
+    /// Unknown tokens are not queried before this time.
     private var outageUntil: UInt64 = 0
     private var outageMessage = ""
     private var failuresInARow = 0
 
-    /// Part of an entry's life after which it is asked about again in the background.
-    static let refreshPart = 0.8
-    /// Seconds that unknown tokens are not asked about after Globus could not be reached.
+    /// Fraction of an entry's lifetime after which it is refreshed in the background.
+    static let refreshFraction = 0.8
+    /// How long queries for unknown tokens pause after Globus was unreachable, in seconds.
     static let outageSeconds: UInt64 = 2
-    /// Seconds at most that Globus may ask for in `Retry-After`.
-    static let longestOutageSeconds: UInt64 = 10
-    /// Server errors in a row that count as an outage: one alone may be about one token.
+    /// Upper limit on the `Retry-After` from Globus, in seconds.
+    static let maxOutageSeconds: UInt64 = 10
+    /// Consecutive server errors that count as an outage. A single error may be specific to one token.
     static let failuresForOutage = 3
-    /// Longest wait in seconds between questions about a known token while they fail.
+    /// Maximum backoff between failing queries for a known token, in seconds.
     static let longestRetrySeconds: UInt64 = 30
 
     init(_ settings: TokenCacheSettings) {
@@ -57,20 +57,20 @@ struct IntrospectionMachine: Sendable {
         refused = BoundedTable(capacity: settings.refusedTokens)
     }
 
-    /// - Parameter client: who brings the token, by network address; nil: somebody whose questions are not counted.
+    /// - Parameter client: The network address that presents the token; nil exempts the caller from the per-client limit.
     mutating func arrived(_ digest: SHA256Digest, from client: String? = nil, now: UInt64, wall: UInt64) -> Step {
         if let entry = known.find(digest) {
             if entry.identity.expiresAt <= wall || entry.staleUntil <= now {
                 known.remove(digest)
             } else {
                 let answer = Introspection.active(entry.identity)
-                // Waiting makes sense only if the last question did not fail: else the answer is an old one anyway.
-                let goesOn = now < entry.freshUntil || entry.failures > 0 || outageUntil > now
-                if now < entry.refreshAt || (asking.contains(digest) && goesOn) { return .answer(answer) }
+                // Wait only if the last query succeeded; otherwise the result would be stale anyway.
+                let canUseCached = now < entry.freshUntil || entry.failures > 0 || outageUntil > now
+                if now < entry.refreshAt || (asking.contains(digest) && canUseCached) { return .answer(answer) }
                 if asking.contains(digest) { return .wait }
                 if outageUntil > now { return .answer(answer) }
                 asking.insert(digest)
-                return goesOn ? .answerAndAsk(answer) : .ask
+                return canUseCached ? .answerAndRefresh(answer) : .ask
             }
         } else if let entry = refused.find(digest) {
             if entry.until > now { return .answer(.refused(entry.refusal)) }
@@ -78,16 +78,16 @@ struct IntrospectionMachine: Sendable {
         }
         if asking.contains(digest) { return .wait }
         if outageUntil > now { return .answer(unavailable(now)) }
-        guard asking.count < settings.concurrentQuestions + settings.waitingQuestions else {
+        guard asking.count < settings.maxConcurrentQueries + settings.maxQueuedQueries else {
             return .answer(.unavailable(retryAfterSeconds: 1, "too many new users at once"))
         }
         if let client {
             let own = questions[client] ?? 0
-            guard own < settings.questionsPerClient else {
+            guard own < settings.maxQueriesPerClient else {
                 return .answer(.unavailable(retryAfterSeconds: 1, "too many new tokens at once from your network address"))
             }
             questions[client] = own + 1
-            bringers[digest] = client
+            clientByToken[digest] = client
         }
         asking.insert(digest)
         return .ask
@@ -95,23 +95,23 @@ struct IntrospectionMachine: Sendable {
 
     mutating func knows(_ digest: SHA256Digest) -> Bool { known.find(digest) != nil }
 
-    private mutating func ended(_ digest: SHA256Digest) {
+    private mutating func endQuery(_ digest: SHA256Digest) {
         asking.remove(digest)
-        guard let client = bringers.removeValue(forKey: digest), let own = questions[client] else { return }
+        guard let client = clientByToken.removeValue(forKey: digest), let own = questions[client] else { return }
         questions[client] = own > 1 ? own - 1 : nil
     }
 
-    /// - Returns: what the callers that waited get.
+    /// - Returns: The result for the waiting callers.
     mutating func answered(
         _ digest: SHA256Digest, _ outcome: Result<GlobusIdentity, GlobusRefusal>, now: UInt64, wall: UInt64
     ) -> Introspection {
-        ended(digest)
+        endQuery(digest)
         failuresInARow = 0
         outageUntil = 0
         switch outcome {
         case .success(let identity):
             refused.remove(digest)
-            // Past its end by this machine's clock, though Globus holds it active: used now and not kept.
+            // Expired by the local clock although Globus reports it active: accept it now, but do not cache it.
             let left = identity.expiresAt > wall ? identity.expiresAt - wall : 0
             guard left > 0 else {
                 known.remove(digest)
@@ -120,19 +120,19 @@ struct IntrospectionMachine: Sendable {
             let life = min(settings.boundedCacheSeconds, left)
             known.put(
                 digest,
-                Known(
-                    identity: identity, refreshAt: now + UInt64(Double(life) * Self.refreshPart * 1e9),
+                AcceptedEntry(
+                    identity: identity, refreshAt: now + UInt64(Double(life) * Self.refreshFraction * 1e9),
                     freshUntil: now + life * 1_000_000_000,
                     staleUntil: now + min(settings.boundedStaleSeconds, left) * 1_000_000_000))
             return .active(identity)
         case .failure(let refusal):
             known.remove(digest)
-            refused.put(digest, Refused(refusal: refusal, until: now + settings.refusalSeconds * 1_000_000_000))
+            refused.put(digest, RejectedEntry(refusal: refusal, until: now + settings.refusalSeconds * 1_000_000_000))
             return .refused(refusal)
         }
     }
 
-    /// Globus Auth is slow to answer: a known user goes on as in an outage.
+    /// Handles a slow response from Globus Auth: a known user is served from the cache, as in an outage.
     mutating func onSlowAnswer(_ digest: SHA256Digest, now: UInt64, wall: UInt64) -> GlobusIdentity? {
         guard asking.contains(digest), let entry = known.find(digest), entry.identity.expiresAt > wall,
             entry.staleUntil > now
@@ -141,15 +141,15 @@ struct IntrospectionMachine: Sendable {
         return entry.identity
     }
 
-    /// A question that brought nothing: known users go on, others are told to come back.
+    /// Handles a failed query: known users are served from the cache, others must retry later.
     mutating func failed(_ digest: SHA256Digest, _ error: GlobusError, now: UInt64, wall: UInt64) -> Introspection {
-        ended(digest)
+        endQuery(digest)
         failuresInARow += 1
         if settings.pausesInOutage,
             error.code == .unreachable || error.code == .rateLimited || failuresInARow >= Self.failuresForOutage
         {
             let asked = UInt64(max(0, error.retryAfterSeconds ?? 0))
-            outageUntil = now + min(max(asked, Self.outageSeconds), Self.longestOutageSeconds) * 1_000_000_000
+            outageUntil = now + min(max(asked, Self.outageSeconds), Self.maxOutageSeconds) * 1_000_000_000
             outageMessage = error.message
         }
         guard let entry = known.find(digest), entry.identity.expiresAt > wall, entry.staleUntil > now else {
@@ -168,5 +168,63 @@ struct IntrospectionMachine: Sendable {
 
     private func retrySeconds(_ now: UInt64) -> Int {
         outageUntil > now ? Int((outageUntil - now + 999_999_999) / 1_000_000_000) : Int(Self.outageSeconds)
+    }
+}
+
+/// A fixed-capacity table. When it is full, a new entry evicts one that was not used recently (the clock algorithm).
+struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
+    private struct Slot: Sendable {
+        var key: Key
+        var value: Value
+        var wasUsed = false
+    }
+
+    let capacity: Int
+    private var slotIndices: [Key: Int] = [:]
+    private var slots: [Slot] = []
+    private var hand = 0
+
+    init(capacity: Int) { self.capacity = max(1, capacity) }
+
+    var count: Int { slots.count }
+
+    mutating func find(_ key: Key) -> Value? {
+        guard let index = slotIndices[key] else { return nil }
+        slots[index].wasUsed = true
+        return slots[index].value
+    }
+
+    mutating func update(_ key: Key, _ change: (inout Value) -> Void) {
+        guard let index = slotIndices[key] else { return }
+        change(&slots[index].value)
+    }
+
+    mutating func put(_ key: Key, _ value: Value) {
+        if let index = slotIndices[key] {
+            slots[index].value = value
+        } else if slots.count < capacity {
+            slotIndices[key] = slots.count
+            slots.append(Slot(key: key, value: value))
+        } else {
+            while slots[hand].wasUsed {
+                slots[hand].wasUsed = false
+                hand = (hand + 1) % capacity
+            }
+            slotIndices[slots[hand].key] = nil
+            slots[hand] = Slot(key: key, value: value)
+            slotIndices[key] = hand
+            hand = (hand + 1) % capacity
+        }
+    }
+
+    mutating func remove(_ key: Key) {
+        guard let index = slotIndices.removeValue(forKey: key) else { return }
+        let last = slots.count - 1
+        if index != last {
+            slots[index] = slots[last]
+            slotIndices[slots[index].key] = index
+        }
+        slots.removeLast()
+        if hand >= slots.count { hand = 0 }
     }
 }

@@ -1,6 +1,6 @@
 import Base
 
-/// The members of an introspection that decide something; all optional but `active` (`GLOBUS.md` §1.1).
+/// The fields of an introspection response that affect the decision; all are optional except `active`.
 struct IntrospectionReply: Sendable {
     struct Identity: Sendable {
         var id: String
@@ -19,18 +19,18 @@ struct IntrospectionReply: Sendable {
     let clientID: String?
     let subject: String?
     let username: String?
-    /// Empty when it is not told.
+    /// Empty if the response has no audience.
     let audience: [String]
     let expiresAt: UInt64?
     let identities: [Identity]
     let session: [Authentication]
-    /// What was evaluated, and whether it holds.
+    /// The evaluated policies, and whether each is satisfied.
     let policies: [String: Bool]
 
-    /// Entries of a list that are looked at.
+    /// Maximum number of entries read from a list.
     static let entries = 1024
 
-    /// - Throws: without `active` it is no introspection.
+    /// - Throws: If the response has no `active` field.
     init(_ value: WireValue) throws(GlobusError) {
         guard let active = value["active"]?.truth else {
             throw GlobusError(.protocolViolation, "Globus Auth answered without saying whether the token is active")
@@ -55,4 +55,173 @@ struct IntrospectionReply: Sendable {
             $0[$1.name] = $1.value["evaluation"]?.truth ?? false
         }
     }
+}
+
+extension IntrospectionReply {
+    /// The token's identity, without groups, or the reason to reject the token.
+    func identity(_ settings: IntrospectionSettings, nowSeconds: UInt64) -> Result<GlobusIdentity, GlobusRefusal> {
+        guard isActive else {
+            return .failure(GlobusRefusal(.inactive, "the Globus token is expired, revoked or unknown: log in again"))
+        }
+        let ours = [settings.client.clientID] + settings.audiences
+        guard audience.isEmpty || ours.contains(where: { audience.contains($0) }) else {
+            return .failure(GlobusRefusal(.audience, "the Globus token is for another service"))
+        }
+        guard scope.contains(settings.scope) else {
+            return .failure(GlobusRefusal(.scope, "the Globus token lacks the scope \(settings.scope): log in with it"))
+        }
+        let ends = expiresAt ?? 0
+        guard ends + settings.skewSeconds > nowSeconds else {
+            return .failure(GlobusRefusal(.expired, "the Globus token has expired: log in again"))
+        }
+        guard let chosen = sessionIdentity(settings.preferredDomains), Self.isName(chosen.subject),
+            Self.isName(chosen.username)
+        else {
+            return .failure(GlobusRefusal(.identity, "Globus Auth returned no valid identity for the token"))
+        }
+        let isProgram = chosen.username == "\(chosen.subject)@\(Self.serviceAccountDomain)"
+        let satisfied = settings.policies.filter { policies[$0] == true }
+        guard satisfied.count == settings.policies.count || (isProgram && !settings.policiesForServiceAccounts) else {
+            return .failure(
+                GlobusRefusal(
+                    .policy,
+                    "an authentication policy of this service is not met: log out of Globus, and log in again with an identity provider that it allows"
+                ))
+        }
+        return .success(
+            GlobusIdentity(
+                subject: chosen.subject, username: chosen.username, identityProvider: chosen.provider,
+                domain: Self.domain(chosen.username), policies: satisfied.sorted(), authenticatedAt: chosen.time,
+                isServiceAccount: isProgram, expiresAt: ends, scope: scope, clientID: clientID))
+    }
+
+    /// The domain of usernames that belong to client credentials.
+    static let serviceAccountDomain = "clients.auth.globus.org"
+    /// Maximum length of a name, in bytes.
+    static let nameBytes = 320
+
+    private struct SessionIdentity {
+        var subject: String
+        var username: String
+        var provider: String?
+        var time: UInt64?
+    }
+
+    /// Picks the session's identity: preferred domains first, then the latest login. Linked identities without a login in this session are
+    /// ignored.
+    private func sessionIdentity(_ preferred: [String]) -> SessionIdentity? {
+        let candidates = session.compactMap { login -> SessionIdentity? in
+            let entries = identities.filter { $0.provider == login.provider }
+            guard let entry = entries.first(where: { $0.id == login.identity }) ?? entries.first else { return nil }
+            return SessionIdentity(subject: entry.id, username: entry.username, provider: login.provider, time: login.time)
+        }
+        func rank(_ candidate: SessionIdentity) -> (Int, UInt64, String) {
+            let isPreferred = Self.domain(candidate.username).map { preferred.contains($0) } ?? false
+            return (isPreferred ? 1 : 0, candidate.time ?? 0, candidate.subject)
+        }
+        if let best = candidates.max(by: { rank($0) < rank($1) }) { return best }
+        guard let subject, let username else { return nil }
+        let provider = identities.first { $0.id == subject }?.provider
+        return SessionIdentity(subject: subject, username: username, provider: provider)
+    }
+
+    static func domain(_ username: String) -> String? {
+        guard let at = username.lastIndex(of: "@") else { return nil }
+        let domain = username[username.index(after: at)...].lowercased()
+        return domain.isEmpty ? nil : domain
+    }
+
+    /// Whether a name is safe to use: nothing that could be read as markup or end a log line.
+    static func isName(_ text: String) -> Bool {
+        !text.isEmpty && text.utf8.count <= nameBytes
+            && text.unicodeScalars.allSatisfy { $0.value > 32 && $0.value != 127 && $0 != "<" && $0 != ">" }
+    }
+}
+
+/// The identity behind a token, as reported by Globus Auth and Globus Groups.
+public struct GlobusIdentity: Sendable, Equatable {
+    /// UUID of the identity.
+    public var subject: String
+    /// Human-readable name, such as `alice@anl.gov`.
+    public var username: String
+    /// UUID of the identity provider where the user logged in.
+    public var identityProvider: String?
+    /// The part of `username` after the `@`, in lower case.
+    public var domain: String?
+    /// UUIDs of groups in which a membership is active; sorted.
+    public var groups: [String]
+    /// Policies that were evaluated and are satisfied; sorted.
+    public var policies: [String]
+    /// Login time in seconds since 1970; nil without a live session.
+    public var authenticatedAt: UInt64?
+    /// Whether the token was obtained with client credentials, that is, by a program.
+    public var isServiceAccount: Bool
+    /// Expiry of the token, in seconds since 1970.
+    public var expiresAt: UInt64
+    public var scope: [String]
+    /// The application that the token was issued to.
+    public var clientID: String?
+
+    public init(
+        subject: String, username: String, identityProvider: String? = nil, domain: String? = nil, groups: [String] = [],
+        policies: [String] = [], authenticatedAt: UInt64? = nil, isServiceAccount: Bool = false, expiresAt: UInt64,
+        scope: [String] = [], clientID: String? = nil
+    ) {
+        self.subject = subject
+        self.username = username
+        self.identityProvider = identityProvider
+        self.domain = domain
+        self.groups = groups
+        self.policies = policies
+        self.authenticatedAt = authenticatedAt
+        self.isServiceAccount = isServiceAccount
+        self.expiresAt = expiresAt
+        self.scope = scope
+        self.clientID = clientID
+    }
+}
+
+/// Why a token is rejected, with a message for its user.
+public struct GlobusRefusal: Error, Sendable, Equatable {
+    public enum Reason: Sendable, Equatable {
+        /// Not a Globus token.
+        case malformed
+        /// Expired, revoked, unknown.
+        case inactive
+        case expired
+        /// Issued for another service.
+        case audience
+        /// Lacks the scope of this service.
+        case scope
+        /// A policy is not satisfied, or was not evaluated.
+        case policy
+        /// No usable identity name.
+        case identity
+        /// The user has not consented to reading their groups.
+        case consent
+    }
+
+    public let reason: Reason
+    public let message: String
+
+    public init(_ reason: Reason, _ message: String) {
+        self.reason = reason
+        self.message = message
+    }
+
+    /// The HTTP status: 401 if a new token is needed, 403 if this user is denied with this login.
+    public var status: Int {
+        switch reason {
+        case .malformed, .inactive, .expired, .audience: 401
+        case .scope, .policy, .identity, .consent: 403
+        }
+    }
+}
+
+/// The result of checking a token.
+public enum Introspection: Sendable, Equatable {
+    case active(GlobusIdentity)
+    case refused(GlobusRefusal)
+    /// The token could not be checked because Globus is unavailable (503).
+    case unavailable(retryAfterSeconds: Int, String)
 }

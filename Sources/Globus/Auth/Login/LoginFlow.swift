@@ -1,23 +1,23 @@
 import Transport
 import Trust
 
-/// What a login asks for, beside its scopes.
+/// Options of a login request, apart from its scopes.
 public struct LoginOptions: Sendable {
-    /// `login` makes users log in again even when a session is there.
+    /// `login` forces a new login even if a session exists.
     public var prompt: String?
-    /// Identity providers' domains, one of which the session must have.
+    /// Identity provider domains; the session must have one of them.
     public var requiredDomains: [String] = []
     /// Policies that the session must meet.
     public var requiredPolicies: [String] = []
-    /// Told to the user on the page.
+    /// Text shown to the user on the login page.
     public var message: String?
-    /// A refresh token is wanted too.
+    /// Whether to also request a refresh token.
     public var offline = false
 
     public init() {}
 }
 
-/// The authorization code flow (RFC 6749 §4.1) with PKCE (RFC 7636), for both kinds of clients.
+/// The authorization code flow (RFC 6749 §4.1) with PKCE (RFC 7636), for public and confidential clients.
 struct LoginFlow: Sendable {
     let service: AuthService
     let clientID: String
@@ -54,27 +54,79 @@ struct LoginFlow: Sendable {
     }
 
     func revoke(_ token: String) async throws(GlobusError) {
-        _ = try await service.post("/v2/oauth2/token/revoke", own + [("token", token)], credentials)
+        _ = try await service.post("/v2/oauth2/token/revoke", clientFields + [("token", token)], credentials)
     }
 
     private func tokens(_ form: [(String, String)]) async throws(GlobusError) -> [GlobusToken] {
-        let tokens = GlobusToken.all(try await service.post("/v2/oauth2/token", own + form, credentials))
+        let tokens = GlobusToken.all(try await service.post("/v2/oauth2/token", clientFields + form, credentials))
         guard !tokens.isEmpty else { throw GlobusError(.protocolViolation, "Globus Auth answered without a token") }
         return tokens
     }
 
-    private var own: [(String, String)] {
+    private var clientFields: [(String, String)] {
         if case .publicClient = credentials { [("client_id", clientID)] } else { [] }
     }
 }
 
-/// PKCE's two halves.
+/// The PKCE code verifier and code challenge.
 public enum LoginChallenge {
-    /// 43 characters that cannot be guessed.
+    /// A random verifier of 43 characters.
     public static func verifier() -> String { Trust.Random.token() }
 
     /// `S256`: base64url of the SHA-256 of the verifier.
     public static func challenge(_ verifier: String) -> String {
         Base64.encodeURL(Trust.Digest.sha256(Array(verifier.utf8)))
     }
+}
+
+/// A login by a program on the user's own machine: a public client without a secret.
+public struct NativeLogin: Sendable {
+    private let flow: LoginFlow
+
+    /// - Parameter redirectURI: The registered redirect URI: `http://localhost:PORT`, or `https://auth.globus.org/v2/web/auth-code`, which shows
+    ///   the code to copy.
+    public init(clientID: String, scopes: [String], redirectURI: String, services: GlobusServices, web: WebClient) {
+        flow = LoginFlow(
+            service: AuthService(services: services, web: web), clientID: clientID, credentials: .publicClient,
+            redirectURI: redirectURI, scopes: scopes)
+    }
+
+    /// - Parameter challenge: The result of `LoginChallenge.challenge`.
+    public func authorizationURL(state: String, challenge: String, options: LoginOptions = LoginOptions()) -> String {
+        flow.authorizationURL(state: state, challenge: challenge, options)
+    }
+
+    /// The tokens of all resource servers whose scopes were granted.
+    public func exchange(code: String, verifier: String) async throws(GlobusError) -> [GlobusToken] {
+        try await flow.exchange(code: code, verifier: verifier)
+    }
+
+    public func refresh(_ refreshToken: String) async throws(GlobusError) -> [GlobusToken] {
+        try await flow.refresh(refreshToken)
+    }
+
+    public func revoke(_ token: String) async throws(GlobusError) { try await flow.revoke(token) }
+}
+
+/// A login through the node's own web page: a confidential client.
+public struct WebLogin: Sendable {
+    private let flow: LoginFlow
+
+    /// - Parameter redirectURI: The registered page that the browser returns to.
+    public init(client: GlobusClient, scopes: [String], redirectURI: String, services: GlobusServices, web: WebClient) {
+        flow = LoginFlow(
+            service: AuthService(services: services, web: web), clientID: client.clientID,
+            credentials: .confidential(client), redirectURI: redirectURI, scopes: scopes)
+    }
+
+    public func authorizationURL(state: String, challenge: String, options: LoginOptions = LoginOptions()) -> String {
+        flow.authorizationURL(state: state, challenge: challenge, options)
+    }
+
+    /// The tokens of all resource servers whose scopes were granted; pick by `resourceServer`.
+    public func exchange(code: String, verifier: String) async throws(GlobusError) -> [GlobusToken] {
+        try await flow.exchange(code: code, verifier: verifier)
+    }
+
+    public func revoke(_ token: String) async throws(GlobusError) { try await flow.revoke(token) }
 }

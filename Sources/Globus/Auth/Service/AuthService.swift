@@ -2,17 +2,17 @@ import Base
 import Transport
 import Trust
 
-/// Calls to Globus Auth and Groups (`GLOBUS.md` §1), each made once.
+/// Calls Globus Auth and Groups, without retries.
 struct AuthService: Sendable {
     let services: GlobusServices
     let web: WebClient
 
-    /// Bytes of the longest answer that is read.
+    /// Maximum size of a response, in bytes.
     static let answerBytes = 1 << 20
-    /// Seconds for a call.
+    /// Timeout of one call, in seconds.
     static let timeoutSeconds = 10.0
 
-    /// How a client says who it is.
+    /// How a client authenticates.
     enum Credentials: Sendable {
         case confidential(GlobusClient)
         /// A native application has no secret; its id is in the form.
@@ -39,7 +39,7 @@ struct AuthService: Sendable {
         }
     }
 
-    /// A call of Auth's management API, as the client itself.
+    /// Calls the Globus Auth management API with the client's own credentials.
     func manage(_ method: String, _ path: String, body: String? = nil, as client: GlobusClient) async throws(GlobusError)
         -> WireValue
     {
@@ -63,12 +63,53 @@ struct AuthService: Sendable {
     }
 
     private func answer(_ request: WebRequest, _ service: String) async throws(GlobusError) -> WireValue {
-        let answer: WebAnswer
+        let answer: WebResponse
         do throws(WebError) { answer = try await web.send(request) } catch { throw GlobusError(error, service) }
         guard (200..<300).contains(answer.status) else { throw GlobusError(answer, service) }
         guard let body = WireValue.parseClaims(answer.body) else {
-            throw GlobusError(.protocolViolation, "\(service) answered no JSON", status: answer.status)
+            throw GlobusError(.protocolViolation, "\(service) returned a response that is not JSON", status: answer.status)
         }
         return body
     }
+}
+
+/// Base URLs of the Globus services, without a trailing `/`.
+public struct GlobusServices: Sendable, Equatable {
+    /// Globus Auth: tokens, introspection, logins.
+    public var auth = "https://auth.globus.org"
+    /// Globus Groups: memberships.
+    public var groups = "https://groups.api.globus.org"
+    /// Globus Compute's web service.
+    public var compute = "https://compute.api.globus.org"
+
+    public init() {}
+
+    /// Uses one address for all three services, as the emulator does.
+    public init(everythingAt address: String) {
+        auth = address
+        groups = address
+        compute = address
+    }
+}
+
+/// A confidential application registered with Globus Auth.
+public struct GlobusClient: Sendable {
+    /// UUID of the application.
+    public let clientID: String
+    /// Returns the secret, which is reloaded when its file changes. It is never held longer than one call.
+    public let secret: @Sendable () throws(GlobusError) -> String
+
+    public init(clientID: String, secret: @escaping @Sendable () throws(GlobusError) -> String) {
+        self.clientID = clientID
+        self.secret = secret
+    }
+}
+
+/// `application/x-www-form-urlencoded` as Python's `urlencode` writes it, which is what Globus' SDK sends.
+enum FormBody {
+    static func encode(_ pairs: [(String, String)]) -> String {
+        pairs.map { "\(escape($0.0))=\(escape($0.1))" }.joined(separator: "&")
+    }
+
+    static func escape(_ text: String) -> String { percentEncoded(text).replacing("%20", with: "+") }
 }

@@ -1,5 +1,5 @@
 import Base
-public import Transport
+import Transport
 
 /// What a confidential client registers at Globus Auth for itself: its scope, and a public client for logins.
 public struct ClientRegistration: Sendable {
@@ -26,10 +26,10 @@ public struct ClientRegistration: Sendable {
         service = AuthService(services: services, web: web)
     }
 
-    /// The scope that a node asks of users' tokens by default.
+    /// The scope that a node requires of users' tokens by default.
     public var defaultScope: String { "https://auth.globus.org/scopes/\(client.clientID)/action_all" }
 
-    /// nil if there is no such scope.
+    /// Looks up a scope; nil if it does not exist.
     public func scope(named name: String) async throws(GlobusError) -> Scope? {
         let answer: WireValue
         do throws(GlobusError) {

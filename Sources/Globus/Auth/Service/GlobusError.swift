@@ -1,14 +1,14 @@
 import Base
-public import Transport
+import Transport
 
-/// Why Globus gave no answer that can be used. Holds no secret and no token.
+/// Why a call to Globus failed. Contains no secret and no token.
 public struct GlobusError: Error, Sendable, Equatable, CustomStringConvertible {
     public enum Code: Sendable, Equatable {
-        /// No connection, or it broke; nothing is known.
+        /// The connection failed or broke; the outcome is unknown.
         case unreachable
-        /// 401: the credentials are wrong, or the token is dead.
+        /// 401: the credentials are wrong, or the token is no longer valid.
         case unauthorized
-        /// 403, or a login of a certain kind is wanted.
+        /// 403, or a specific kind of login is required.
         case forbidden
         case notFound
         /// 429.
@@ -17,18 +17,18 @@ public struct GlobusError: Error, Sendable, Equatable, CustomStringConvertible {
         case badRequest
         /// 5xx.
         case unavailable
-        /// The answer is not what the service answers.
+        /// The response is invalid.
         case protocolViolation
-        /// Something on this machine: a secret that cannot be read.
+        /// A local problem, such as a secret that cannot be read.
         case configuration
     }
 
     public var code: Code
-    /// One line for people: who was asked what, and what came of it.
+    /// One human-readable line: the service, the request and the outcome.
     public var message: String
     public var status: Int?
     public var retryAfterSeconds: Int?
-    /// The service's own word for it: `invalid_grant`.
+    /// The service's own error code, such as `invalid_grant`.
     public var name: String?
 
     public init(_ code: Code, _ message: String, status: Int? = nil, retryAfterSeconds: Int? = nil, name: String? = nil) {
@@ -41,8 +41,8 @@ public struct GlobusError: Error, Sendable, Equatable, CustomStringConvertible {
 
     public var description: String { message }
 
-    /// The same call may succeed later without anybody doing anything.
-    public var mayPass: Bool {
+    /// Whether the same call may succeed later without intervention.
+    public var isTransient: Bool {
         switch code {
         case .unreachable, .rateLimited, .unavailable, .protocolViolation: true
         default: false
@@ -55,8 +55,8 @@ extension GlobusError {
         self.init(.unreachable, "\(service): \(error.message)")
     }
 
-    /// What an answer other than 2xx says (`GLOBUS.md` §1.6).
-    public init(_ answer: WebAnswer, _ service: String) {
+    /// Builds the error from a non-2xx response.
+    public init(_ answer: WebResponse, _ service: String) {
         let body = WireValue.parseClaims(answer.body)
         let first = body?["errors"]?.items?.first
         let name = [body?["code"], body?["error"], first?["code"]].lazy.compactMap { $0?.text }.first
@@ -77,14 +77,14 @@ extension GlobusError {
             default: .protocolViolation
             }
         let said = [name, words].compactMap { $0 }.joined(separator: ": ")
-        let shown = String(said.unicodeScalars.prefix(Self.wordCharacters)).withoutControlCharacters
+        let shown = String(said.unicodeScalars.prefix(Self.maxMessageCharacters)).withoutControlCharacters
         self.init(
             code, "\(service) answered \(answer.status)\(said.isEmpty ? "" : " (\(shown))")",
             status: answer.status, retryAfterSeconds: Self.seconds(answer.field("retry-after")), name: name)
     }
 
-    /// Characters of a service's words that are passed on.
-    private static let wordCharacters = 200
+    /// Maximum number of characters passed on from a service's error text.
+    private static let maxMessageCharacters = 200
 
     private static func seconds(_ text: String?) -> Int? {
         text.flatMap { Int($0) }.flatMap { (0...86_400).contains($0) ? $0 : nil }

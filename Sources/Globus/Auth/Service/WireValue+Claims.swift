@@ -2,7 +2,7 @@ import Base
 
 /// Reads the claims of tokens and the responses of identity providers.
 extension WireValue {
-    /// How deep lists and objects may nest. Anybody can send a token, and it is parsed on the stack of an event loop.
+    /// Maximum nesting depth. Tokens are untrusted input and are parsed on an event loop's stack.
     private static let depthLimit = 32
 
     static func parseClaims(_ bytes: [UInt8]) -> WireValue? {
@@ -11,11 +11,10 @@ extension WireValue {
         return try? WireJSON.parse(bytes, limits: limits)
     }
 
-    /// The largest number that is believed, in whatever unit; seconds since 1970 in the year 33658. What is computed with it cannot
-    /// overflow.
+    /// Upper limit on numbers in any unit, so that arithmetic on them cannot overflow. As seconds since 1970, this is the year 33658.
     static let largestCount: UInt64 = 1_000_000_000_000
 
-    /// A whole number that is not negative, also written as text or with a point; at most `largestCount`.
+    /// The value as a non-negative integer, also from a string or a decimal; clamped to `largestCount`.
     var count: UInt64? {
         let found: UInt64? =
             switch self {
@@ -29,6 +28,6 @@ extension WireValue {
         return found.map { min($0, Self.largestCount) }
     }
 
-    /// Texts of a list, or one text alone.
+    /// The strings of a list, or a single string as a list.
     var texts: [String] { text.map { [$0] } ?? items?.compactMap(\.text) ?? [] }
 }

@@ -1,14 +1,15 @@
 import Base
+import Transport
 
-/// A token as Globus Auth hands it out. Its description tells no secret.
+/// A token issued by Globus Auth. Its description contains no secret.
 public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomDebugStringConvertible {
     public var accessToken: String
     public var refreshToken: String?
-    /// Space separated.
+    /// Granted scopes, separated by spaces.
     public var scope: String
     /// Which service it is for: `funcx_service`, `groups.api.globus.org`, a client's UUID.
     public var resourceServer: String
-    /// Seconds that it lives from when it was given.
+    /// Lifetime in seconds from the time of issue.
     public var expiresInSeconds: UInt64
 
     public var description: String { "token for \(resourceServer)" }
@@ -22,11 +23,11 @@ public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomD
         refreshToken = value["refresh_token"]?.text
         scope = value["scope"]?.text ?? ""
         resourceServer = value["resource_server"]?.text ?? ""
-        // A life that is not told is short: what is asked for again too early does no harm.
+        // Assume a short lifetime if none is given: renewing too early is harmless.
         expiresInSeconds = min(value["expires_in"]?.count ?? 300, TokenLimits.longestSeconds)
     }
 
-    /// All tokens of an answer: an object with `other_tokens`, or a list of dependent tokens.
+    /// All tokens of a response: an object with `other_tokens`, or a list of dependent tokens.
     static func all(_ answer: WireValue) -> [GlobusToken] {
         let values = answer.items ?? [answer] + (answer["other_tokens"]?.items ?? [])
         return values.compactMap { GlobusToken($0) }
@@ -34,8 +35,134 @@ public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomD
 }
 
 enum TokenLimits {
-    /// Bytes of the longest token that is looked at.
+    /// Maximum size of a token, in bytes.
     static let tokenBytes = 8192
-    /// Seconds that a token is believed to live at most.
+    /// Upper limit on a token's lifetime, in seconds.
     static let longestSeconds: UInt64 = 366 * 86_400
+}
+
+/// The node's own token, obtained with its client credentials. It is renewed in the background before it expires, one request
+/// at a time. The old token stays in use until then, even while renewal fails.
+public final class ClientToken: Sendable {
+    private let client: GlobusClient
+    private let scope: String
+    private let resourceServer: String
+    private let service: AuthService
+    private let clock: GlobusClock
+    private let jitter: GlobusJitter
+    private let policy: RetryPolicy
+    private let state = Locked(State())
+
+    private struct CachedToken: Sendable {
+        let token: String
+        /// Monotonic nanoseconds.
+        let renewAt: UInt64
+        let expiresAt: UInt64
+    }
+
+    private struct State {
+        var cached: CachedToken?
+        var isFetching = false
+        var waiting: [UnsafeContinuation<Result<String, GlobusError>, Never>] = []
+        /// After a failure, no request is made before this time, in monotonic nanoseconds.
+        var backoffUntil: UInt64 = 0
+        var failure: GlobusError?
+    }
+
+    /// A token is renewed a tenth of its lifetime before it expires, clamped to this range of seconds.
+    static let aheadSeconds: ClosedRange<UInt64> = 60...3600
+    /// How long a failure is returned to callers without a new request, in seconds.
+    static let quietSeconds: UInt64 = 1
+
+    /// - Parameters:
+    ///   - scope: One or more scopes of the same resource server, separated by spaces.
+    ///   - resourceServer: The service that the token is for: `funcx_service` for Globus Compute.
+    public init(
+        client: GlobusClient, scope: String, resourceServer: String, services: GlobusServices, web: WebClient,
+        clock: GlobusClock = .system, jitter: GlobusJitter, policy: RetryPolicy = RetryPolicy()
+    ) {
+        self.client = client
+        self.scope = scope
+        self.resourceServer = resourceServer
+        service = AuthService(services: services, web: web)
+        self.clock = clock
+        self.jitter = jitter
+        self.policy = policy
+    }
+
+    /// The scope and server of Globus Compute.
+    public static let computeScope = "https://auth.globus.org/scopes/facd7ccc-c5f4-42aa-916b-a0e270e2c2a9/all"
+    public static let computeServer = "funcx_service"
+
+    /// Returns the cached token, or fetches one if there is none or it has expired.
+    public func token() async throws(GlobusError) -> String {
+        let now = clock.monotonic()
+        let (cached, renews) = state.withLock { state -> (String?, Bool) in
+            guard let cached = state.cached, cached.expiresAt > now else { return (nil, false) }
+            guard cached.renewAt <= now, !state.isFetching, state.backoffUntil <= now else { return (cached.token, false) }
+            state.isFetching = true
+            return (cached.token, true)
+        }
+        if renews { Task { await self.fetch() } }
+        if let cached { return cached }
+        return try await withUnsafeContinuation { continuation in wait(continuation, now) }.get()
+    }
+
+    /// Discards a token that the service rejected, so that the next caller gets a new one.
+    public func drop(_ token: String) {
+        state.withLock { if $0.cached?.token == token { $0.cached = nil } }
+    }
+
+    private func wait(_ continuation: UnsafeContinuation<Result<String, GlobusError>, Never>, _ now: UInt64) {
+        enum Step { case answer(Result<String, GlobusError>), fetch, wait }
+        let step = state.withLock { state -> Step in
+            if let cached = state.cached, cached.expiresAt > now { return .answer(.success(cached.token)) }
+            if let failure = state.failure, state.backoffUntil > now, !state.isFetching { return .answer(.failure(failure)) }
+            state.waiting.append(continuation)
+            guard !state.isFetching else { return .wait }
+            state.isFetching = true
+            return .fetch
+        }
+        switch step {
+        case .answer(let outcome): continuation.resume(returning: outcome)
+        case .fetch: Task { await self.fetch() }
+        case .wait: break
+        }
+    }
+
+    private func fetch() async {
+        let asked = clock.monotonic()
+        let outcome: Result<GlobusToken, GlobusError>
+        do throws(GlobusError) {
+            outcome = .success(
+                try await policy.run(clock, jitter) { () async throws(GlobusError) in try await self.request() })
+        } catch { outcome = .failure(error) }
+        let waiting = state.withLock { state -> [UnsafeContinuation<Result<String, GlobusError>, Never>] in
+            state.isFetching = false
+            switch outcome {
+            case .success(let token):
+                let life = token.expiresInSeconds
+                let ahead = min(life / 2, max(Self.aheadSeconds.lowerBound, min(life / 10, Self.aheadSeconds.upperBound)))
+                state.cached = CachedToken(
+                    token: token.accessToken, renewAt: asked + (life - ahead) * 1_000_000_000,
+                    expiresAt: asked + life * 1_000_000_000)
+                state.failure = nil
+            case .failure(let error):
+                state.failure = error
+                state.backoffUntil = clock.monotonic() + Self.quietSeconds * 1_000_000_000
+            }
+            defer { state.waiting.removeAll() }
+            return state.waiting
+        }
+        for continuation in waiting { continuation.resume(returning: outcome.map(\.accessToken)) }
+    }
+
+    private func request() async throws(GlobusError) -> GlobusToken {
+        let answer = try await service.post(
+            "/v2/oauth2/token", [("grant_type", "client_credentials"), ("scope", scope)], .confidential(client))
+        guard let token = GlobusToken.all(answer).first(where: { $0.resourceServer == resourceServer }) else {
+            throw GlobusError(.badRequest, "Globus Auth gave no token for \(resourceServer)")
+        }
+        return token
+    }
 }

@@ -1,16 +1,16 @@
-/// What the shell has to do, in this order.
+/// An action for the I/O shell. Directives must be executed in order.
 enum ComputeDirective: Sendable, Equatable {
-    /// Send it and tell the answer by `onSubmitted` or `onFailed`.
+    /// Send the batch and report the outcome with `onSubmitted` or `onFailed`.
     case submit(request: UInt64, SubmitBatch)
-    /// Ask for the state of these tasks and tell it by `onPolled` or `onFailed`.
+    /// Poll the state of these tasks and report the outcome with `onPolled` or `onFailed`.
     case poll(request: UInt64, tasks: [String])
-    /// A question that waited may be sent now.
+    /// A queued query may be sent now.
     case ask(question: UInt64)
-    /// The service has taken the task.
+    /// The service has accepted the task.
     case accepted(task: UInt64, id: String, waitedSeconds: Double, resubmissions: Int)
-    /// The service says that a batch runs; told once.
+    /// The service reports that a batch is running; emitted once.
     case running(task: UInt64)
-    /// The task's outcome, told once.
+    /// The task's outcome; emitted once.
     case finish(task: UInt64, ComputeOutcome)
     case log(String)
 }
@@ -23,12 +23,12 @@ struct SubmitBatch: Sendable, Equatable {
     }
 
     var queue: QueueKey
-    /// One the service made earlier.
+    /// A task group that the service created earlier.
     var taskGroup: String?
     var functions: [Function]
 }
 
-/// Tasks that may share a submit.
+/// Tasks with the same key may share a submit.
 struct QueueKey: Sendable, Hashable {
     var endpoint: String
     var endpointConfig: String?
@@ -36,23 +36,23 @@ struct QueueKey: Sendable, Hashable {
     var userRuntime: String?
 }
 
-/// The service's answer to a submit.
+/// The service's response to a submit.
 struct SubmitReply: Sendable, Equatable {
     var taskGroup: String?
     /// Task ids by function, in the order of the arguments.
     var tasks: [String: [String]]
 }
 
-/// What a poll tells of one task.
+/// One task's state in a poll response.
 struct TaskReport: Sendable, Equatable {
     enum State: Sendable, Equatable {
         case pending
-        /// The same, and the service calls it running. Only ever shown to people: what the word is worth is not documented.
+        /// Still pending, but reported as running. For display only, because the service does not document what this state means.
         case running
         case succeeded(String)
         /// A traceback; `isWorkerLost` if the task was not at fault.
         case failed(String, isWorkerLost: Bool)
-        /// Done, but with neither result nor reason, or with more than is allowed.
+        /// Finished, but with neither a result nor a reason, or with one that exceeds the size limit.
         case unreadable(String)
     }
 
@@ -61,24 +61,24 @@ struct TaskReport: Sendable, Equatable {
     var details = ComputeDetails()
 }
 
-/// Why a request brought no answer that is of use.
+/// Why a request to the service failed.
 struct CallFailure: Error, Sendable, Equatable {
     enum Kind: Sendable, Equatable {
-        /// No answer. `mayHaveArrived` is false if the service has surely not seen it.
+        /// No response. `mayHaveArrived` is false if the service certainly did not receive the request.
         case transit(mayHaveArrived: Bool)
-        /// The answer is longer than is read.
+        /// The response exceeds the size limit.
         case tooLong
         case status(Int)
-        /// An answer of status 200 that makes no sense.
+        /// Status 200 with an invalid body.
         case unreadable
-        /// We have no token: `isRefused` if Auth refused to give one.
+        /// No token is available; `isRefused` if Globus Auth refused to issue one.
         case noToken(isRefused: Bool)
     }
 
     var kind: Kind
     /// The service's own code, such as `FUNCTION_NOT_PERMITTED`, or "".
     var code = ""
-    /// The service's own words, shortened.
+    /// The service's own error text, truncated.
     var message = ""
     var retryAfterSeconds: Double?
 }

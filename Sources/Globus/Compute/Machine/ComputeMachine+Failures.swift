@@ -1,5 +1,5 @@
 extension ComputeMachine {
-    /// A submit or a poll brought no answer, or one that says no.
+    /// Handles a submit or poll that got no response or an error response.
     mutating func onFailed(_ request: UInt64, _ failure: CallFailure, now: UInt64) -> [ComputeDirective] {
         begin(now)
         switch requests.removeValue(forKey: request) {
@@ -12,7 +12,7 @@ extension ComputeMachine {
         return finish()
     }
 
-    /// The service said 429 to anything: everything waits.
+    /// Handles a 429 to any request: all requests are paused.
     mutating func onThrottled(_ retryAfterSeconds: Double?, now: UInt64) -> [ComputeDirective] {
         begin(now)
         throttle(retryAfterSeconds)
@@ -27,12 +27,12 @@ extension ComputeMachine {
     }
 
     private mutating func submitFailed(_ key: QueueKey, _ numbers: [UInt64], _ failure: CallFailure) {
-        // 1. Whoever ended meanwhile is done with.
+        // 1. Drop tasks that have ended or been released in the meantime.
         let numbers = numbers.filter { tasks[$0] != nil }
         for number in numbers where tasks[number]?.isReleased == true { end(number, .released) }
         let left = numbers.filter { tasks[$0] != nil }
         guard !left.isEmpty else { return }
-        // 2. What the answer asks for.
+        // 2. Act on the kind of failure.
         let verdict = SubmitVerdict(failure, endpoint: key.endpoint)
         switch verdict {
         case .again: retry(left, key, failure)
@@ -66,7 +66,7 @@ extension ComputeMachine {
             let known = tasks
             let functions = Set(left.compactMap { known[$0]?.function }).sorted()
             guard functions.count > 1 else { return refuse(left, refusal) }
-            // One of the functions may be at fault: each by itself then.
+            // A single function may be at fault, so submit each separately.
             separate(left, by: { number in functions.firstIndex { $0 == known[number]?.function } ?? 0 })
         case .refusedAll(let refusal): refuse(left, refusal)
         }
@@ -82,7 +82,7 @@ extension ComputeMachine {
         for number in numbers { end(number, .refused(refusal)) }
     }
 
-    /// Once more after a while, unless it has failed too often.
+    /// Retries the tasks after a backoff, unless they have used up their attempts.
     private mutating func retry(_ numbers: [UInt64], _ key: QueueKey, _ failure: CallFailure) {
         queues[key]?.failures += 1
         let wanted = min(failure.retryAfterSeconds ?? 0, settings.longestRetryAfterSeconds)
@@ -97,7 +97,7 @@ extension ComputeMachine {
         }
     }
 
-    /// An old process of the user endpoint seems alive, by its file: it is over within three heartbeats.
+    /// The user endpoint's previous process seems alive according to its file. That clears within three heartbeats.
     private mutating func startRefused(_ numbers: [UInt64], _ key: QueueKey, _ refusal: ComputeFailure) {
         let since = queues[key]?.startRefusedSince ?? now
         queues[key]?.startRefusedSince = since
@@ -109,7 +109,7 @@ extension ComputeMachine {
         for number in numbers.reversed() { requeue(number) }
     }
 
-    /// Puts tasks back so that each part is submitted by itself.
+    /// Requeues tasks so that each part is submitted separately.
     private mutating func separate(_ numbers: [UInt64], by part: (UInt64) -> Int) {
         let first = lastRequest
         lastRequest += UInt64(numbers.count)
@@ -124,11 +124,11 @@ extension ComputeMachine {
         if let queue = queues[key], queue.notBefore < until { queues[key]?.notBefore = until }
     }
 
-    /// Back to the head of its queue. It is no longer known to the service, if it was.
+    /// Returns a task to the head of its queue and forgets its service id, if it had one.
     mutating func requeue(_ number: UInt64) {
         guard let task = tasks[number], task.state != .queued else { return }
         if let id = task.id { numbers[id] = nil }
-        // Its callback came while it was submitted: whatever the service said of that, it runs.
+        // Its callback arrived during the submit, so it is running whatever the service responded.
         guard !task.isStarted, task.arguments != nil else {
             if let reason = task.reason { return end(number, reason) }
             tasks[number]?.state = .unnamed
@@ -138,13 +138,13 @@ extension ComputeMachine {
         enqueue(number, first: true)
     }
 
-    /// A second submission, if there was none and it cannot have started; else its end.
+    /// Resubmits a task if it has not been resubmitted before and cannot have started; otherwise ends it with `outcome`.
     mutating func resubmit(_ number: UInt64, or outcome: ComputeOutcome) {
         guard let task = tasks[number] else { return }
         if task.isReleased {
             end(number, outcome)
         } else if task.isStarted {
-            // It runs, and its callback will tell how it ends; without an id there is nothing to ask the service for.
+            // It is running and its callback will report the outcome. Without an id it cannot be polled.
             guard case .submitting = task.state else { return end(number, outcome) }
             requeue(number)
         } else if task.resubmissions == 0, task.arguments != nil, !task.isBatch {
@@ -155,5 +155,83 @@ extension ComputeMachine {
         } else {
             end(number, outcome)
         }
+    }
+}
+
+/// What a failed submit means for its tasks.
+enum SubmitVerdict: Sendable, Equatable {
+    /// The service did not accept it: retry after a backoff.
+    case again
+    /// The service may have accepted it.
+    case uncertain
+    /// Retry with a new token; reject the tasks if that was already tried.
+    case newToken(ComputeFailure)
+    /// Rate limited (429).
+    case later
+    /// The task group is no longer usable.
+    case newGroup
+    /// The user endpoint's previous process seems alive: retry for a limited time.
+    case startRefused(ComputeFailure)
+    case tooLarge(ComputeFailure)
+    /// Rejected, possibly because of just one of its functions.
+    case refused(ComputeFailure)
+    /// Rejected for all tasks of the endpoint and configuration.
+    case refusedAll(ComputeFailure)
+
+    init(_ failure: CallFailure, endpoint: String) {
+        let detail = [failure.code, failure.message].filter { !$0.isEmpty }.joined(separator: ": ")
+        func refusal(_ code: ComputeFailure.Code, _ message: String, retryAfter: Int? = nil) -> ComputeFailure {
+            ComputeFailure(code, message, detail: detail, retryAfterSeconds: retryAfter)
+        }
+        let unauthorized = refusal(.unauthorized, "Globus Compute rejected this node's credential.")
+        switch failure.kind {
+        case .transit(let mayHaveArrived): self = mayHaveArrived ? .uncertain : .again
+        case .noToken(let isRefused): self = isRefused ? .refusedAll(unauthorized) : .again
+        case .unreadable, .tooLong:
+            self = .refusedAll(refusal(.protocolViolation, "Globus Compute returned an invalid response."))
+        case .status(let status):
+            let words = failure.message.lowercased()
+            switch (status, failure.code) {
+            case (401, _): self = .newToken(unauthorized)
+            case (429, _): self = .later
+            case (_, "TASK_PAYLOAD_TOO_LARGE"), (413, _):
+                self = .tooLarge(refusal(.tooLarge, "The request is too large for Globus Compute."))
+            case (_, "TASK_GROUP_NOT_FOUND"), (_, "TASK_GROUP_ACCESS_FORBIDDEN"): self = .newGroup
+            case (_, "FUNCTION_NOT_PERMITTED"),
+                (403, _) where words.contains("not permitted on endpoint"):
+                self = .refused(
+                    refusal(
+                        .functionNotPermitted,
+                        "The site does not allow this service's function on its Globus Compute endpoint."))
+            case (_, _) where (400..<500).contains(status) && words.contains("quota"):
+                self = .refusedAll(
+                    refusal(.quotaExceeded, "A quota of the site or of Globus Compute is used up.", retryAfter: 60))
+            case (422, _) where RemoteFailure.isRestart(words):
+                self = .startRefused(refusal(.endpointStartFailed, Self.startFailed, retryAfter: 30))
+            case (422, _): self = .refusedAll(refusal(.endpointStartFailed, Self.startFailed))
+            case (_, "ENDPOINT_NOT_FOUND"):
+                self = .refusedAll(refusal(.endpointNotFound, "Globus Compute does not know the site's endpoint."))
+            case (_, "FUNCTION_NOT_FOUND"):
+                self = .refused(refusal(.functionNotFound, "Globus Compute does not know the function."))
+            case (404, _):
+                self = .refused(refusal(.endpointNotFound, "Globus Compute does not know the endpoint or the function."))
+            case (403, _):
+                self = .refused(
+                    refusal(.forbidden, "Globus Compute does not let this node use the endpoint or the function."))
+            case (502, _), (504, _): self = .uncertain
+            case (408, _), (425, _), (500..., _): self = .again
+            default: self = .refused(refusal(.badRequest, "Globus Compute does not understand the request."))
+            }
+        }
+    }
+
+    private static let startFailed = "The site's Globus Compute endpoint could not start a process for this request."
+
+    /// The failure reported once the submit attempts are used up.
+    static func unavailable(_ failure: CallFailure) -> ComputeFailure {
+        ComputeFailure(
+            .unavailable, "Globus Compute is not available.",
+            detail: "\(failure.kind) \(failure.code) \(failure.message)",
+            retryAfterSeconds: Int(min(max(failure.retryAfterSeconds ?? 10, 1), 120)))
     }
 }

@@ -1,5 +1,5 @@
 extension ComputeMachine {
-    /// When to poll; nil while nothing is outstanding or a poll is under way.
+    /// When the next poll is due; nil while no task is outstanding or a poll is in flight.
     func pollDue() -> UInt64? {
         guard !isPolling, nextPoll < .max else { return nil }
         let room = pollRoom
@@ -7,7 +7,7 @@ extension ComputeMachine {
         return max(nextPoll, lastPoll.adding(seconds: pollPaceSeconds), pollNotBefore, blockedUntil, room, now)
     }
 
-    /// Seconds between polls: what submits leave of the window, spread evenly. Polls always have their reserve.
+    /// Seconds between polls: the part of the window that submits do not need, spread evenly. Polls always get their reserve.
     var pollPaceSeconds: Double {
         var demand = demand
         let expected = demand.perSecond(at: now) * settings.windowSeconds
@@ -17,18 +17,18 @@ extension ComputeMachine {
         return window.length.seconds(since: 0) / max(allowed - submits, 1)
     }
 
-    /// When the window has room for a poll: beyond the reserve one place is left to a submit that waits.
+    /// When the window has room for a poll. Beyond the poll reserve, one slot is left for a waiting submit.
     private var pollRoom: UInt64 {
         let polls = window.entries.filter { $0.kind == .poll }
         let anyRoom = window.available(keeping: 0, for: .poll, now: now) ?? .max
         guard polls.count >= settings.pollReserve else { return anyRoom }
         let withRoom =
-            window.available(keeping: 0, for: .poll, and: (queuedCount > 0 ? 1 : 0) + oweQuestion, now: now) ?? .max
+            window.available(keeping: 0, for: .poll, and: (queuedCount > 0 ? 1 : 0) + slotsOwedToQueries, now: now) ?? .max
         guard settings.pollReserve > 0 else { return withRoom }
         return min(withRoom, max(anyRoom, polls[polls.count - settings.pollReserve].at + window.length))
     }
 
-    /// Asks for all outstanding tasks, those first that have waited longest for it.
+    /// Polls the outstanding tasks, the most overdue first.
     mutating func poll() {
         let due = tasks.values.filter { $0.id != nil }.sorted { ($0.nextPollAt, $0.number) < ($1.nextPollAt, $1.number) }
         guard let first = due.first, first.nextPollAt <= now else {
@@ -44,7 +44,7 @@ extension ComputeMachine {
         directives.append(.poll(request: request, tasks: chosen.compactMap(\.id)))
     }
 
-    /// The answer to a poll.
+    /// Handles the response to a poll.
     mutating func onPolled(_ request: UInt64, _ reports: [TaskReport], now: UInt64) -> [ComputeDirective] {
         begin(now)
         guard case .poll(let asked)? = requests.removeValue(forKey: request) else { return finish() }
@@ -53,10 +53,10 @@ extension ComputeMachine {
         throttles = 0
         if asked.count >= pollLimit { pollLimit = min(pollLimit * 2, settings.tasksPerPoll) }
         // 1. Results first: the service may have forgotten them already.
-        var told: Set<UInt64> = []
+        var reported: Set<UInt64> = []
         var toResubmit: [(UInt64, ComputeOutcome)] = []
         for report in reports {
-            guard let number = numbers[report.id], told.insert(number).inserted else { continue }
+            guard let number = numbers[report.id], reported.insert(number).inserted else { continue }
             switch report.state {
             case .succeeded(let result): end(number, .result(result, report.details))
             case .unreadable(let reason): end(number, .failed(reason, report.details))
@@ -76,8 +76,8 @@ extension ComputeMachine {
             }
         }
         for (number, outcome) in toResubmit { resubmit(number, or: outcome) }
-        // 2. What was not told.
-        for number in asked where !told.contains(number) { omitted(number) }
+        // 2. Tasks missing from the response.
+        for number in asked where !reported.contains(number) { omitted(number) }
         scheduleNextPoll()
         return finish()
     }
@@ -91,7 +91,7 @@ extension ComputeMachine {
         tasks[number]?.nextPollAt = next
     }
 
-    /// Seconds to the next poll for a task, by its age. One whose callback tells of its end needs none but for safety.
+    /// Seconds until a task's next poll, by its age. A task whose callback reports its end is polled only as a fallback.
     private func pollInterval(of task: TaskEntry) -> Double {
         if task.isReleased { return settings.lazyPollSeconds }
         if task.isEnding { return settings.youngPollSeconds }
@@ -103,7 +103,7 @@ extension ComputeMachine {
         return min(max(2 * settings.pollSeconds, age / 30), settings.oldPollSeconds)
     }
 
-    /// The service did not tell of it: pending, and lost when that lasts.
+    /// Handles a task missing from a poll response: it counts as pending, and as lost if it stays missing.
     private mutating func omitted(_ number: UInt64) {
         guard let task = tasks[number], task.id != nil else { return }
         if task.omissions == 0 { tasks[number]?.omittedSince = now }
@@ -146,7 +146,7 @@ extension ComputeMachine {
         case .status(429): throttle(failure.retryAfterSeconds)
         default: break
         }
-        // A new token is tried at once, but only one.
+        // Retry immediately with a new token, but only once.
         let isFirstUnauthorized = failure.kind == .status(401) && pollFailures == 1
         if pollFailures > 0, !isFirstUnauthorized {
             pollNotBefore = now.adding(seconds: max(backoff(pollFailures), min(failure.retryAfterSeconds ?? 0, 60)))

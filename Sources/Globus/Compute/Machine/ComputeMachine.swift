@@ -1,9 +1,8 @@
-/// The tasks of one client id at Globus Compute: when each is submitted, asked for and given up. A value without clock, network
-/// or randomness of its own: each handler is told what happened and when (monotonic nanoseconds), and returns what is to be
-/// done, in order.
+/// Decides when each Globus Compute task of one client id is submitted, polled and abandoned. It is a value without its own clock, network or
+/// randomness: each handler receives an event and its time (monotonic nanoseconds) and returns the directives to execute, in order.
 ///
-/// Invariants: in no window more requests than allowed, of all kinds together; a task's outcome is told once; a task that may
-/// have started is not submitted again, and none more than twice; after its end nothing of a task is kept.
+/// Invariants: no window has more requests than allowed, counting all kinds; a task's outcome is reported once; a task that may have started is
+/// not resubmitted, and none is submitted more than twice; no state remains after a task ends.
 struct ComputeMachine: Sendable {
     let settings: ComputeSettings
     var now: UInt64 = 0
@@ -22,10 +21,10 @@ struct ComputeMachine: Sendable {
 
     var queuedCount = 0
     var heldBytes = 0
-    /// No later than the first deadline of any task.
+    /// A lower bound on the earliest deadline of any task.
     var earliestDeadline = UInt64.max
     var lastSubmit: UInt64 = 0
-    /// The whole client holds back until then: the service said 429.
+    /// All requests are paused until this time, after a 429.
     var blockedUntil: UInt64 = 0
     var throttles = 0
 
@@ -33,9 +32,9 @@ struct ComputeMachine: Sendable {
     var isPolling = false
     var pollFailures = 0
     var pollNotBefore: UInt64 = 0
-    /// Ids in one poll: halved when an answer was too long, or told that one of many is unknown.
+    /// Current maximum of ids per poll. Halved when a response is too large, or says that one of many ids is unknown.
     var pollLimit: Int
-    /// No later than the first task's next poll.
+    /// A lower bound on the earliest next poll of any task.
     var nextPoll = UInt64.max
 
     var counters = ComputeCounters()
@@ -55,18 +54,18 @@ struct ComputeMachine: Sendable {
         pollLimit = settings.tasksPerPoll
     }
 
-    /// Time has passed. Call it at `nextTick`, or at any other time.
+    /// Advances time. Call it at `nextTick`, or at any other time.
     mutating func onTick(now: UInt64) -> [ComputeDirective] {
         begin(now)
         return finish()
     }
 
-    /// When `onTick` is to be called at the latest; nil: when something else happens.
+    /// The latest time to call `onTick`; nil if nothing is due until another event occurs.
     var nextTick: UInt64? {
         var next = earliestDeadline
         if let due = submitDue()?.at { next = min(next, due) }
         if let due = pollDue() { next = min(next, due) }
-        if let due = questionDue() { next = min(next, due) }
+        if let due = queryDue() { next = min(next, due) }
         return next == .max ? nil : next
     }
 
@@ -77,14 +76,14 @@ struct ComputeMachine: Sendable {
         window.forget(at: self.now)
     }
 
-    /// Sends what is due and hands out what is to be done.
+    /// Starts the requests that are due and returns the accumulated directives.
     mutating func finish() -> [ComputeDirective] {
-        // 1. What is over.
+        // 1. Expire tasks.
         expireTasks()
-        // 2. Submits first, then the poll, then questions; none of them starves, since each leaves room to the others.
+        // 2. Submits first, then the poll, then queries. None starves, because each leaves room for the others.
         while let due = submitDue(), due.at <= now { submit(due.queue) }
         if let due = pollDue(), due <= now { poll() }
-        while let due = questionDue(), due <= now { ask() }
+        while let due = queryDue(), due <= now { ask() }
         defer { directives = [] }
         return directives
     }
@@ -95,15 +94,15 @@ struct ComputeMachine: Sendable {
         return lastRequest
     }
 
-    /// Seconds to wait after so many failures in a row: doubled each time, with jitter.
+    /// Backoff in seconds after this many consecutive failures: doubled each time, with jitter.
     mutating func backoff(_ failures: Int) -> Double {
         let doubled = settings.backoffSeconds * Double(1 << min(max(failures - 1, 0), 20))
         return min(doubled, settings.longestBackoffSeconds) * (0.5 + jitter.unit() / 2)
     }
 
-    // MARK: - A task's end
+    // MARK: - Ending tasks
 
-    /// Tells the outcome, unless it was told.
+    /// Reports the outcome, unless one was already reported.
     mutating func tell(_ number: UInt64, _ outcome: ComputeOutcome) {
         guard let task = tasks[number], !task.isReleased else { return }
         tasks[number]?.isReleased = true
@@ -118,7 +117,7 @@ struct ComputeMachine: Sendable {
         }
     }
 
-    /// Tells the outcome and keeps nothing.
+    /// Reports the outcome and removes the task.
     mutating func end(_ number: UInt64, _ outcome: ComputeOutcome) {
         tell(number, outcome)
         guard let task = tasks.removeValue(forKey: number) else { return }
@@ -147,7 +146,7 @@ struct ComputeMachine: Sendable {
         guard now >= earliestDeadline else { return }
         for task in tasks.values.filter({ now >= $0.endsAt }).sorted(by: { $0.number < $1.number }) {
             if case .submitting = task.state {
-                // Its place in the submit's answer is still needed.
+                // Keep the entry: ids in the submit response are matched by position.
                 tell(task.number, .deadline)
                 forgetArguments(task.number)
             } else {
@@ -158,7 +157,7 @@ struct ComputeMachine: Sendable {
         forgetIdleQueues()
     }
 
-    /// A queue or an endpoint that nothing was heard of for ten minutes is forgotten, with its task group.
+    /// Removes queues, with their task groups, and endpoints that have been idle for ten minutes.
     mutating func forgetIdleQueues() {
         for (key, queue) in queues
         where queue.waiting.isEmpty && queue.inFlight == 0 && now.seconds(since: queue.usedAt) > 600 {
@@ -167,5 +166,202 @@ struct ComputeMachine: Sendable {
         for (id, activity) in endpoints where activity.isIdle && now.seconds(since: activity.usedAt) > 600 {
             endpoints[id] = nil
         }
+    }
+}
+
+extension ComputeMachine {
+    /// Adds a task to the queue of its endpoint and configuration.
+    mutating func onTaskRequest(_ order: ComputeTaskRequest, now: UInt64) throws(ComputeFailure) -> (
+        number: UInt64, [ComputeDirective]
+    ) {
+        begin(now)
+        // 1. Reject what exceeds the limits.
+        let bytes = Self.sentBytes(order.arguments)
+        guard bytes + Self.bodyBytes(order) <= settings.submitBytes else {
+            throw ComputeFailure(
+                .tooLarge, "The request is \(bytes) bytes for Globus Compute, which accepts at most \(settings.submitBytes)."
+            )
+        }
+        guard queuedCount < settings.queuedTasks, tasks.count < settings.heldTasks,
+            heldBytes + bytes <= settings.heldBytes
+        else {
+            counters.refused += 1
+            throw ComputeFailure(
+                .queueFull, "Too many requests are queued for Globus Compute on this node.",
+                retryAfterSeconds: max(1, Int(queueDelaySeconds(of: order.endpoint).rounded(.up))))
+        }
+        // 2. Queue it.
+        let key = QueueKey(
+            endpoint: order.endpoint, endpointConfig: order.endpointConfig,
+            resourceSpecification: order.resourceSpecification, userRuntime: order.userRuntime)
+        let lifetime = min(max(order.deadlineSeconds, 0), settings.longestDeadlineSeconds)
+        lastNumber += 1
+        var task = TaskEntry(
+            number: lastNumber, queue: key, function: order.function, arguments: order.arguments, bytes: bytes,
+            arrivedAt: self.now, deadlineAt: self.now.adding(seconds: lifetime))
+        task.isBatch = order.isBatch
+        tasks[task.number] = task
+        heldBytes += bytes
+        counters.orders += 1
+        earliestDeadline = min(earliestDeadline, task.deadlineAt)
+        enqueue(task.number, first: false)
+        // 3. Count it as demand, unless it will share a submit with a task already counted: demand is measured in submits.
+        let counted = queues[key]?.countedAt
+        if counted.map({ self.now.seconds(since: $0) >= 0.1 }) ?? true {
+            demand.count(at: self.now)
+            queues[key]?.countedAt = self.now
+        }
+        return (task.number, finish())
+    }
+
+    /// A callback reported that the function is running, so the task is never resubmitted.
+    mutating func onStarted(_ number: UInt64, now: UInt64) -> [ComputeDirective] {
+        begin(now)
+        guard let task = tasks[number], !task.isStarted else { return finish() }
+        tasks[number]?.isStarted = true
+        forgetArguments(number)
+        if task.state == .queued {
+            // It is queued for resubmission, but the first submission is running after all.
+            if let reason = task.reason, reason != .released {
+                end(number, reason)
+            } else {
+                withdraw(task)
+                tasks[number]?.state = .unnamed
+                endpoints[task.queue.endpoint]?.outstanding += 1
+            }
+        }
+        return finish()
+    }
+
+    /// The complete response arrived by callback. The task's result is fetched at low priority and discarded.
+    mutating func onSettled(_ number: UInt64, now: UInt64) -> [ComputeDirective] {
+        begin(now)
+        if let task = tasks[number], task.state != .queued, !task.isSettled {
+            tasks[number]?.isSettled = true
+            endpoints[task.queue.endpoint]?.outstanding -= 1
+        }
+        release(number, keepSeconds: settings.settledKeepSeconds)
+        return finish()
+    }
+
+    /// A callback reported that the function has sent all output; the caller now waits for the task's result.
+    mutating func onEnding(_ number: UInt64, now: UInt64) -> [ComputeDirective] {
+        begin(now)
+        tasks[number]?.isEnding = true
+        tasks[number]?.nextPollAt = now
+        return finish()
+    }
+
+    /// The caller no longer waits for the task. A submitted task cannot be cancelled.
+    mutating func onAbandoned(_ number: UInt64, now: UInt64) -> [ComputeDirective] {
+        begin(now)
+        release(number, keepSeconds: settings.longestDeadlineSeconds)
+        return finish()
+    }
+
+    private mutating func release(_ number: UInt64, keepSeconds: Double) {
+        guard let task = tasks[number] else { return }
+        switch task.state {
+        case .queued, .unnamed: end(number, .released)
+        case .submitting, .outstanding:
+            tell(number, .released)
+            forgetArguments(number)
+            tasks[number]?.keepUntil = min(task.keepUntil, now.adding(seconds: keepSeconds))
+            tasks[number]?.nextPollAt = max(task.nextPollAt, now.adding(seconds: settings.lazyPollSeconds))
+            earliestDeadline = min(earliestDeadline, tasks[number]?.keepUntil ?? .max)
+        }
+    }
+
+    /// Queues a task: a new one at the tail, a failed one at the head.
+    mutating func enqueue(_ number: UInt64, first: Bool) {
+        guard let key = tasks[number]?.queue else { return }
+        tasks[number]?.state = .queued
+        queues[key, default: SubmitQueue()].usedAt = now
+        if first { queues[key]?.waiting.insert(number, at: 0) } else { queues[key]?.waiting.append(number) }
+        queuedCount += 1
+        endpoints[key.endpoint, default: EndpointActivity()].queued += 1
+        endpoints[key.endpoint]?.usedAt = now
+    }
+
+    /// Upper bound on a text's size as an ASCII JSON string, in bytes. Non-ASCII counts as its longest escape.
+    static func sentBytes(_ text: String) -> Int {
+        var text = text
+        return text.withUTF8 { bytes in
+            bytes.reduce(4) { sum, byte in
+                switch byte {
+                case UInt8(ascii: "\""), UInt8(ascii: "\\"), 10, 13, 9: sum + 2
+                case 0..<32, 127: sum + 6
+                case 128...: sum + 3
+                default: sum + 1
+                }
+            }
+        }
+    }
+
+    /// Upper bound on the size of a submit's body without the arguments, in bytes.
+    static func bodyBytes(_ order: ComputeTaskRequest) -> Int {
+        512 + sentBytes(order.function) + 3 * (order.endpointConfig?.utf8.count ?? 0)
+            + 3 * (order.resourceSpecification?.utf8.count ?? 0) + 3 * (order.userRuntime?.utf8.count ?? 0)
+    }
+
+    /// Adopts a batch that an earlier run of the node submitted. It is polled like any other and never resubmitted.
+    ///
+    /// - Returns: nil if the task is already tracked, or the task limit is reached.
+    mutating func onAdopted(
+        _ id: String, endpoint: String, deadlineSeconds: Double, now: UInt64
+    ) -> (number: UInt64, [ComputeDirective])? {
+        begin(now)
+        guard numbers[id] == nil, tasks.count < settings.heldTasks else { return nil }
+        lastNumber += 1
+        let lifetime = min(max(deadlineSeconds, 0), settings.longestDeadlineSeconds)
+        var task = TaskEntry(
+            number: lastNumber, queue: QueueKey(endpoint: endpoint), function: "", arguments: nil, bytes: 0,
+            arrivedAt: self.now, deadlineAt: self.now.adding(seconds: lifetime))
+        task.isBatch = true
+        task.state = .outstanding(id: id)
+        task.acceptedAt = self.now
+        task.nextPollAt = self.now
+        tasks[task.number] = task
+        numbers[id] = task.number
+        endpoints[endpoint, default: EndpointActivity()].outstanding += 1
+        endpoints[endpoint]?.usedAt = self.now
+        nextPoll = min(nextPoll, self.now)
+        earliestDeadline = min(earliestDeadline, task.deadlineAt)
+        return (task.number, finish())
+    }
+
+    /// Queues another query to the service, such as an endpoint's status or a registration. It shares the request budget and ranks below submits
+    /// and polls, but waits at most one or two windows.
+    mutating func onQuery(now: UInt64) throws(ComputeFailure) -> (number: UInt64, [ComputeDirective]) {
+        begin(now)
+        guard questions.count < settings.maxPendingQueries else {
+            throw ComputeFailure(
+                .queueFull, "Too many queries are queued for Globus Compute on this node.", retryAfterSeconds: 10)
+        }
+        lastRequest += 1
+        let number = lastRequest
+        questions.append((number, self.now))
+        return (number, finish())
+    }
+
+    /// Slots that submits and polls must leave free because a query has waited for a whole window.
+    var slotsOwedToQueries: Int {
+        guard let first = questions.first else { return 0 }
+        return now >= first.since + window.length ? 1 : 0
+    }
+
+    func queryDue() -> UInt64? {
+        guard let first = questions.first else { return nil }
+        let leavesRoom = window.available(3, keeping: settings.pollReserve, for: .poll, now: now) ?? .max
+        let anyRoom = window.available(keeping: 0, for: .poll, now: now) ?? .max
+        let at = min(leavesRoom, max(anyRoom, first.since + window.length))
+        return max(at, blockedUntil, now)
+    }
+
+    mutating func ask() {
+        guard !questions.isEmpty else { return }
+        window.take(.question, at: now)
+        counters.questions += 1
+        directives.append(.ask(question: questions.removeFirst().number))
     }
 }

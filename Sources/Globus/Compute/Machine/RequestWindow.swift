@@ -1,7 +1,7 @@
 /// What a request to Globus Compute is for.
 enum RequestKind: Sendable, Equatable { case submit, poll, question }
 
-/// The requests of the last window: never more than allowed in any window, wherever it begins.
+/// A sliding window rate limiter: no interval of the window's length has more requests than allowed.
 struct RequestWindow: Sendable {
     struct Entry: Sendable {
         let at: UInt64
@@ -9,9 +9,9 @@ struct RequestWindow: Sendable {
     }
 
     let allowed: Int
-    /// Nanoseconds.
+    /// Length of the window, in nanoseconds.
     let length: UInt64
-    /// Oldest first.
+    /// The requests in the window, oldest first.
     private(set) var entries: [Entry] = []
 
     init(allowed: Int, seconds: Double) {
@@ -22,7 +22,7 @@ struct RequestWindow: Sendable {
     var used: Int { entries.count }
     func used(by kind: RequestKind) -> Int { entries.count { $0.kind == kind } }
 
-    /// Call it with the time before anything is read.
+    /// Drops entries that have left the window. Call it before reading anything.
     mutating func forget(at now: UInt64) {
         entries.removeFirst(entries.prefix { $0.at + length <= now }.count)
     }
@@ -32,15 +32,15 @@ struct RequestWindow: Sendable {
         entries.append(Entry(at: now, kind: kind))
     }
 
-    /// Requests that may be made before the `index`th oldest leaves the window (0: now), if of `kind` as many are kept free as
-    /// are missing from `reserve`, and `kept` more.
+    /// How many requests can be made once the oldest `index` entries have left the window (0: now), keeping free the unused part of `reserve` for
+    /// `kind`, plus `kept` slots.
     func free(before index: Int, keeping reserve: Int, for kind: RequestKind, and kept: Int = 0) -> Int {
         let rest = entries.dropFirst(index)
         let missing = max(0, reserve - rest.count { $0.kind == kind })
         return allowed - rest.count - missing - kept
     }
 
-    /// When at least `count` may be made, as `free` counts; nil: never.
+    /// The earliest time at which `free` is at least `count`; nil if never.
     func available(_ count: Int = 1, keeping reserve: Int, for kind: RequestKind, and kept: Int = 0, now: UInt64) -> UInt64?
     {
         for index in 0...entries.count where free(before: index, keeping: reserve, for: kind, and: kept) >= count {
@@ -49,8 +49,7 @@ struct RequestWindow: Sendable {
         return nil
     }
 
-    /// The widest pace that the window will ask for: seconds between requests from `last` on, spaced evenly, so that none of them
-    /// meets a window that is full.
+    /// The smallest even interval between requests from `last` on, in seconds, at which none of them finds the window full.
     func evenSeconds(since last: UInt64, keeping reserve: Int, for kind: RequestKind) -> Double {
         var widest = 0.0
         for (index, entry) in entries.enumerated() {
@@ -58,5 +57,52 @@ struct RequestWindow: Sendable {
             widest = max(widest, (entry.at + length).seconds(since: last) / Double(possible + 1))
         }
         return widest
+    }
+}
+
+/// Measures the demand for submits: arrivals over the last ten seconds, in quarter-second slots.
+struct ArrivalRate: Sendable {
+    private static let slotNanoseconds: UInt64 = 250_000_000
+    private static let slots = 40
+    private static let recentSlots = 8
+
+    private var counts = [UInt32](repeating: 0, count: slots)
+    private var slot: UInt64 = 0
+
+    mutating func count(at now: UInt64) {
+        advance(to: now)
+        counts[Int(slot % UInt64(Self.slots))] += 1
+    }
+
+    /// Arrivals per second over the last two or the last ten seconds, whichever is higher, so that a rise shows quickly.
+    mutating func perSecond(at now: UInt64) -> Double {
+        advance(to: now)
+        var recent: UInt32 = 0
+        for back in 0..<UInt64(Self.recentSlots) where back <= slot {
+            recent += counts[Int((slot - back) % UInt64(Self.slots))]
+        }
+        return max(Double(recent) / 2, Double(counts.reduce(0, +)) / 10)
+    }
+
+    private mutating func advance(to now: UInt64) {
+        let current = now / Self.slotNanoseconds
+        guard current > slot else { return }
+        for step in 0..<min(current - slot, UInt64(Self.slots)) { counts[Int((current - step) % UInt64(Self.slots))] = 0 }
+        slot = current
+    }
+}
+
+/// SplitMix64 (Steele, Lea, Flood 2014), which is sufficient for jitter.
+struct JitterGenerator: Sendable {
+    private var state: UInt64
+    init(seed: UInt64) { state = seed }
+
+    /// Uniform in 0 ..< 1.
+    mutating func unit() -> Double {
+        state &+= 0x9e37_79b9_7f4a_7c15
+        var mixed = state
+        mixed = (mixed ^ (mixed >> 30)) &* 0xbf58_476d_1ce4_e5b9
+        mixed = (mixed ^ (mixed >> 27)) &* 0x94d0_49bb_1331_11eb
+        return Double((mixed ^ (mixed >> 31)) >> 11) * 0x1p-53
     }
 }

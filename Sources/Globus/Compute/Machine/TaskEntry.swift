@@ -1,58 +1,58 @@
-/// One task, from its order to its end.
+/// The state of one task, from its request to its end.
 struct TaskEntry: Sendable {
     enum State: Sendable, Equatable {
-        /// In its queue, for the first or the second time.
+        /// Queued for the first or the second submission.
         case queued
         case submitting(request: UInt64)
         case outstanding(id: String)
-        /// It may run, but the answer that would have named it did not come, and it has told that it started.
+        /// It has no id because the submit response never arrived, but a callback reported that it started.
         case unnamed
     }
 
     let number: UInt64
     let queue: QueueKey
     let function: String
-    /// nil when it can no longer be submitted again.
+    /// nil once the task can no longer be resubmitted.
     var arguments: String?
     /// Bytes of the arguments as they are sent.
     let bytes: Int
     let arrivedAt: UInt64
     let deadlineAt: UInt64
 
-    /// As `ComputeOrder` has it.
+    /// Copied from `ComputeTaskRequest`.
     var isBatch = false
-    /// Of a batch: the service has called it running.
+    /// Whether the service has reported this batch as running.
     var isRunning = false
     var state = State.queued
-    /// The outcome was told; what is left is to fetch the result, so that it does not pile up.
+    /// Whether the outcome was reported. The result is still fetched, so that results do not pile up at the service.
     var isReleased = false
-    /// The latest moment to keep it, when released.
+    /// The time at which a released task is dropped.
     var keepUntil = UInt64.max
     var isStarted = false
-    /// A callback told that all was sent: its result is there, or will be in a moment.
+    /// A callback reported that all output was sent, so the result is or will soon be available.
     var isEnding = false
-    /// A callback told that it is over: it is no load any more.
+    /// A callback reported that the task is finished, so it no longer counts as load.
     var isSettled = false
     var resubmissions = 0
     var failedAttempts = 0
     var hadUnauthorized = false
-    /// Tasks submitted together failed together: only those of one share are sent together from then on.
+    /// Set when a failed submit is split: from then on, only tasks of the same share are submitted together.
     var share: UInt64?
     var sentAt: UInt64 = 0
-    /// Why it waits for a second submission; told if that cannot be.
+    /// Why the task is queued for resubmission; reported as its outcome if it cannot be resubmitted.
     var reason: ComputeOutcome?
 
     // While outstanding.
     var acceptedAt: UInt64 = 0
     var polledAt: UInt64 = 0
     var nextPollAt: UInt64 = 0
-    /// Polls in a row whose answer did not name it, and since when.
+    /// Consecutive polls whose response omitted the task, and the time of the first.
     var omissions = 0
     var omittedSince: UInt64 = 0
-    /// The service said of it alone that it does not exist: never polled with others.
+    /// The service rejected a poll for this task alone, so it is not polled together with others.
     var isSuspect = false
 
-    /// When it is given up by itself.
+    /// When the task expires.
     var endsAt: UInt64 {
         if case .submitting = state, isReleased { return .max }
         return min(deadlineAt, keepUntil)
@@ -67,17 +67,81 @@ struct TaskEntry: Sendable {
 
 /// Tasks of one key that wait to be submitted.
 struct SubmitQueue: Sendable {
-    /// Numbers of tasks, next first.
+    /// Task numbers, next first.
     var waiting: [UInt64] = []
     var inFlight = 0
-    /// After a failure.
+    /// End of the backoff after a failure.
     var notBefore: UInt64 = 0
     var failures = 0
     var taskGroup: String?
-    /// Tasks submitted to the group; a new one is begun now and then.
+    /// Tasks submitted to the current group, which is replaced when it grows large.
     var groupTasks = 0
     var startRefusedSince: UInt64?
     var usedAt: UInt64 = 0
     /// The last arrival that was counted as a demand for a submit.
     var countedAt: UInt64?
+}
+
+/// Task counts and wait times of one endpoint.
+struct EndpointActivity: Sendable {
+    var queued = 0
+    var outstanding = 0
+    var submits: UInt64 = 0
+    var usedAt: UInt64 = 0
+    var waits = RecentWaits()
+
+    var isIdle: Bool { queued == 0 && outstanding == 0 }
+}
+
+/// How long tasks waited for submission in the last minute; at most the latest 256 samples.
+struct RecentWaits: Sendable {
+    private static let capacity = 256
+    private var waits: [(seconds: Double, at: UInt64)] = []
+    private var next = 0
+
+    mutating func add(_ seconds: Double, at now: UInt64) {
+        if waits.count < Self.capacity {
+            waits.append((seconds, now))
+        } else {
+            waits[next] = (seconds, now)
+        }
+        next = (next + 1) % Self.capacity
+    }
+
+    func last(at now: UInt64) -> Double? {
+        let recent = waits.filter { now.seconds(since: $0.at) <= 60 }
+        return recent.max { $0.at < $1.at }?.seconds
+    }
+
+    func median(at now: UInt64) -> Double? {
+        let recent = waits.filter { now.seconds(since: $0.at) <= 60 }.map(\.seconds).sorted()
+        return recent.isEmpty ? nil : recent[recent.count / 2]
+    }
+}
+
+extension ComputeMachine {
+    func figures(at now: UInt64) -> ComputeStatistics {
+        var current = self
+        current.begin(now)
+        return current.currentStatistics
+    }
+
+    private var currentStatistics: ComputeStatistics {
+        var figures = ComputeStatistics()
+        figures.counters = counters
+        figures.windowUsed = window.used
+        figures.windowAllowed = window.allowed
+        figures.blockedSeconds = blockedUntil.seconds(since: now)
+        for (id, activity) in endpoints {
+            var endpoint = EndpointStatistics()
+            endpoint.queued = activity.queued
+            endpoint.outstanding = activity.outstanding
+            endpoint.submits = activity.submits
+            endpoint.lastWaitSeconds = activity.waits.last(at: now)
+            endpoint.medianWaitSeconds = activity.waits.median(at: now)
+            endpoint.queueDelaySeconds = queueDelaySeconds(of: id)
+            figures.endpoints[id] = endpoint
+        }
+        return figures
+    }
 }

@@ -1,14 +1,14 @@
 import Base
 import Transport
 
-/// Calls of the Compute web API with the node's token. What waits its turn, and what is tried again, is decided elsewhere.
+/// Calls the Compute web API with the node's token. Rate limiting and retries are handled elsewhere.
 struct ComputeCalls: Sendable {
-    /// `https://compute.api.globus.org`, without a slash at its end.
+    /// Base URL without a trailing slash, such as `https://compute.api.globus.org`.
     let base: String
     let token: any TokenSource
     let web: WebClient
 
-    /// The body of an answer of status 2xx.
+    /// Sends a request and returns the body of a 2xx response.
     func send(
         _ method: String, _ path: String, body: String? = nil, timeoutSeconds: Double = 30, answerBytes: Int = 4 << 20
     ) async throws(CallFailure) -> [UInt8] {
@@ -16,7 +16,7 @@ struct ComputeCalls: Sendable {
         let bearer: String
         do throws(GlobusError) { bearer = try await token.token() } catch {
             throw CallFailure(
-                kind: .noToken(isRefused: !error.mayPass), message: shortened(error.message),
+                kind: .noToken(isRefused: !error.isTransient), message: shortened(error.message),
                 retryAfterSeconds: error.retryAfterSeconds.map(Double.init))
         }
         // 2. The call.
@@ -26,13 +26,13 @@ struct ComputeCalls: Sendable {
             method: method, url: base + path, fields: fields.map { (name: $0.0, value: $0.1) },
             body: body.map { Array($0.utf8) },
             timeoutSeconds: timeoutSeconds, answerBytes: answerBytes)
-        let answer: WebAnswer
+        let answer: WebResponse
         do throws(WebError) { answer = try await web.send(request) } catch {
             let kind: CallFailure.Kind =
                 error.code == .tooLarge ? .tooLong : .transit(mayHaveArrived: error.mayHaveArrived)
             throw CallFailure(kind: kind, message: shortened(error.message))
         }
-        // 3. What its status says.
+        // 3. The status.
         if (200..<300).contains(answer.status) { return answer.body }
         if answer.status == 401 { token.drop(bearer) }
         throw CallFailure(answer)
@@ -40,8 +40,8 @@ struct ComputeCalls: Sendable {
 }
 
 extension CallFailure {
-    /// An answer that is none of 2xx. Its body has one of several shapes (GLOBUS.md §1.6, §2.5), or is none of ours.
-    init(_ answer: WebAnswer) {
+    /// Builds the failure from a non-2xx response. Its body has one of several shapes, or does not come from Globus.
+    init(_ answer: WebResponse) {
         kind = .status(answer.status)
         retryAfterSeconds = answer.field("retry-after").flatMap { Double($0) }.flatMap { $0.isFinite && $0 >= 0 ? $0 : nil }
         guard answer.body.count <= 1 << 20, let body = try? WireJSON.parse(answer.body), body.pairs != nil else {
@@ -63,9 +63,139 @@ extension CallFailure {
     }
 }
 
-/// At most so many characters, in one line.
+/// Truncates a text to `limit` characters on a single line.
 func shortened(_ text: String, to limit: Int = 500) -> String {
     let line = String(
         String.UnicodeScalarView(text.unicodeScalars.prefix(limit + 1).map { $0.value < 32 || $0.value == 127 ? " " : $0 }))
     return line.unicodeScalars.count > limit ? String(line.unicodeScalars.prefix(limit)) + "…" : line
+}
+
+/// Provides the token for calls to Globus Compute.
+public protocol TokenSource: Sendable {
+    func token() async throws(GlobusError) -> String
+    /// Discards a token that the service rejected, so that the next `token` call returns a new one.
+    func drop(_ token: String)
+}
+
+extension ClientToken: TokenSource {}
+
+extension SubmitReply {
+    /// Parses a submit response; nil if it is invalid.
+    init?(_ body: [UInt8]) {
+        guard let answer = try? WireJSON.parse(body), let functions = answer["tasks"]?.pairs else { return nil }
+        // `endpoint_id` is ignored because it may be the user endpoint's.
+        taskGroup = answer["task_group_id"]?.text
+        tasks = [:]
+        for pair in functions {
+            guard case .string(let function) = pair.key, let ids = pair.value.items else { return nil }
+            tasks[function.lowercased()] = ids.compactMap(\.text)
+        }
+    }
+}
+
+extension TaskReport {
+    /// Parses a poll response; nil if it is invalid.
+    static func reports(_ body: [UInt8], settings: ComputeSettings) -> [TaskReport]? {
+        var limits = ParseLimits()
+        limits.bytes = settings.pollAnswerBytes
+        limits.expandedBytes = settings.pollAnswerBytes
+        guard let answer = try? WireJSON.parse(body, limits: limits), let results = answer["results"]?.pairs else {
+            return nil
+        }
+        return results.compactMap { pair in
+            guard case .string(let id) = pair.key else { return nil }
+            return TaskReport(id: id, pair.value, resultCharacters: settings.resultCharacters)
+        }
+    }
+
+    /// A task object: done means `success` or `failed`, everything else is pending.
+    private init(id: String, _ task: WireValue, resultCharacters: Int) {
+        self.id = id
+        details = ComputeDetails(task["details"])
+        let exception = task["exception"]?.text ?? task["reason"]?.text
+        switch task["status"]?.text?.lowercased() {
+        case "success":
+            guard let result = task["result"]?.text else {
+                state = .unreadable(exception ?? "the task has ended without a result")
+                return
+            }
+            let count = result.utf8.count <= resultCharacters ? 0 : result.unicodeScalars.count
+            state =
+                count <= resultCharacters
+                ? .succeeded(result) : .unreadable("MaxResultSizeExceeded(\(count), \(resultCharacters))")
+        case "failed":
+            let text = exception ?? "the task has failed without a reason"
+            state = .failed(text, isWorkerLost: RemoteFailure(exceptionText: text).isTransient)
+        case "running", "execution-start": state = .running
+        default: state = .pending
+        }
+    }
+}
+
+extension ComputeDetails {
+    init(_ details: WireValue?) {
+        self.init()
+        agentVersion = details?["globus_compute_sdk_version"]?.text.map { shortened($0, to: 40) }
+        pythonVersion = details?["python_version"]?.text.map { shortened($0, to: 40) }
+        let transitions = details?["task_transitions"]
+        if let start = transitions?["execution-start"]?.number, let end = transitions?["execution-end"]?.number, end >= start
+        {
+            executionSeconds = end - start
+        }
+    }
+}
+
+/// An endpoint's last status known to the service. Heartbeats are 30 s apart, so a crash is noticed one or two minutes late.
+public struct EndpointStatus: Sendable, Equatable {
+    /// Connected, and not stopping.
+    public var isOnline: Bool
+    /// Number of the engine's nodes. nil means not reported, not 0; multi-user endpoints never report it.
+    public var managers: Int?
+    /// Functions that all managers together can run at once.
+    public var totalWorkers: Int?
+    /// Workers that are not running a function.
+    public var idleWorkers: Int?
+    /// Tasks not yet assigned to a manager.
+    public var pendingTasks: Int?
+    /// Tasks at the endpoint that have not ended, waiting or running.
+    public var outstandingTasks: Int?
+    /// Interval between the endpoint's reports; 0 in its final report.
+    public var heartbeatSeconds: Double?
+
+    /// Whether a task sent now could make the endpoint ask its scheduler for a node: no worker is known to be idle. A templated
+    /// endpoint reports none of its nodes, so this is always true for it.
+    public var mayStartJobForTask: Bool { (managers ?? 0) == 0 || idleWorkers == 0 }
+
+    public init(isOnline: Bool) { self.isOnline = isOnline }
+
+    /// Parses a status response; nil if it is invalid. Numbers may be strings, and `details` may be missing.
+    init?(_ body: [UInt8]) {
+        guard let answer = try? WireJSON.parse(body), let status = answer["status"]?.text?.lowercased() else { return nil }
+        let details = answer["details"]
+        func count(_ name: String) -> Int? {
+            details?[name]?.integer.flatMap { (0...1_000_000_000).contains($0) ? $0 : nil }
+        }
+        managers = count("managers")
+        totalWorkers = count("total_workers")
+        idleWorkers = count("idle_workers")
+        pendingTasks = count("pending_tasks")
+        outstandingTasks = count("outstanding_tasks")
+        heartbeatSeconds =
+            details?["heartbeat_period"]?.number ?? details?["heartbeat_period"]?.text.flatMap { Double($0) }
+        // A clean stop shows in the details immediately, but in `status` only later.
+        isOnline = status == "online" && heartbeatSeconds != 0 && details?["active"]?.truth != false
+    }
+}
+
+/// An endpoint's metadata, as configured by its owner.
+public struct EndpointDescription: Sendable, Equatable {
+    public var name: String
+    /// nil if the service does not report it.
+    public var isMultiUser: Bool?
+
+    init?(_ body: [UInt8]) {
+        guard let answer = try? WireJSON.parse(body), answer.pairs != nil else { return nil }
+        name = shortened(answer["name"]?.text ?? "", to: 200)
+        isMultiUser = answer["multi_user"]?.truth
+    }
 }

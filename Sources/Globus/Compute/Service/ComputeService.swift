@@ -1,21 +1,20 @@
 import Base
-public import Transport
+import Transport
 
-/// Runs registered functions on Globus Compute endpoints, for one client id. What is done when is decided by `ComputeMachine`;
-/// here it is carried out.
+/// Runs registered functions on Globus Compute endpoints, for one client id. `ComputeMachine` makes the decisions; this class performs the I/O.
 public final class ComputeService: Sendable {
     public let settings: ComputeSettings
     let calls: ComputeCalls
     private let log: @Sendable (String) -> Void
     private let origin = ContinuousClock.now
     let state: Locked<State>
-    let answers: Locked<[String: StatusAnswer]> = Locked([:])
+    let answers: Locked<[String: CachedEndpointStatus]> = Locked([:])
 
     struct State: Sendable {
         var machine: ComputeMachine
         var tasks: [UInt64: ComputeTask] = [:]
         var questions: [UInt64: CheckedContinuation<Bool, Never>] = [:]
-        /// Questions whose turn came before they waited.
+        /// Queries that were granted a slot before they started to wait.
         var permitted: Set<UInt64> = []
         var timer: Task<Void, Never>?
         var wakesAt = UInt64.max
@@ -24,8 +23,8 @@ public final class ComputeService: Sendable {
     }
 
     /// - Parameters:
-    ///   - token: of the client whose tasks these are; one service a client id, since the budget is the client's.
-    ///   - log: for the operator: may name endpoints and functions and hold the service's own words, never a secret.
+    ///   - token: Tokens of the client that owns the tasks. Use one service per client id, because the rate limit is per client.
+    ///   - log: The operator's log. Messages may name endpoints and functions and quote the service, but never contain a secret.
     public init(
         settings: ComputeSettings = ComputeSettings(), services: GlobusServices = GlobusServices(), token: any TokenSource,
         web: WebClient, log: @escaping @Sendable (String) -> Void
@@ -37,13 +36,13 @@ public final class ComputeService: Sendable {
         state = Locked(State(machine: ComputeMachine(settings: settings, seed: .random(in: 0...UInt64.max))))
     }
 
-    /// Begins to submit and to poll. Returns at once.
+    /// Starts submitting and polling. Returns immediately.
     public func run() {
         state.withLock { $0.isRunning = true }
         tell { machine, now in machine.onTick(now: now) }
     }
 
-    /// Ends everything: tasks that are not done are refused, and those submitted run on unseen.
+    /// Stops the service. Unfinished tasks are reported as refused; those already submitted keep running unobserved.
     public func stop() {
         let (tasks, questions) = state.withLock { state in
             state.isStopped = true
@@ -60,16 +59,16 @@ public final class ComputeService: Sendable {
         for question in questions { question.resume(returning: false) }
     }
 
-    /// Queues a task; returns at once.
-    /// - Throws: `.tooLarge`, `.queueFull`, `.badRequest` (an id that is none), `.stopped`.
-    public func submit(_ order: ComputeOrder) throws(ComputeFailure) -> ComputeTask {
+    /// Queues a task and returns immediately.
+    /// - Throws: `.tooLarge`, `.queueFull`, `.badRequest` (an invalid id), `.stopped`.
+    public func submit(_ order: ComputeTaskRequest) throws(ComputeFailure) -> ComputeTask {
         guard isIdentifier(order.endpoint), isIdentifier(order.function) else {
-            throw ComputeFailure(.badRequest, "The endpoint's or the function's id is not one.")
+            throw ComputeFailure(.badRequest, "The endpoint id or the function id is not a valid UUID.")
         }
         let result: Result<(ComputeTask, [Action]), ComputeFailure> = state.withLock { state in
             guard !state.isStopped else { return .failure(.stopped) }
             do throws(ComputeFailure) {
-                let (number, directives) = try state.machine.onOrder(order, now: now)
+                let (number, directives) = try state.machine.onTaskRequest(order, now: now)
                 let task = ComputeTask(number: number, service: self)
                 state.tasks[number] = task
                 return .success((task, settle(&state, directives)))
@@ -80,17 +79,17 @@ public final class ComputeService: Sendable {
         return task
     }
 
-    /// Follows a batch that an earlier run of this program submitted.
+    /// Tracks a batch that an earlier run of the node submitted.
     ///
-    /// - Parameter taskID: the service's own name of it.
-    /// - Throws: `.badRequest` for one that is followed already, `.stopped`.
+    /// - Parameter taskID: The id that the service assigned.
+    /// - Throws: `.badRequest` if the task is already tracked, `.stopped`.
     public func adopt(taskID: String, endpoint: String, deadlineSeconds: Double) throws(ComputeFailure) -> ComputeTask {
         let result: Result<(ComputeTask, [Action]), ComputeFailure> = state.withLock { state in
             guard !state.isStopped else { return .failure(.stopped) }
             guard
                 let (number, directives) = state.machine.onAdopted(
                     taskID, endpoint: endpoint, deadlineSeconds: deadlineSeconds, now: now)
-            else { return .failure(ComputeFailure(.badRequest, "The task is followed already.")) }
+            else { return .failure(ComputeFailure(.badRequest, "The task is already tracked.")) }
             let task = ComputeTask(number: number, service: self)
             state.tasks[number] = task
             return .success((task, settle(&state, directives)))
@@ -101,19 +100,19 @@ public final class ComputeService: Sendable {
         return task
     }
 
-    /// What is done and how long it takes, now.
-    public var figures: ComputeFigures { state.withLock { $0.machine.figures(at: now) } }
+    /// Current activity and wait times.
+    public var figures: ComputeStatistics { state.withLock { $0.machine.figures(at: now) } }
 
     // MARK: - The machine
 
-    /// Monotonic nanoseconds; far from 0, so that "never" is long ago.
+    /// Monotonic nanoseconds, offset from 0 so that a timestamp of 0 lies far in the past.
     var now: UInt64 {
         let passed = (ContinuousClock.now - origin).components
         return 3_600_000_000_000 + UInt64(max(passed.seconds, 0)) * 1_000_000_000
             + UInt64(max(passed.attoseconds, 0) / 1_000_000_000)
     }
 
-    /// Tells the machine what happened and does what it wants.
+    /// Passes an event to the state machine and executes its directives.
     func tell(_ event: (inout ComputeMachine, UInt64) -> [ComputeDirective]) {
         let actions: [Action] = state.withLock { state in
             guard !state.isStopped else { return [] }
@@ -122,7 +121,7 @@ public final class ComputeService: Sendable {
         carryOut(actions)
     }
 
-    /// A directive with those whom it concerns.
+    /// A directive resolved to the task or waiter that it applies to.
     enum Action: Sendable {
         case submit(UInt64, SubmitBatch)
         case poll(UInt64, [String])
@@ -133,7 +132,7 @@ public final class ComputeService: Sendable {
         case log(String)
     }
 
-    /// Finds whom the directives concern, forgets tasks that are told their end, and sets the timer. Under the lock.
+    /// Resolves directives to actions, drops finished tasks and sets the timer. Call it with the lock held.
     func settle(_ state: inout State, _ directives: [ComputeDirective]) -> [Action] {
         var actions: [Action] = []
         for directive in directives {
@@ -202,10 +201,10 @@ public final class ComputeService: Sendable {
 }
 
 extension ComputeFailure {
-    static let stopped = ComputeFailure(.stopped, "This node stops.", retryAfterSeconds: 5)
+    static let stopped = ComputeFailure(.stopped, "This node is shutting down.", retryAfterSeconds: 5)
 }
 
-/// A UUID's letters: what may stand in a path.
+/// Whether a text has only the characters of a UUID, and so is safe in a URL path.
 func isIdentifier(_ text: String) -> Bool {
     (1...64).contains(text.utf8.count)
         && text.utf8.allSatisfy { byte in
@@ -216,4 +215,194 @@ func isIdentifier(_ text: String) -> Bool {
             default: false
             }
         }
+}
+
+extension ComputeService {
+    /// Sends a submit and passes the outcome to the state machine.
+    func send(_ request: UInt64, _ batch: SubmitBatch) async {
+        do throws(CallFailure) {
+            let answer = try await calls.send(
+                "POST", "/v3/endpoints/\(batch.queue.endpoint)/submit", body: try batch.body(),
+                timeoutSeconds: settings.submitTimeoutSeconds)
+            guard let reply = SubmitReply(answer) else { throw CallFailure(kind: .unreadable) }
+            tell { machine, now in machine.onSubmitted(request, reply, now: now) }
+        } catch {
+            tell { machine, now in machine.onFailed(request, error, now: now) }
+        }
+    }
+
+    /// Sends a poll and passes the outcome to the state machine.
+    func ask(_ request: UInt64, _ ids: [String]) async {
+        do throws(CallFailure) {
+            let body = WireJSON.write(
+                .dictionary([WirePair("task_ids", .list(ids.map { .string($0) }))]), style: .python)
+            let answer = try await calls.send(
+                "POST", "/v2/batch_status", body: body, timeoutSeconds: settings.pollTimeoutSeconds,
+                answerBytes: settings.pollAnswerBytes)
+            guard let reports = TaskReport.reports(answer, settings: settings) else { throw CallFailure(kind: .unreadable) }
+            tell { machine, now in machine.onPolled(request, reports, now: now) }
+        } catch {
+            tell { machine, now in machine.onFailed(request, error, now: now) }
+        }
+    }
+}
+
+extension SubmitBatch {
+    /// The body as the SDK writes it.
+    func body() throws(CallFailure) -> String {
+        var body = SubmitBody(tasks: functions.map { .init(function: $0.function, payloads: $0.arguments) })
+        body.taskGroup = taskGroup
+        body.endpointConfig = queue.endpointConfig
+        body.resourceSpecification = queue.resourceSpecification
+        body.userRuntime = queue.userRuntime
+        do throws(WireError) { return try body.json() } catch {
+            // Our own configuration is not valid JSON: fail as the service would.
+            throw CallFailure(kind: .status(400), code: "REQUEST_MALFORMED", message: error.message)
+        }
+    }
+}
+
+extension ComputeService {
+    /// An endpoint's status, cached for up to a minute. Only one query per endpoint is in flight at a time.
+    public func status(of endpoint: String, maximumAgeSeconds: Double = .infinity) async throws(ComputeFailure)
+        -> EndpointStatus
+    {
+        let flight: Task<Result<EndpointStatus, ComputeFailure>, Never> = answers.withLock { answers in
+            let time = now
+            if let known = answers[endpoint],
+                known.isInFlight || time < known.until && time.seconds(since: known.answeredAt) < maximumAgeSeconds
+            {
+                return known.flight
+            }
+            // Bound the cache, so that querying arbitrary endpoints cannot exhaust memory.
+            if answers.count >= settings.maxPendingQueries { answers = answers.filter { $0.value.isInFlight } }
+            let flight = Task { await self.fetchStatus(of: endpoint) }
+            answers[endpoint] = CachedEndpointStatus(flight: flight)
+            return flight
+        }
+        return try await flight.value.get()
+    }
+
+    /// A cached status, or the in-flight query for it.
+    struct CachedEndpointStatus: Sendable {
+        let flight: Task<Result<EndpointStatus, ComputeFailure>, Never>
+        var isInFlight = true
+        var answeredAt: UInt64 = 0
+        var until: UInt64 = 0
+    }
+
+    private func fetchStatus(of endpoint: String) async -> Result<EndpointStatus, ComputeFailure> {
+        let result: Result<EndpointStatus, ComputeFailure>
+        do throws(ComputeFailure) {
+            let body = try await query("GET", "/v2/endpoints/", endpoint, "/status")
+            guard let status = EndpointStatus(body) else { throw .invalidResponse }
+            result = .success(status)
+        } catch { result = .failure(error) }
+        let good = if case .success = result { true } else { false }
+        answers.withLock { answers in
+            answers[endpoint]?.isInFlight = false
+            answers[endpoint]?.answeredAt = now
+            answers[endpoint]?.until = now.adding(seconds: good ? settings.statusSeconds : settings.statusFailureSeconds)
+        }
+        return result
+    }
+
+    /// How long an endpoint's status is cached.
+    public var statusSeconds: Double { settings.statusSeconds }
+
+    /// The node count of each active user endpoint of a templated endpoint, from its console.
+    public func nodesOfUserEndpoints(of endpoint: String) async throws(ComputeFailure) -> [Int] {
+        let body = try await query("GET", "/v3/endpoints/", endpoint, "/console")
+        guard let items = (try? WireJSON.parse(body))?["user_endpoints"]?.items else { throw .invalidResponse }
+        return items.filter { $0["active"]?.truth != false }.map {
+            max($0["total_node_count"]?.integer ?? 0, min($0["total_worker_count"]?.integer ?? 0, 1), 0)
+        }
+    }
+
+    /// Fetches an endpoint's description.
+    public func endpoint(_ endpoint: String) async throws(ComputeFailure) -> EndpointDescription {
+        let body = try await query("GET", "/v2/endpoints/", endpoint, "")
+        guard let description = EndpointDescription(body) else { throw .invalidResponse }
+        return description
+    }
+
+    /// The functions that an endpoint allows; it runs any function unless `restricted`.
+    public func allowedFunctions(of endpoint: String) async throws(ComputeFailure) -> (restricted: Bool, functions: [String])
+    {
+        let body = try await query("GET", "/v3/endpoints/", endpoint, "/allowed_functions")
+        guard let answer = try? WireJSON.parse(body), answer.pairs != nil else { throw .invalidResponse }
+        let functions = answer["functions"]?.items?.compactMap(\.text) ?? []
+        return (answer["restricted"]?.truth ?? !functions.isEmpty, functions.map { $0.lowercased() })
+    }
+
+    /// Registers a function. Each call creates a new id, which the caller should store.
+    public func register(_ function: FunctionRegistration) async throws(ComputeFailure) -> String {
+        let answer = try? WireJSON.parse(try await query("POST", "/v3/functions", body: function.json))
+        guard let id = answer?["function_uuid"]?.text, isIdentifier(id) else { throw .invalidResponse }
+        return id.lowercased()
+    }
+
+    private func query(_ method: String, _ before: String, _ endpoint: String, _ after: String)
+        async throws(ComputeFailure)
+        -> [UInt8]
+    {
+        guard isIdentifier(endpoint) else { throw ComputeFailure(.badRequest, "The endpoint id is not a valid UUID.") }
+        return try await query(method, before + endpoint + after)
+    }
+
+    /// Waits for a slot in the request budget and sends the query. Retries once with a new token after a 401.
+    private func query(_ method: String, _ path: String, body: String? = nil) async throws(ComputeFailure) -> [UInt8] {
+        for isLast in [false, true] {
+            try await waitForSlot()
+            do throws(CallFailure) { return try await calls.send(method, path, body: body) } catch {
+                if error.kind == .status(429) {
+                    let seconds = error.retryAfterSeconds
+                    tell { machine, now in machine.onThrottled(seconds, now: now) }
+                }
+                if error.kind == .status(401), !isLast { continue }
+                throw ComputeFailure(error)
+            }
+        }
+        throw .invalidResponse
+    }
+
+    private func waitForSlot() async throws(ComputeFailure) {
+        let began: Result<(UInt64, [Action]), ComputeFailure> = state.withLock { state in
+            guard !state.isStopped else { return .failure(.stopped) }
+            do throws(ComputeFailure) {
+                let (number, directives) = try state.machine.onQuery(now: now)
+                return .success((number, settle(&state, directives)))
+            } catch { return .failure(error) }
+        }
+        let (number, actions) = try began.get()
+        carryOut(actions)
+        let isPermitted = await withCheckedContinuation { continuation in
+            let known: Bool? = state.withLock { state in
+                if state.isStopped { return false }
+                if state.permitted.remove(number) != nil { return true }
+                state.questions[number] = continuation
+                return nil
+            }
+            if let known { continuation.resume(returning: known) }
+        }
+        if !isPermitted { throw .stopped }
+    }
+}
+
+extension ComputeFailure {
+    static let invalidResponse = ComputeFailure(
+        .protocolViolation, "Globus Compute returned an invalid response.")
+
+    /// Builds the failure of a query.
+    init(_ failure: CallFailure) {
+        switch SubmitVerdict(failure, endpoint: "") {
+        case .newToken(let refusal), .startRefused(let refusal), .tooLarge(let refusal), .refused(let refusal),
+            .refusedAll(let refusal):
+            self = refusal
+        case .later:
+            self = SubmitVerdict.unavailable(failure)
+            code = .rateLimited
+        case .again, .uncertain, .newGroup: self = SubmitVerdict.unavailable(failure)
+        }
+    }
 }

@@ -1,13 +1,13 @@
 import Base
 
-/// One task's life. All methods may be called from any thread.
+/// A handle to one task. All methods may be called from any thread.
 public final class ComputeTask: Sendable {
-    /// Of one service, never used twice.
+    /// Unique within one service; never reused.
     public let number: UInt64
     private let service: ComputeService
     private let state = Locked(State())
 
-    /// How far a task has come, as far as the service tells.
+    /// A task's progress, as reported by the service.
     public enum Stage: Int, Sendable, Comparable {
         case waiting, submitted, running, ended
         public static func < (a: Stage, b: Stage) -> Bool { a.rawValue < b.rawValue }
@@ -35,8 +35,8 @@ public final class ComputeTask: Sendable {
         self.service = service
     }
 
-    /// How it ended: waits for its result, its failure, its deadline, or that it is settled or given up.
-    /// Cancelling the caller does not end the wait: `giveUp` does.
+    /// Waits until the task has a result, fails, passes its deadline, or is settled or abandoned. Cancelling the caller does not end the wait;
+    /// `giveUp` does.
     public func outcome() async -> ComputeOutcome {
         await withCheckedContinuation { continuation in
             let known = state.withLock { state in
@@ -47,10 +47,10 @@ public final class ComputeTask: Sendable {
         }
     }
 
-    /// Waits until the task has come so far, or has ended. That it runs is told of batches alone, and not of each.
+    /// Waits until the task reaches `stage` or ends. `.running` is reported only for batches, and not for all of them.
     ///
-    /// - Parameter seconds: how long; nil: as long as it takes.
-    /// - Returns: how far it has come.
+    /// - Parameter seconds: The timeout; nil waits indefinitely.
+    /// - Returns: The stage reached.
     public func reached(_ stage: Stage, withinSeconds seconds: Double? = nil) async -> Stage {
         let number = newWaiter()
         let timer = seconds.map { seconds in
@@ -77,37 +77,37 @@ public final class ComputeTask: Sendable {
         }
     }
 
-    private func come(to stage: Stage) {
+    private func advance(to stage: Stage) {
         state.withLock { $0.stage = max($0.stage, stage) }
         resume { $0.stage <= stage }
     }
 
-    private func resume(_ isMeant: (StageWaiter) -> Bool) {
+    private func resume(_ matches: (StageWaiter) -> Bool) {
         let (stage, waiters) = state.withLock { state in
-            let waiters = state.stageWaiters.filter(isMeant)
-            state.stageWaiters.removeAll(where: isMeant)
+            let waiters = state.stageWaiters.filter(matches)
+            state.stageWaiters.removeAll(where: matches)
             return (state.stage, waiters)
         }
         for waiter in waiters { waiter.continuation.resume(returning: stage) }
     }
 
-    func isRunning() { come(to: .running) }
+    func isRunning() { advance(to: .running) }
 
-    /// A callback told that the function runs: it is never submitted again.
+    /// Records that a callback reported the function as running, so it is never resubmitted.
     public func started() { service.tell { machine, now in machine.onStarted(self.number, now: now) } }
 
-    /// A callback told that the function has sent all: its result is fetched soon.
+    /// Records that the function has sent all output, so its result is fetched soon.
     public func ending() { service.tell { machine, now in machine.onEnding(self.number, now: now) } }
 
-    /// A callback brought the whole answer: nothing need be fetched in a hurry. The outcome is `.released`.
+    /// Records that a callback delivered the complete response, so the result is not urgent. The outcome is `.released`.
     public func settled() { service.tell { machine, now in machine.onSettled(self.number, now: now) } }
 
-    /// Nobody waits any more: it is withdrawn if it was not submitted. The outcome is `.released`.
-    public func giveUp() { service.tell { machine, now in machine.onGivenUp(self.number, now: now) } }
+    /// Abandons the task, withdrawing it if it was not yet submitted. The outcome is `.released`.
+    public func giveUp() { service.tell { machine, now in machine.onAbandoned(self.number, now: now) } }
 
-    /// From the order to the submission; nil before the service has taken it.
+    /// Time from enqueueing to submission; nil until the service has accepted the task.
     public var waitedForSubmission: Duration? { state.withLock { $0.waited } }
-    /// The service's id; nil before it has taken the task.
+    /// The service's id; nil until it has accepted the task.
     public var taskID: String? { state.withLock { $0.id } }
     public var hasEnded: Bool { state.withLock { $0.outcome != nil } }
     public var resubmissions: Int { state.withLock { $0.resubmissions } }
@@ -118,7 +118,7 @@ public final class ComputeTask: Sendable {
             state.waited = .nanoseconds(Int64(min(max(waitedSeconds, 0), 1e8) * 1e9))
             state.resubmissions = resubmissions
         }
-        come(to: .submitted)
+        advance(to: .submitted)
     }
 
     func finish(_ outcome: ComputeOutcome) {
@@ -129,6 +129,6 @@ public final class ComputeTask: Sendable {
             return state.waiters
         }
         for waiter in waiters { waiter.resume(returning: outcome) }
-        come(to: .ended)
+        advance(to: .ended)
     }
 }

@@ -1,13 +1,13 @@
-/// One line of an exception that may be shown to users. What looks like a path, a host, a network or a memory address is
-/// replaced; no rule finds every name of a host, so that site texts are best kept to logs all the same.
+/// A one-line summary of an exception that may be shown to users. Anything that looks like a path, a host, or a network or memory address is
+/// redacted. No rule finds every host name, so site texts are still best confined to logs.
 enum SafeSummary {
-    /// Scalars of a summary.
+    /// Maximum length of a summary, in Unicode scalars.
     static let limit = 300
 
     static func of(_ exception: PythonException) -> String {
         var lines = exception.message.split(separator: UInt8(ascii: "\n"))
         var line = String(decoding: lines.first ?? [], as: UTF8.self)
-        // A line that only announces the next one says nothing alone.
+        // A line that ends in a colon only introduces the next one, so join them.
         if lines.count > 1, line.utf8.last(where: { $0 != 0x20 }) == UInt8(ascii: ":") {
             lines.removeFirst()
             line += String(decoding: lines[0].drop { $0 == 0x20 }, as: UTF8.self)
@@ -54,18 +54,18 @@ enum SafeSummary {
         let text = String(core)
         let tail = word.dropFirst(core.count)
         defer { previous = text }
-        guard let replacement = HostileWord.replacement(for: text, after: previous) else { return word }
+        guard let replacement = WordRedactor.replacement(for: text, after: previous) else { return word }
         return String.UnicodeScalarView(replacement.unicodeScalars + tail)
     }
 }
 
-/// What a word gives away about a site.
-enum HostileWord {
+/// Redacts words that reveal details of a site.
+enum WordRedactor {
     private static let hostIntroductions: Set<String> = ["host", "hostname", "node", "machine", "server"]
-    /// What schedulers say after "node" that names none.
+    /// Words that schedulers put after "node" and that are not host names.
     private static let schedulerWords: Set<String> = ["configuration", "count", "specification", "failure", "hours"]
 
-    /// Nil for a word that may stay.
+    /// The placeholder for a word; nil if the word is safe to show.
     static func replacement(for word: String, after previous: String) -> String? {
         let bytes = Array(word.utf8)
         guard !bytes.isEmpty else { return nil }

@@ -1,7 +1,7 @@
 import Base
 import Trust
 
-/// The body that registers a function from its source text, without Python (GLOBUS.md §2.2).
+/// The body that registers a function from its source text, without Python.
 public struct FunctionRegistration: Sendable, Equatable {
     /// How the source is laid out for the worker.
     public enum Strategy: String, Sendable {
@@ -20,11 +20,11 @@ public struct FunctionRegistration: Sendable, Equatable {
     public let isPublic: Bool
     /// The Globus group whose members may run it.
     public let group: String?
-    /// What the service notes about the registrant: this Python and this SDK wrote the same bytes.
+    /// Registrant metadata for the service. These Python and SDK versions produce the same bytes.
     public var pythonVersion = "3.11.7"
     public var sdkVersion = "4.19.0"
 
-    /// - Parameter name: one for which `isName` holds.
+    /// - Parameter name: Must satisfy `isName`.
     public init(
         name: String, source: String, strategy: Strategy = .pureSource, description: String? = nil,
         public isPublic: Bool = false,
@@ -39,7 +39,7 @@ public struct FunctionRegistration: Sendable, Equatable {
         self.group = group
     }
 
-    /// Whether a text is an ASCII identifier of Python of at most 255 characters.
+    /// Whether a text is an ASCII Python identifier of at most 255 characters.
     public static func isName(_ text: String) -> Bool {
         let bytes = text.utf8
         guard let first = bytes.first, bytes.count <= 255, !(UInt8(ascii: "0")...UInt8(ascii: "9")).contains(first) else {
@@ -60,7 +60,7 @@ public struct FunctionRegistration: Sendable, Equatable {
         }
     }
 
-    /// Protocol 2: two strings made into a pair.
+    /// A protocol 2 pickle of the tuple (name, source).
     private var pickledSource: [UInt8] {
         var bytes: [UInt8] = [PickleOpcode.proto, 2]
         for text in [name, source] {

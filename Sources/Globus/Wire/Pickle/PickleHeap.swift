@@ -1,7 +1,7 @@
 import Base
 
-/// The objects of a pickle while it is read. Containers hold references, so that one that is named again is not copied, and
-/// one that is filled later is the same wherever it is named.
+/// The objects of a pickle while it is parsed. Containers hold references, so a shared object is not copied, and later changes to it are visible
+/// through every reference.
 struct PickleHeap {
     typealias Reference = Int32
 
@@ -9,13 +9,13 @@ struct PickleHeap {
         case scalar(WireValue)
         case list([Reference])
         case tuple([Reference])
-        /// Keys and values in turn.
+        /// Alternating keys and values.
         case dictionary([Reference])
     }
 
     private(set) var objects: [Object] = []
 
-    /// The limit on a pickle's bytes keeps the number of objects far below what a reference can name.
+    /// The limit on a pickle's size keeps the number of objects far below the range of a reference.
     mutating func add(_ object: Object) -> Reference {
         objects.append(object)
         return Reference(truncatingIfNeeded: objects.count - 1)
@@ -28,22 +28,125 @@ struct PickleHeap {
         return text
     }
 
-    /// False if it is not a list.
+    /// Appends to a list; false if the object is not a list.
     mutating func append(_ items: [Reference], to reference: Reference) -> Bool {
         guard case .list(var list) = objects[Int(reference)] else { return false }
-        // Taken out first: otherwise each addition would copy the list.
+        // Move the list out first, or each append would copy it.
         objects[Int(reference)] = .list([])
         list.append(contentsOf: items)
         objects[Int(reference)] = .list(list)
         return true
     }
 
-    /// False if it is not a dictionary.
+    /// Adds keys and values to a dictionary; false if the object is not a dictionary.
     mutating func set(_ items: [Reference], in reference: Reference) -> Bool {
         guard case .dictionary(var entries) = objects[Int(reference)] else { return false }
         objects[Int(reference)] = .dictionary([])
         entries.append(contentsOf: items)
         objects[Int(reference)] = .dictionary(entries)
         return true
+    }
+}
+
+/// Builds a value from a pickle heap. Each object is measured and built once, however often it is referenced. The expanded size is checked before
+/// anything is built, because copying, comparing or printing the value visits every reference.
+struct PickleBuilder {
+    /// The expanded size of an object, including its parts.
+    private struct Weight {
+        var items = 1
+        var bytes = 0
+        /// Nesting depth of containers.
+        var height = 0
+    }
+
+    private enum State {
+        case unseen, open
+        case weighed(Weight)
+    }
+
+    private let heap: PickleHeap
+    private let limits: ParseLimits
+    /// One for each object of the heap.
+    private var states: [State]
+    private var built: [WireValue?]
+
+    static func build(
+        _ root: PickleHeap.Reference, of heap: PickleHeap, limits: ParseLimits
+    ) throws(WireError) -> WireValue {
+        var builder = PickleBuilder(heap: heap, limits: limits)
+        _ = try builder.weigh(root, depth: 0)
+        return try builder.value(root)
+    }
+
+    private init(heap: PickleHeap, limits: ParseLimits) {
+        self.heap = heap
+        self.limits = limits
+        states = Array(repeating: .unseen, count: heap.objects.count)
+        built = Array(repeating: nil, count: heap.objects.count)
+    }
+
+    private mutating func weigh(_ reference: PickleHeap.Reference, depth: Int) throws(WireError) -> Weight {
+        let parts: [PickleHeap.Reference]
+        switch heap[reference] {
+        case .scalar(.string(let text)): return try checked(Weight(bytes: text.utf8.count), depth)
+        case .scalar(.bytes(let bytes)): return try checked(Weight(bytes: bytes.count), depth)
+        case .scalar: return Weight()
+        case .list(let items), .tuple(let items), .dictionary(let items): parts = items
+        }
+        switch states[Int(reference)] {
+        case .open: throw .unsupported("a pickle with a container that holds itself")
+        case .weighed(let weight): return try checked(weight, depth)
+        case .unseen: break
+        }
+        var weight = Weight(height: 1)
+        _ = try checked(weight, depth)
+        states[Int(reference)] = .open
+        for part in parts {
+            let added = try weigh(part, depth: depth + 1)
+            weight.items += added.items
+            weight.bytes += added.bytes
+            weight.height = max(weight.height, added.height + 1)
+            _ = try checked(weight, depth)
+        }
+        states[Int(reference)] = .weighed(weight)
+        return weight
+    }
+
+    private func checked(_ weight: Weight, _ depth: Int) throws(WireError) -> Weight {
+        guard weight.items <= limits.items else { throw .limit("a pickle with more than \(limits.items) values") }
+        guard weight.bytes <= limits.expandedBytes else {
+            throw .limit("a pickle with strings of more than \(limits.expandedBytes) bytes")
+        }
+        guard depth + weight.height <= limits.depth else { throw .limit("a pickle nested deeper than \(limits.depth)") }
+        return weight
+    }
+
+    private mutating func value(_ reference: PickleHeap.Reference) throws(WireError) -> WireValue {
+        if case .scalar(let value) = heap[reference] { return value }
+        if let value = built[Int(reference)] { return value }
+        let value: WireValue
+        switch heap[reference] {
+        case .scalar(let scalar): value = scalar
+        case .list(let items): value = .list(try values(items))
+        case .tuple(let items): value = .tuple(try values(items))
+        case .dictionary(let entries): value = .dictionary(try pairs(entries))
+        }
+        built[Int(reference)] = value
+        return value
+    }
+
+    private mutating func values(_ items: [PickleHeap.Reference]) throws(WireError) -> [WireValue] {
+        var values: [WireValue] = []
+        values.reserveCapacity(items.count)
+        for item in items { values.append(try value(item)) }
+        return values
+    }
+
+    private mutating func pairs(_ entries: [PickleHeap.Reference]) throws(WireError) -> [WirePair] {
+        var dictionary = WireDictionary()
+        for index in stride(from: 0, to: entries.count - 1, by: 2) {
+            try dictionary.set(try value(entries[index]), try value(entries[index + 1]))
+        }
+        return dictionary.pairs
     }
 }

@@ -1,4 +1,7 @@
-/// What the commands read of `GET /mesh/federation`.
+import Client
+import Host
+
+/// The fields of `GET /mesh/federation` that the commands use.
 struct FederationAnswer: Decodable {
     struct Own: Decodable {
         var site: String

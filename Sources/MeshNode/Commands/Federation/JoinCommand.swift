@@ -1,4 +1,9 @@
+import Client
+import Configuration
+import Federation
 import Glibc
+import Host
+import NodeCore
 import Transport
 import Trust
 
@@ -11,7 +16,7 @@ enum JoinCommand {
         case (let file?, nil): try request(file, invocation)
         case (nil, let file?): try take(file, invocation)
         case (.some, .some):
-            throw CommandFailure(exitCode: 2, message: "--csr-out comes first, --cert-in when the request was signed")
+            throw CommandFailure(exitCode: 2, message: "--csr-out comes first, --cert-in after the request is signed")
         }
     }
 
@@ -30,11 +35,11 @@ enum JoinCommand {
             throw CommandFailure(
                 exitCode: 1,
                 message:
-                    "\(folder.configurationFile) is there already: start it with \(folder.startCommand). To write it anew, "
+                    "\(folder.configurationFile) is there already: start it with \(folder.startCommand). To regenerate it, "
                     + "for example with --server, move it away and run this again")
         }
         let node = if let returning { returning } else { try NodeName.of(invocation) }
-        // Looked at first: what is wrong on the command line must not cost the invitation.
+        // Validate first, so that a command-line error does not use up the invitation.
         _ = try NodeAddresses(invocation, local: "127.0.0.1")
         let findings = try Findings.look(servers: invocation.list(.server))
         let proxy = NodeSetup.environmentProxy()
@@ -73,9 +78,9 @@ enum JoinCommand {
         return String(decoding: StandardInput.read(atMost: InviteToken.maximumCharacters * 2), as: UTF8.self)
     }
 
-    // MARK: By hand
+    // MARK: Manual signing
 
-    /// Makes the key and a request, for an issuer that is offline.
+    /// Generates the key and a certificate request for an offline issuer.
     private static func request(_ file: String, _ invocation: Invocation) throws(CommandFailure) {
         guard let site = invocation.text(.joiningSite), let federation = invocation.text(.joiningFederation) else {
             throw CommandFailure(exitCode: 2, message: "--csr-out needs --federation NAME and --site SITE")
@@ -99,12 +104,12 @@ enum JoinCommand {
                 + "--directory FEDERATION; then: meshnode federation join --cert-in ANSWER --directory \(folder.path)")
     }
 
-    /// Takes what was signed, for a new node or one that is there.
+    /// Installs a manually signed certificate, for a new or an existing node.
     private static func take(_ file: String, _ invocation: Invocation) throws(CommandFailure) {
-        let answer: JoinAnswer
+        let answer: JoinResponse
         do throws(TrustError) {
-            let bytes = file == "-" ? StandardInput.read(atMost: JoinAnswer.maximumBytes) : try PublicFile.read(file)
-            guard let read = JoinJSON.decode(JoinAnswer.self, bytes), Names.isLabel(read.site), !read.roots.isEmpty else {
+            let bytes = file == "-" ? StandardInput.read(atMost: JoinResponse.maximumBytes) : try PublicFile.read(file)
+            guard let read = JoinJSON.decode(JoinResponse.self, bytes), Names.isLabel(read.site), !read.roots.isEmpty else {
                 throw TrustError(.malformedEncoding, "\(file) is not what meshnode federation sign writes")
             }
             answer = read
@@ -112,7 +117,7 @@ enum JoinCommand {
         let folder = JoinFolder(invocation.text(.joinDirectory) ?? answer.site)
         do {
             guard access(folder.keyFile, F_OK) == 0 else {
-                throw CommandFailure(exitCode: 1, message: "\(folder.keyFile) is not there: run join --csr-out first")
+                throw CommandFailure(exitCode: 1, message: "\(folder.keyFile) does not exist: run join --csr-out first")
             }
             let key = try PrivateKey(pemFile: folder.keyFile)
             let root = try root(of: answer, invocation)
@@ -135,17 +140,20 @@ enum JoinCommand {
         ).finish(invocation)
     }
 
-    /// The root that the facility is to trust: the one that `--pin` names, or the only one, shown to be compared.
-    private static func root(of answer: JoinAnswer, _ invocation: Invocation) throws -> Certificate {
-        let roots = try EncodedCertificates.decode(answer.roots, atMost: JoinAnswer.rootsAllowed)
+    /// Returns the root to trust: the one that matches `--pin`, or else the first, whose fingerprint is printed for comparison.
+    private static func root(of answer: JoinResponse, _ invocation: Invocation) throws -> Certificate {
+        let roots = try EncodedCertificates.decode(answer.roots, atMost: JoinResponse.rootsAllowed)
         if let pin = invocation.text(.pin) {
             let wanted = pin.lowercased().filter { $0 != ":" }
             guard let found = roots.first(where: { Digest.hex($0.thumbprint) == wanted }) else {
-                throw CommandFailure(exitCode: 1, message: "what was signed does not rest on the root that --pin names")
+                throw CommandFailure(
+                    exitCode: 1, message: "the signed certificate does not chain to the root that --pin names")
             }
             return found
         }
-        guard let first = roots.first else { throw CommandFailure(exitCode: 2, message: "there is no root in it") }
+        guard let first = roots.first else {
+            throw CommandFailure(exitCode: 2, message: "the signed file contains no root certificate")
+        }
         Output.note(
             "the federation's root is \(Digest.hex(first.thumbprint)) (SHA-256): compare it with what its operator tells you"
         )
@@ -153,37 +161,18 @@ enum JoinCommand {
     }
 }
 
-/// Standard input, whole, as far as it is wanted.
-enum StandardInput {
-    static func read(atMost limit: Int) -> [UInt8] {
-        var bytes: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: 4096)
-        while bytes.count <= limit {
-            let count = Glibc.read(0, &chunk, chunk.count)
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else { break }
-            bytes += chunk[..<count]
-        }
-        return bytes
-    }
-}
+extension JoinFolder {
+    var statementsFile: String { "\(stateDirectory)/\(StatementStore.fileName)" }
 
-/// A node's name where none is given: this machine's, as far as it can be one.
-enum NodeName {
-    static func of(_ invocation: Invocation) throws(CommandFailure) -> String {
-        if let given = invocation.text(.nodeName) { return given }
-        guard let label = machine?.lowercased() else { return "n1" }
-        guard Names.isLabel(label) else {
-            throw CommandFailure(
-                exitCode: 2, message: "this machine's name, \(Quoting.excerpt(label)), cannot name a node: give --node NAME")
-        }
-        return label
-    }
-
-    /// This machine's name, without its domain.
-    static var machine: String? {
-        var bytes = [CChar](repeating: 0, count: 256)
-        guard gethostname(&bytes, 255) == 0 else { return nil }
-        return String(decoding: bytes.prefix { $0 != 0 && $0 != 0x2E }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    /// Writes the node's certificate, trusted roots and statements.
+    ///
+    /// - Parameter ledger: the verified roots and statements.
+    func write(_ answer: JoinResponse, _ ledger: TrustLedger) throws(TrustError) {
+        let chain = try EncodedCertificates.decode(answer.certificates, atMost: JoinResponse.certificatesAllowed)
+        guard let leaf = chain.first else { throw TrustError(.unusableCertificate, "no certificate was given") }
+        try SecretFile.makeDirectory(stateDirectory)
+        try PublicFile.write(rootsFile, ledger.bundle.roots.flatMap(\.pem))
+        try PublicFile.write(statementsFile, StatementStore.content(ledger.held.map(\.token)))
+        try leaf.write(pemFile: certificateFile, issuers: Array(chain.dropFirst()))
     }
 }

@@ -1,9 +1,13 @@
+import Base
 import CLinux
-import Glibc
+import Client
 import FoundationEssentials
+import Glibc
+import Host
+import NodeCore
 import Trust
 
-/// `meshnode federation rollover start|status|switch|finish`: one root takes over from another.
+/// `meshnode federation rollover start|status|switch|finish`: replaces the federation's root.
 enum RolloverCommand {
     private struct Context {
         let client: NodeClient
@@ -26,25 +30,26 @@ enum RolloverCommand {
             guard answer.federation == rollover.federation else {
                 throw CommandFailure(
                     exitCode: 1,
-                    message: "the node is of \(answer.federation), the folder holds the federation \(rollover.federation)")
+                    message:
+                        "the node belongs to \(answer.federation), the folder holds the federation \(rollover.federation)")
             }
         }
 
-        /// The bundle that is in force, as it was said; nil where none was.
+        /// The current bundle statement, or nil if none was issued.
         var present: BundleStatement? {
             statements.compactMap { if case .bundle(let bundle) = $0.body { bundle } else { nil } }.first
         }
 
         var statements: [Statement] { answer.statements.compactMap { try? Statement(unverified: Array($0.utf8)) } }
 
-        /// Hands statements to the node, which passes them on.
-        func hand(_ tokens: [[UInt8]]) throws(CommandFailure) {
+        /// Submits statements to the node, which propagates them.
+        func submit(_ tokens: [[UInt8]]) throws(CommandFailure) {
             guard !tokens.isEmpty else { return }
             let lines = tokens.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "\n") + "\n"
             _ = try client.get("/mesh/federation/statements", method: "POST", json: Array(lines.utf8))
         }
 
-        /// Waits until the state is `wanted`, some seconds at most.
+        /// Waits until the phase is `wanted`, for at most `--wait-seconds`.
         mutating func wait(for wanted: RolloverState.Phase) throws(CommandFailure) {
             let limit = mesh_monotonic_ns() + UInt64(invocation.number(.waitSeconds) ?? 30) * 1_000_000_000
             while state.phase != wanted, mesh_monotonic_ns() < limit {
@@ -60,8 +65,8 @@ enum RolloverCommand {
         switch invocation.positional(CommandSpecification.rolloverPhase) ?? "" {
         case "start": try start(&context)
         case "status": break
-        case "switch": try change(&context)
-        // The table of commands lets no word through but `finish`.
+        case "switch": try switchToNewRoot(&context)
+        // The command table allows no other value than `finish`.
         default: return try finish(&context)
         }
         show(context)
@@ -80,12 +85,12 @@ enum RolloverCommand {
             guard context.state.phase == .widening else { return }
             let token = try context.rollover.bundleOfBoth(
                 key: key, present: context.present, serial: context.answer.bundle.serial)
-            if context.answer.bundle.roots.count < 2 { try handed(context, [token]) }
+            if context.answer.bundle.roots.count < 2 { try submitStatements(context, [token]) }
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         try context.wait(for: .widened)
     }
 
-    private static func change(_ context: inout Context) throws(CommandFailure) {
+    private static func switchToNewRoot(_ context: inout Context) throws(CommandFailure) {
         let state = context.state
         guard state.phase != .none, state.phase != .widening else {
             throw CommandFailure(exitCode: 1, message: "refused: \(state.advice)")
@@ -100,18 +105,18 @@ enum RolloverCommand {
                 let token = try context.rollover.bundleOfBoth(
                     key: old, present: context.present, serial: context.answer.bundle.serial,
                     renewBefore: FederationAuthority.currentSeconds())
-                try handed(context, [token])
+                try submitStatements(context, [token])
             }
-            try handed(context, try RootRollover.renew(context.statements, by: issuer))
+            try submitStatements(context, try RootRollover.renew(context.statements, by: issuer))
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         try context.wait(for: .switched)
     }
 
-    /// The asked node, where it is a registration authority, should have taken the new issuer over before all renew.
+    /// If the queried node is a registration authority, waits for it to load the new issuer before all nodes renew.
     private static func awaitAuthority(_ context: inout Context, _ thumbprint: String) throws(TrustError) {
         guard context.answer.own.issuer != nil else {
             Output.note(
-                "put issuer.pem and issuer.key of the folder where the registration authorities' configurations look")
+                "copy issuer.pem and issuer.key from the folder to the paths configured on each registration authority")
             return
         }
         let limit = mesh_monotonic_ns() + 5_000_000_000
@@ -123,7 +128,7 @@ enum RolloverCommand {
         guard context.answer.own.issuer == thumbprint else {
             throw TrustError(
                 .file,
-                "\(context.answer.own.site)/\(context.answer.own.node) still issues with another certificate: copy issuer.key, then issuer.pem, of the folder to where its configuration (trust.issuer) looks, and run this again"
+                "\(context.answer.own.site)/\(context.answer.own.node) still issues with another certificate: copy issuer.key, then issuer.pem, from the folder to the paths in its configuration (trust.issuer), and run this again"
             )
         }
     }
@@ -136,14 +141,14 @@ enum RolloverCommand {
         do throws(TrustError) {
             let new = try RootKeys.open(context.rollover, next: true, context.invocation)
             let issuer = try context.rollover.switchIssuer(key: new)
-            try handed(context, try RootRollover.renew(context.statements, by: issuer))
+            try submitStatements(context, try RootRollover.renew(context.statements, by: issuer))
             var token =
                 context.answer.bundle.roots.count == 1
                 ? context.answer.statements.map { Array($0.utf8) }.first { StatementStore.isBundle($0) } : nil
             if token == nil {
                 let made = try context.rollover.bundleOfNew(
                     key: new, present: context.present, serial: context.answer.bundle.serial)
-                try handed(context, [made])
+                try submitStatements(context, [made])
                 token = made
             }
             try context.rollover.finish(bundle: token ?? [])
@@ -151,19 +156,19 @@ enum RolloverCommand {
         if context.invocation.flag(.json) {
             return Output.write(#"{"phase":"finished"}"# + "\n")
         }
-        Output.write("the old root is dropped; it lies beside as root.old.*: destroy its key\n")
-        for node in state.away { Output.write("! \(node) was away: it has to join anew\n") }
+        Output.write("the old root is dropped; it is saved as root.old.*: destroy its key\n")
+        for node in state.away { Output.write("! \(node) was offline: it must join again\n") }
     }
 
-    private static func handed(_ context: Context, _ tokens: [[UInt8]]) throws(TrustError) {
+    private static func submitStatements(_ context: Context, _ tokens: [[UInt8]]) throws(TrustError) {
         do throws(CommandFailure) {
-            try context.hand(tokens)
+            try context.submit(tokens)
         } catch { throw TrustError(.file, error.message) }
     }
 
-    // MARK: Telling
+    // MARK: Output
 
-    private struct Told: Encodable {
+    private struct StatusReport: Encodable {
         var phase: String
         var missing: [String]
         var away: [String]
@@ -173,8 +178,9 @@ enum RolloverCommand {
     private static func show(_ context: Context) {
         let state = context.state
         if context.invocation.flag(.json) {
-            let told = Told(phase: state.phase.rawValue, missing: state.missing, away: state.away, advice: state.advice)
-            Output.write((try? encode(told)) ?? "")
+            let statusReport = StatusReport(
+                phase: state.phase.rawValue, missing: state.missing, away: state.away, advice: state.advice)
+            Output.write((try? encode(statusReport)) ?? "")
             return
         }
         let next = context.rollover.new.map { Digest.hex($0.thumbprint) }
@@ -188,8 +194,104 @@ enum RolloverCommand {
         }
         Output.write("\(state.phase.rawValue): \(state.advice)\n")
         for node in state.away {
-            Output.write("! \(node) is away: it will have to join anew if it does not return in time\n")
+            Output.write("! \(node) is offline: it must join again if it does not return in time\n")
         }
         Output.write("\n" + table.text)
+    }
+}
+
+/// The progress of a root rollover, derived from the nodes' signed records. It decides whether the next phase may start. Performs no I/O.
+struct RolloverState {
+    enum Phase: String {
+        /// No rollover is in progress.
+        case none
+        /// The new root exists, but not every live node trusts it yet.
+        case widening
+        /// Every live node trusts both roots.
+        case widened
+        /// Certificates come from the new root, and not every node has one yet.
+        case switching
+        /// Every node that is alive has a certificate under the new root.
+        case switched
+    }
+
+    let phase: Phase
+    /// Live nodes that have not completed the phase.
+    let missing: [String]
+    /// Offline nodes that had not completed the phase when last seen.
+    let away: [String]
+
+    /// - Parameter next: the new root's SHA-256 in hexadecimal, or nil if there is no new root.
+    init(_ answer: FederationAnswer, next: String?) {
+        guard let next else {
+            self.init(.none)
+            return
+        }
+        let bundle = answer.bundle
+        guard bundle.roots.contains(where: { $0.sha256 == next }), bundle.roots.count > 1 || bundle.renewBefore != nil else {
+            self.init(.widening, answer.members)
+            return
+        }
+        let behind = answer.members.filter { $0.bundle < bundle.serial }
+        guard bundle.renewBefore != nil else {
+            self.init(behind.contains(where: \.isAlive) ? .widening : .widened, behind)
+            return
+        }
+        let old = answer.members.filter { $0.root != next || $0.bundle < bundle.serial }
+        self.init(old.contains(where: \.isAlive) ? .switching : .switched, old)
+    }
+
+    private init(_ phase: Phase, _ behind: [FederationAnswer.Member] = []) {
+        self.phase = phase
+        missing = behind.filter(\.isAlive).map(\.name)
+        away = behind.filter { !$0.isAlive && $0.state != "left" }.map(\.name)
+    }
+
+    /// The operator's next step.
+    var advice: String {
+        switch phase {
+        case .none: "no rollover is in progress; start one: meshnode federation rollover start"
+        case .widening: "wait until every node has acknowledged both roots: \(missing.joined(separator: ", ")) has not"
+        case .widened: "every node has acknowledged both roots; next: meshnode federation rollover switch"
+        case .switching: "wait until every node is certified under the new root: \(missing.joined(separator: ", ")) is not"
+        case .switched: "every node is certified under the new root; next: meshnode federation rollover finish"
+        }
+    }
+}
+
+/// Opens a federation's root keys, from its directory or from an external key store.
+enum RootKeys {
+    /// - Parameter next: whether to open the new root's key instead of the current one.
+    static func open(
+        _ rollover: RootRollover, next: Bool, _ invocation: Invocation
+    ) throws(TrustError) -> PrivateKey {
+        if let key = try held(invocation, next ? .nextKeyURI : .keyURI) { return key }
+        let path = next ? RootRollover.nextKeyPath(rollover.directory) : rollover.directory + "/root.key"
+        return try PrivateKey.load(pemFile: path, anyKind: true) { () throws(TrustError) in try passphrase(invocation) }
+    }
+
+    /// Opens the key whose URI `option` gives, or returns nil if the option is absent.
+    static func held(_ invocation: Invocation, _ option: OptionSpecification) throws(TrustError) -> PrivateKey? {
+        guard let uri = invocation.text(option) else { return nil }
+        return try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.given(invocation))
+    }
+
+    /// The passphrase for the new root's key, which is protected like the old one. Returns nil if the old key is unencrypted and no passphrase
+    /// was given.
+    static func newPassphrase(_ rollover: RootRollover, _ invocation: Invocation) throws(TrustError) -> [UInt8]? {
+        if let secret = try PassphraseSource.given(invocation) {
+            return SecretText.decode(secret).map { Array($0.utf8) } ?? secret
+        }
+        let path = rollover.directory + "/root.key"
+        guard access(path, F_OK) == 0 else { return try passphrase(invocation) }
+        let isEncrypted = String(decoding: try SecretFile.read(path), as: UTF8.self).contains("ENCRYPTED")
+        return isEncrypted ? try passphrase(invocation) : nil
+    }
+
+    private static func passphrase(_ invocation: Invocation) throws(TrustError) -> [UInt8] {
+        if let secret = try PassphraseSource.given(invocation) { return secret }
+        throw TrustError(
+            .unusableKey,
+            "the root's key is encrypted: put the passphrase into MESHNODE_PASSPHRASE or a file named by --passphrase-file")
     }
 }

@@ -1,13 +1,13 @@
 import Base
 import CLinux
 
-/// The clock of everything that waits.
+/// The monotonic clock used for all timeouts, in nanoseconds.
 public func monotonicNanoseconds() -> UInt64 { mesh_monotonic_ns() }
 
-/// The bearer token that a server is shown. Read again when it is due or was refused, by one reader at a time; meanwhile, and when
-/// reading fails, the one held is used.
+/// The bearer token sent to a server. It is reloaded when it is due or was rejected, one read at a time. The current token stays in use
+/// meanwhile, and when reading fails.
 public final class Credential: Sendable {
-    /// Nanoseconds before a failed reading is tried again.
+    /// Delay before a failed read is retried, in nanoseconds.
     static let retryPause: UInt64 = 5_000_000_000
 
     private let origin: (any TokenOrigin)?
@@ -21,10 +21,10 @@ public final class Credential: Sendable {
         /// Monotonic nanoseconds.
         var renewAt: UInt64 = 0
         var expiresAt: UInt64 = .max
-        var refusalsHeardFrom: UInt64 = 0
+        var nextRenewalAllowedAt: UInt64 = 0
         var isReading = false
         var waiters: [CheckedContinuation<Void, Never>] = []
-        /// A refusal is being seen to; others that were refused wait for its end.
+        /// Whether a renewal after a rejection is in progress; other rejected requests wait for it.
         var isRenewing = false
         var refused: [CheckedContinuation<Void, Never>] = []
 
@@ -47,9 +47,9 @@ public final class Credential: Sendable {
     /// A token that is read when first needed.
     ///
     /// - Parameters:
-    ///   - first: what was read of the origin already.
-    ///   - warn: takes one line, without any secret, each time that reading fails.
-    ///   - clock: monotonic nanoseconds.
+    ///   - first: A reading already taken from the origin.
+    ///   - warn: Receives one line, without any secret, each time a read fails.
+    ///   - clock: Returns monotonic nanoseconds.
     public init(
         _ origin: any TokenOrigin, first: TokenReading? = nil, warn: @escaping @Sendable (String) -> Void,
         clock: @escaping @Sendable () -> UInt64 = monotonicNanoseconds
@@ -62,10 +62,10 @@ public final class Credential: Sendable {
         self.state = Locked(state)
     }
 
-    /// `Authorization` as it stands now; nil: there is no token yet.
+    /// The current `Authorization` value; nil if there is no token yet.
     var authorization: String? { state.withLock { $0.authorization } }
 
-    /// Brings the token up to date as far as it must be before a request: waits only when there is none that may be used.
+    /// Refreshes the token before a request if it is due. Waits only if there is no usable token.
     func prepare() async {
         guard origin != nil else { return }
         let now = clock()
@@ -76,18 +76,18 @@ public final class Credential: Sendable {
         if isUsable { startReading(refused: nil) } else { await read(refused: nil) }
     }
 
-    /// To be called when a server answered 401.
+    /// Renews the token after a server responded with 401.
     ///
-    /// - Parameter refused: the `Authorization` it was shown.
-    /// - Returns: true when there is another one to show.
+    /// - Parameter refused: The `Authorization` value that the server rejected.
+    /// - Returns: true if a different one is now available.
     func renew(refused: String?) async -> Bool {
         guard let origin else { return false }
         let now = clock()
         let (mayRead, token) = state.withLock { state -> (Bool, String?) in
-            guard state.authorization == refused, !state.isRenewing, now >= state.refusalsHeardFrom else {
+            guard state.authorization == refused, !state.isRenewing, now >= state.nextRenewalAllowedAt else {
                 return (false, nil)
             }
-            state.refusalsHeardFrom = now &+ origin.refusalPause
+            state.nextRenewalAllowedAt = now &+ origin.refusalPause
             state.isRenewing = true
             return (true, state.token)
         }
@@ -105,7 +105,7 @@ public final class Credential: Sendable {
         return state.withLock { $0.authorization != nil && $0.authorization != refused }
     }
 
-    /// Waits while another request, refused the same, sees to it.
+    /// Waits while another request renews the same rejected token.
     private func waitForRenewal(refused: String?) async {
         await withCheckedContinuation { continuation in
             let waits = state.withLock { state in
@@ -119,10 +119,10 @@ public final class Credential: Sendable {
 
     // MARK: Reading
 
-    /// Waits until a reading that began from now on, or was under way already, has ended.
+    /// Waits until a new or an in-flight read has finished.
     private func read(refused: String?) async {
         await waitForReading(refused: refused)
-        // One that was under way did not know of the refusal.
+        // A read that was already in flight did not know about the rejection.
         if let refused, state.withLock({ $0.token == refused }) { await waitForReading(refused: refused) }
     }
 
@@ -146,18 +146,18 @@ public final class Credential: Sendable {
             do throws(TokenFailure) {
                 result = .success(try await origin.read(refused: refused))
             } catch { result = .failure(error) }
-            self.ended(result)
+            self.finishReading(result)
         }
     }
 
-    private func ended(_ result: Result<TokenReading, TokenFailure>) {
+    private func finishReading(_ result: Result<TokenReading, TokenFailure>) {
         let now = clock()
         let (waiters, hasToken) = state.withLock { state in
             switch result {
             case .success(let reading): Self.take(reading, &state, now: now)
             case .failure:
                 state.renewAt = now &+ Self.retryPause
-                // An old token may still be good; none certainly is not.
+                // Keep using the old token, which may still be valid.
                 state.expiresAt = .max
             }
             state.isReading = false

@@ -2,10 +2,10 @@ import Base
 import CLinux
 import Glibc
 
-/// What became of a program that told nothing of use.
+/// Why a program run produced no usable result.
 struct ProgramFault: Error {
     let description: String
-    /// It is still to be ended.
+    /// Whether the program still has to be killed.
     let isRunning: Bool
 
     init(_ description: String, isRunning: Bool = true) {
@@ -14,25 +14,25 @@ struct ProgramFault: Error {
     }
 }
 
-/// One run of a program to its end, in bounds. Blocks its thread.
+/// Runs a program to completion within time and output limits. Blocks the calling thread.
 enum ProgramRun {
     struct Limits {
         var seconds = 10.0
-        /// Of standard output; and of standard error, where what is beyond it is dropped.
+        /// Maximum bytes of standard output. Standard error is truncated at the same size.
         var outputBytes = 64 << 10
     }
 
     struct Output {
         var text: [UInt8]
         var errors: [UInt8]
-        /// As a shell would have it: above 128 a signal.
+        /// The exit status in the shell's convention: above 128 means a signal.
         var status: Int32
 
         var ending: String { status > 128 ? "signal \(status - 128)" : "exit code \(status)" }
     }
 
-    /// - Parameter passing: variables that the program gets although they hold secrets.
-    /// - Throws: when it cannot be started, takes too long, or writes too much; it has ended then.
+    /// - Parameter passing: Environment variables to pass on even though they contain secrets.
+    /// - Throws: If the program cannot be started, times out or writes too much. It is no longer running then.
     static func run(_ arguments: [String], passing: [String] = [], limits: Limits) throws(TokenFailure) -> Output {
         let program = arguments.first ?? ""
         guard let output = Pipe(), let errors = Pipe() else {
@@ -44,13 +44,13 @@ enum ProgramRun {
         output.closeWriting()
         errors.closeWriting()
         var text: [UInt8] = []
-        var said: [UInt8] = []
+        var errorOutput: [UInt8] = []
         let deadline = mesh_monotonic_ns() &+ UInt64(limits.seconds * 1e9)
         do throws(ProgramFault) {
-            if try collect(from: pid, output, errors, &text, &said, limits, deadline) { discard(output, errors) }
-            return Output(text: text, errors: said, status: try end(of: pid, limits, deadline))
+            if try collect(from: pid, output, errors, &text, &errorOutput, limits, deadline) { discard(output, errors) }
+            return Output(text: text, errors: errorOutput, status: try end(of: pid, limits, deadline))
         } catch {
-            // The whole group: what it started has the same right to end. What has ended may be another's number by now.
+            // Kill the whole group, including its children. A program that has exited is skipped, because its pid may have been reused.
             if error.isRunning {
                 kill(-pid, SIGKILL)
                 var status: Int32 = 0
@@ -60,9 +60,9 @@ enum ProgramRun {
         }
     }
 
-    /// Waits until the program ends: its status, as a shell would have it.
+    /// Waits for the program to exit and returns its status in the shell's convention.
     ///
-    /// - Throws: also where another took the status, which the kernel tells once: nobody knows then whether it succeeded.
+    /// - Throws: On timeout, and if the child was reaped elsewhere: the kernel reports a status only once, so the outcome is unknown.
     static func end(of pid: pid_t, _ limits: Limits, _ deadline: UInt64) throws(ProgramFault) -> Int32 {
         var status: Int32 = 0
         while true {
@@ -79,7 +79,7 @@ enum ProgramRun {
         return signal != 0 ? 128 + signal : mesh_wait_status_exit(status)
     }
 
-    /// Leaves pipes to readers that outlive this node: a server in the background would die of writing to a closed one.
+    /// Hands the pipes to readers that outlive this node, because a background server would die writing to a closed pipe.
     private static func discard(_ output: Pipe, _ errors: Pipe) {
         let script = "cat <&1 >/dev/null 2>&1 & cat <&2 >/dev/null 2>&1 &"
         guard
@@ -90,11 +90,12 @@ enum ProgramRun {
         ChildReaper.release(pid)
     }
 
-    /// Reads both pipes until they end or the program does.
+    /// Reads both pipes until they close or the program exits.
     ///
-    /// - Returns: whether a child of the program still holds one.
+    /// - Returns: Whether a child of the program still holds a pipe open.
     private static func collect(
-        from pid: pid_t, _ output: borrowing Pipe, _ errors: borrowing Pipe, _ text: inout [UInt8], _ said: inout [UInt8],
+        from pid: pid_t, _ output: borrowing Pipe, _ errors: borrowing Pipe, _ text: inout [UInt8],
+        _ errorOutput: inout [UInt8],
         _ limits: Limits,
         _ deadline: UInt64
     ) throws(ProgramFault) -> Bool {
@@ -105,12 +106,12 @@ enum ProgramRun {
             pollfd(fd: output.reading, events: Int16(POLLIN), revents: 0),
             pollfd(fd: errors.reading, events: Int16(POLLIN), revents: 0),
         ]
-        // A negative descriptor is passed over.
+        // `poll` ignores negative descriptors.
         while open.contains(where: { $0.fd >= 0 }) {
             let now = mesh_monotonic_ns()
             guard now < deadline else { throw ProgramFault("took longer than \(limits.seconds) s") }
             if mesh_ended_child(pid) == pid { readsAfterExit += 1 }
-            // One for its last output, one for the pipes' ends.
+            // Allow one read for the last output and one for end of file.
             if readsAfterExit > 2 { return true }
             let count = poll(&open, nfds_t(open.count), readsAfterExit > 0 ? 0 : 20)
             if count < 0, mesh_errno() != EINTR { throw ProgramFault("could not be read") }
@@ -126,7 +127,7 @@ enum ProgramRun {
                         throw ProgramFault("wrote more than \(limits.outputBytes) bytes")
                     }
                 } else {
-                    said += buffer[..<min(got, limits.outputBytes - said.count)]
+                    errorOutput += buffer[..<min(got, limits.outputBytes - errorOutput.count)]
                 }
             }
         }
@@ -148,7 +149,7 @@ enum ProgramRun {
         return pid
     }
 
-    /// Both ends of a pipe, closed with their owner and not passed on to programs.
+    /// Both ends of a pipe, closed on deinit and not inherited by child programs.
     private final class Pipe {
         let reading: Int32
         private(set) var writing: Int32
@@ -169,5 +170,36 @@ enum ProgramRun {
             closeWriting()
             close(reading)
         }
+    }
+}
+
+/// Reaps orphans. As process 1 of a container, the node inherits the processes that its commands leave in the background.
+public enum ChildReaper {
+    /// Children whose status a `ProgramRun` waits for.
+    private static let awaited = Locked<Set<pid_t>>([])
+
+    /// To be called on SIGCHLD.
+    public static func reapOrphans() {
+        guard getpid() == 1 else { return }
+        awaited.withLock { awaited in
+            while case let pid = mesh_ended_child(0), pid > 0, !awaited.contains(pid) { waitpid(pid, nil, WNOHANG) }
+        }
+    }
+
+    /// Starts a child that is not reaped here until `release`.
+    ///
+    /// - Parameter spawn: Returns an error number and the child's pid.
+    static func protect(_ spawn: () -> (Int32, pid_t)) -> (Int32, pid_t) {
+        awaited.withLock { awaited in
+            let (error, pid) = spawn()
+            if error == 0 { awaited.insert(pid) }
+            return (error, pid)
+        }
+    }
+
+    static func release(_ pid: pid_t) {
+        awaited.withLock { _ = $0.remove(pid) }
+        // The kernel reports one exited child at a time, so this one may have hidden others.
+        reapOrphans()
     }
 }

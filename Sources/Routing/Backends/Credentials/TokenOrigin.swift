@@ -1,25 +1,30 @@
 import Base
+import CLinux
+import Glibc
+import Globus
+import Transport
+import Trust
 
-/// Where a server's bearer token comes from: a file, a program, a service that issues it.
+/// The source of a server's bearer token: a file, a program or an issuing service.
 ///
-/// Never asked on an event loop's thread, and never twice at the same time.
+/// Never called on an event loop's thread, and never concurrently.
 public protocol TokenOrigin: Sendable {
-    /// Nanoseconds between two readings because the server refused the token: asking must not grow with the number of
-    /// refusals. FIRST refuses by the same status what an account may not do, where no other token helps.
+    /// Minimum interval between reads caused by the server rejecting the token, in nanoseconds, so that reads do not grow with the number of
+    /// rejections. FIRST uses the same status for missing permissions, where a new token does not help.
     var refusalPause: UInt64 { get }
 
-    /// Reads the token anew.
+    /// Reads the token again.
     ///
-    /// - Parameter refused: the token that the server has just refused; nil: the one held is merely due.
+    /// - Parameter refused: The token that the server has just rejected; nil for a scheduled renewal.
     func read(refused: String?) async throws(TokenFailure) -> TokenReading
 }
 
-/// A token and how long it holds, in nanoseconds from when it was read.
+/// A token and its validity, in nanoseconds from when it was read.
 public struct TokenReading: Sendable, Equatable {
     public var token: String
-    /// After this it is read again, while the one held still serves.
+    /// After this time the token is reloaded, but stays in use meanwhile.
     public var renewAfter: UInt64
-    /// After this it is no longer used without trying to read another first; nil: it may be used for ever.
+    /// After this time a reload must be attempted before the token is used; nil if it never expires.
     public var expiresAfter: UInt64?
 
     public init(token: String, renewAfter: UInt64, expiresAfter: UInt64? = nil) {
@@ -29,7 +34,7 @@ public struct TokenReading: Sendable, Equatable {
     }
 }
 
-/// Why there is no token. Never holds one.
+/// Why no token could be obtained. Never contains a token.
 public struct TokenFailure: Error, Sendable, Equatable, CustomStringConvertible {
     public let description: String
     public init(_ description: String) { self.description = description }
@@ -37,12 +42,12 @@ public struct TokenFailure: Error, Sendable, Equatable, CustomStringConvertible 
     static let noThread = TokenFailure("no thread is left: raise TasksMax or ulimit -u")
 }
 
-/// What may be a bearer token (RFC 6750 §2.1 allows less): visible ASCII, so that it can never end its header field.
+/// Validates bearer tokens: visible ASCII only (RFC 6750 §2.1 is stricter), so that a token cannot terminate its header field.
 public enum BearerToken {
-    /// Bytes of the longest token that is taken.
+    /// Maximum size of a token, in bytes.
     static let bytesAllowed = 16 << 10
 
-    /// The token in a file's or a program's text.
+    /// Extracts the token from a file's content or a program's output.
     public static func trimmed(_ bytes: [UInt8], from source: String) throws(TokenFailure) -> String {
         let token = SecretText.token(in: bytes)
         guard !token.isEmpty else { throw TokenFailure("\(source) holds no token: it is empty") }
@@ -52,8 +57,151 @@ public enum BearerToken {
     static func checked(_ token: String, from source: String) throws(TokenFailure) -> String {
         guard !token.isEmpty, token.utf8.count <= bytesAllowed, token.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
             throw TokenFailure(
-                "\(source) holds no token: allowed is visible ASCII on one line, at most \(bytesAllowed) bytes")
+                "\(source) holds no token: expected visible ASCII on one line, at most \(bytesAllowed) bytes")
         }
         return token
+    }
+}
+
+/// A file that contains the token; reloaded when it is replaced or changed. Like every secret file, it must be accessible only to its owner (mode
+/// 0600).
+public final class TokenFile: TokenOrigin {
+    /// Interval between checks of the file, in nanoseconds.
+    static let checkInterval: UInt64 = 1_000_000_000
+
+    /// No pause is needed, because a check is cheap.
+    public let refusalPause: UInt64 = 0
+    private let path: String
+    private let known = Locked<(mark: FileStamp, token: String)?>(nil)
+
+    public init(path: String) { self.path = path }
+
+    public func read(refused: String?) async throws(TokenFailure) -> TokenReading {
+        // A read from a network file system may block.
+        let result = await onThread { () -> Result<TokenReading, TokenFailure> in
+            do throws(TokenFailure) {
+                return .success(try self.readNow())
+            } catch { return .failure(error) }
+        }
+        switch result ?? .failure(.noThread) {
+        case .success(let reading): return reading
+        case .failure(let failure): throw failure
+        }
+    }
+
+    /// Reads on the calling thread; used at startup.
+    public func readNow() throws(TokenFailure) -> TokenReading {
+        guard let mark = FileStamp(path) else {
+            throw TokenFailure("\(path) cannot be read: \(String(cString: strerror(mesh_errno())))")
+        }
+        if let token = known.withLock({ $0?.mark == mark ? $0?.token : nil }) { return Self.reading(token) }
+        let bytes: [UInt8]
+        do throws(TrustError) {
+            bytes = try SecretFile.read(path)
+        } catch { throw TokenFailure("\(error)") }
+        let token = try BearerToken.trimmed(bytes, from: path)
+        known.withLock { $0 = (mark, token) }
+        return Self.reading(token)
+    }
+
+    private static func reading(_ token: String) -> TokenReading {
+        TokenReading(token: token, renewAfter: checkInterval)
+    }
+}
+
+/// A program that writes the token to standard output. It runs without a shell, within limits, and again when the token expires.
+public final class TokenProgram: TokenOrigin {
+    public let refusalPause: UInt64 = 10_000_000_000
+    private let arguments: [String]
+    private let secretVariables: [String]
+    private let lifeSeconds: Double
+    private let limits: ProgramRun.Limits
+    private let log: @Sendable (String) -> Void
+
+    /// - Parameters:
+    ///   - arguments: The program and its arguments; a name without a slash is searched for in PATH.
+    ///   - lifeSeconds: The lifetime of a token.
+    ///   - secretVariables: Environment variables to pass on even though they contain secrets.
+    ///   - log: Receives the program's standard error, line by line.
+    public init(
+        _ arguments: [String], lifeSeconds: Double, secretVariables: [String] = [],
+        log: @escaping @Sendable (String) -> Void
+    ) {
+        self.arguments = arguments
+        self.secretVariables = secretVariables
+        self.lifeSeconds = lifeSeconds
+        self.log = log
+        limits = ProgramRun.Limits()
+    }
+
+    public func read(refused: String?) async throws(TokenFailure) -> TokenReading {
+        let (arguments, secretVariables, limits) = (arguments, secretVariables, limits)
+        let result = await onThread { () -> Result<ProgramRun.Output, TokenFailure> in
+            do throws(TokenFailure) {
+                return .success(try ProgramRun.run(arguments, passing: secretVariables, limits: limits))
+            } catch { return .failure(error) }
+        }
+        let program = arguments.first ?? ""
+        switch result ?? .failure(.noThread) {
+        case .failure(let failure): throw failure
+        case .success(let output):
+            let errorOutput = String(decoding: output.errors, as: UTF8.self)
+            guard output.status == 0 else {
+                logErrorOutput(errorOutput, hiding: output.text)
+                throw TokenFailure("\(program) ended with \(output.ending)")
+            }
+            let token = try BearerToken.trimmed(output.text, from: "the output of \(program)")
+            logErrorOutput(errorOutput, hiding: Array(token.utf8))
+            let life = UInt64(lifeSeconds * 1e9)
+            // Renew a tenth of the lifetime early, so that no request has to wait for the next token.
+            return TokenReading(token: token, renewAfter: life - life / 10, expiresAfter: life)
+        }
+    }
+
+    /// Whether a word has the length and alphabet of a token. Such words are hidden, because a failed program leaves no token to compare with.
+    private static func mayBeToken(_ word: Substring) -> Bool {
+        word.utf8.count >= 32
+            && word.utf8.allSatisfy { byte in
+                (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 0x20) || (48...57).contains(byte)
+                    || "-._~+=".utf8.contains(byte)
+            }
+    }
+
+    /// Logs the program's standard error, hiding lines that may contain the token.
+    private func logErrorOutput(_ errorOutput: String, hiding secret: [UInt8]) {
+        let words = String(decoding: secret, as: UTF8.self).split(whereSeparator: \.isWhitespace).filter {
+            $0.utf8.count >= 8
+        }
+        for line in errorOutput.split(separator: "\n").prefix(20) {
+            let holdsSecret =
+                words.contains { line.contains($0) } || line.split(separator: " ").contains(where: Self.mayBeToken)
+            log("\(arguments.first ?? ""): \(holdsSecret ? "(a line that holds the token)" : String(line.prefix(500)))")
+        }
+    }
+}
+
+/// A token that Globus Auth issues for this site's own client credentials, renewed before it expires.
+public final class IssuedToken: TokenOrigin {
+    public let refusalPause: UInt64 = 30_000_000_000
+    /// Interval between checks of the cached `ClientToken`, which renews itself, in nanoseconds.
+    static let checkInterval: UInt64 = 1_000_000_000
+    /// After this many nanoseconds without a check, the token is checked before it is used.
+    static let maxUncheckedInterval: UInt64 = 60_000_000_000
+
+    private let token: ClientToken
+
+    public init(_ token: ClientToken) { self.token = token }
+
+    public func read(refused: String?) async throws(TokenFailure) -> TokenReading {
+        if let refused { token.drop(refused) }
+        do throws(GlobusError) {
+            return TokenReading(
+                token: try await token.token(), renewAfter: Self.checkInterval, expiresAfter: Self.maxUncheckedInterval)
+        } catch {
+            if error.name == "invalid_client" {
+                throw TokenFailure("Globus Auth rejected the client id or secret of this site's account")
+            }
+            throw TokenFailure("\(error)")
+        }
     }
 }

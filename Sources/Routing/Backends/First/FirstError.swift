@@ -1,13 +1,14 @@
 import Base
+import Globus
 
-/// What a FIRST gateway's error says, whichever of its shapes it has: `{"error":{"code","message","info"}}`, nginx's
-/// `{"error":"…","message","retry_after"}`, `{"detail":"…"}`, `{"detail":[{"type","loc","msg"}]}`, a web page, a line of text.
+/// A FIRST gateway's error, parsed from any of its shapes: `{"error":{"code","message","info"}}`, nginx's
+/// `{"error":"…","message","retry_after"}`, `{"detail":"…"}`, `{"detail":[{"type","loc","msg"}]}`, a web page or a line of text.
 struct FirstError: Equatable {
     var status: Int
-    /// FIRST's own word, such as `cluster_not_found`.
+    /// FIRST's own error code, such as `cluster_not_found`.
     var code: String?
     var message: String
-    /// The field of the request that is wrong.
+    /// The invalid field of the request.
     var parameter: String?
     var retryAfterSeconds: Int?
 
@@ -17,7 +18,7 @@ struct FirstError: Equatable {
         self.message = message
     }
 
-    /// - Parameter otherwise: the message where the body has none.
+    /// - Parameter otherwise: The message to use if the body has none.
     init(status: Int, body: [UInt8], otherwise: String? = nil) {
         self.init(status: status, message: otherwise ?? "the FIRST gateway answered \(status)")
         guard let root = try? WireJSON.parse(body) else { return }
@@ -25,7 +26,7 @@ struct FirstError: Equatable {
         case .some(let error) where error.pairs != nil:
             code = error["code"]?.told
             message = error["message"]?.told ?? message
-            addFields(error["info"]?["errors"], place: "field", words: "message")
+            addFields(error["info"]?["errors"], pathKey: "field", messageKey: "message")
         case .string(let text):
             message = root["message"]?.told ?? text
             retryAfterSeconds = root["retry_after"]?.told?.split(separator: " ").first.flatMap { Int($0) }
@@ -36,14 +37,14 @@ struct FirstError: Equatable {
                 code = root["code"]?.told
                 parameter = root["param"]?.told
             } else if let detail = root["detail"] {
-                message = "the request is not what the FIRST gateway takes"
-                addFields(detail, place: "loc", words: "msg")
+                message = "the FIRST gateway rejected the request as invalid"
+                addFields(detail, pathKey: "loc", messageKey: "msg")
             }
         }
     }
 
-    /// What an event of a stream says that tells of a failure: `{"object":"error","message",…,"code"}`, or an inference server's own
-    /// `{"error":{…}}`; nil: it tells of none.
+    /// Parses an error event of a stream: `{"object":"error","message",…,"code"}`, or an inference server's own `{"error":{…}}`. nil if the event
+    /// is not an error.
     init?(event: WireValue) {
         let error: WireValue
         if event["object"]?.text == "error" {
@@ -57,17 +58,17 @@ struct FirstError: Equatable {
         let status = error["code"]?.integer ?? error["status"]?.integer ?? 500
         self.init(
             status: (400..<600).contains(status) ? status : 500, code: Int(code ?? "") == nil ? code : nil,
-            message: error["message"]?.told ?? "the server said that it failed")
+            message: error["message"]?.told ?? "the server reported an error")
     }
 
-    /// Adds what is wrong with which fields, the first few.
-    private mutating func addFields(_ errors: WireValue?, place: String, words: String) {
+    /// Appends the first few field errors to the message.
+    private mutating func addFields(_ errors: WireValue?, pathKey: String, messageKey: String) {
         let found = (errors?.items ?? []).prefix(5).compactMap { error -> (String, String)? in
-            guard let said = error[words]?.told else { return nil }
+            guard let said = error[messageKey]?.told else { return nil }
             // FastAPI's `loc` begins with where the field is, and Ninja adds the name of its own argument.
             let path =
-                error[place]?.told
-                ?? (error[place]?.items ?? []).compactMap(\.told)
+                error[pathKey]?.told
+                ?? (error[pathKey]?.items ?? []).compactMap(\.told)
                 .filter { $0 != "body" && $0 != "payload" }.joined(separator: ".")
             return (path, said)
         }
@@ -78,6 +79,111 @@ struct FirstError: Equatable {
 }
 
 extension WireValue {
-    /// A string as it is, a number as people write it: both stand for codes, times and places.
+    /// A string, or a number formatted as text. Codes, times and locations may come as either.
     var told: String? { text ?? integer.map { "\($0)" } ?? number.map { "\($0)" } }
+}
+
+/// Classifies a FIRST gateway's error: either the request is at fault and the client gets the error, or the site is and another site may be
+/// tried.
+enum FirstVerdict {
+    /// The final response to the request, with a body in OpenAI's format.
+    case answer(status: Int, body: String)
+    /// Another site may succeed. `operatorMessage` is for this site's operators.
+    case failure(RoutingFailure, operatorMessage: String?)
+
+    /// The wait in seconds when an overloaded gateway gives none.
+    static let retryAfterSeconds = 5
+
+    init(_ error: FirstError, retryAfterSeconds: Int?, site: String) {
+        // The inference server's own response, if the gateway wrapped it in its message.
+        if let upstream = UpstreamRefusal(inText: error.message) {
+            self.init(upstream, site: site)
+            return
+        }
+        let told = "the FIRST gateway of site \(site): \(error.message)"
+        switch error.status {
+        case 401, 403:
+            let why = "the FIRST gateway refuses site \(site)'s own account for this model: \(error.message)"
+            self = .failure(RoutingFailure(.unreachable, status: 502, why), operatorMessage: why)
+        case 404, 405, 501:
+            self = .failure(RoutingFailure(.unreachable, status: 502, told), operatorMessage: told)
+        case 400 where error.code == "unsupported_framework":
+            self = .failure(RoutingFailure(.unreachable, status: 502, told), operatorMessage: told)
+        case 408:
+            self = .failure(RoutingFailure(.deadline, status: 504, told), operatorMessage: nil)
+        case 429:
+            let seconds = retryAfterSeconds ?? error.retryAfterSeconds ?? Self.retryAfterSeconds
+            var failure = RoutingFailure(.overloaded, status: 429, told, retryAfterSeconds: seconds)
+            // A failure that carries a body does not end the search for another site.
+            failure.answer = (429, "application/json", Array(Self.body(error, type: "rate_limit_error").utf8))
+            self = .failure(failure, operatorMessage: nil)
+        case 503:
+            self = .failure(
+                RoutingFailure(
+                    .noneRunning, status: 503, told, retryAfterSeconds: retryAfterSeconds ?? Self.retryAfterSeconds),
+                operatorMessage: nil)
+        case 400..<500:
+            self = .answer(status: error.status, body: Self.body(error, type: "invalid_request_error"))
+        default:
+            let status = (500..<600).contains(error.status) ? error.status : 502
+            self = .failure(RoutingFailure(.unreachable, status: status, told), operatorMessage: nil)
+        }
+    }
+
+    /// Classifies an inference server's response as if no gateway were in between.
+    private init(_ upstream: UpstreamRefusal, site: String) {
+        let told = "the inference server behind the FIRST gateway of site \(site) answered \(upstream.status)"
+        switch upstream.status {
+        case 401, 403:
+            self = .failure(RoutingFailure(.unreachable, status: 502, told), operatorMessage: told)
+        case 429:
+            var failure = RoutingFailure(.overloaded, status: 429, told, retryAfterSeconds: Self.retryAfterSeconds)
+            failure.answer = (429, "application/json", Array(upstream.body.utf8))
+            self = .failure(failure, operatorMessage: nil)
+        case 400..<500:
+            self = .answer(status: upstream.status, body: upstream.body)
+        default:
+            var failure = RoutingFailure(.unreachable, status: upstream.status, told)
+            failure.answer = (upstream.status, "application/json", Array(upstream.body.utf8))
+            self = .failure(failure, operatorMessage: nil)
+        }
+    }
+
+    private static func body(_ error: FirstError, type: String) -> String {
+        openAIError(message: error.message, type: type, parameter: error.parameter, code: error.code)
+    }
+}
+
+/// An `{"error":{…}}` body in OpenAI's format.
+func openAIError(message: String, type: String, parameter: String? = nil, code: String?) -> String {
+    return #"{"error":{"message":"# + jsonQuoted(message) + #","type":"# + jsonQuoted(type) + #","param":"#
+        + jsonQuoted(parameter)
+        + #","code":"# + jsonQuoted(code) + "}}"
+}
+
+/// An inference server's error response, recovered from the exception text of FIRST's function: `API request failed with status code: 400`, then
+/// lines with `Response text: {…}` and `Response headers: {…}`.
+struct UpstreamRefusal: Equatable {
+    var status: Int
+    /// The body in OpenAI's format; unchanged if it already had that format.
+    var body: String
+
+    init?(inText text: String) {
+        let failure = RemoteFailure(exceptionText: text)
+        guard let status = failure.upstreamStatus, (400..<600).contains(status) else { return nil }
+        self.status = status
+        body = Self.openAIBody(failure.upstreamBody ?? "", status: status)
+    }
+
+    private static func openAIBody(_ text: String, status: Int) -> String {
+        let type = status < 500 ? "invalid_request_error" : "server_error"
+        guard let root = try? WireJSON.parse(text), root.pairs != nil else {
+            return openAIError(message: text, type: type, code: nil)
+        }
+        if root["error"]?.pairs != nil { return text }
+        // The error format of older vLLM versions.
+        return openAIError(
+            message: root["message"]?.told ?? root["detail"]?.told ?? text, type: root["type"]?.told ?? type,
+            parameter: root["param"]?.told, code: root["code"]?.told)
+    }
 }

@@ -3,22 +3,22 @@ import CLinux
 import Gossip
 import Transport
 
-/// One look at the models of a cluster behind a FIRST gateway.
+/// One poll of the models of a cluster behind a FIRST gateway.
 struct FirstPoll {
     let pool: ConnectionPool
     let server: InferenceServer
     let gateway: FirstGateway
-    /// What the gateway calls the models that matter.
+    /// The gateway's names of the models to report on.
     let wanted: Set<String>
-    /// Monotonic nanoseconds for each request.
+    /// The deadline of each request, in monotonic nanoseconds.
     let deadline: UInt64
 
-    /// What a gateway may say at most.
+    /// Maximum size of a response, in bytes.
     private static let answerBytes = 4 << 20
 
     func run() async -> ServerPoll.Report {
         do throws(TransportError) {
-            // The only route that tells maintenance of a cluster before anything else, and without a token.
+            // Check this first: it is the only route that reports a cluster's maintenance without a token.
             let status = try await get("/status", withToken: false)
             if status.status == 503 { return ServerPoll.Report(absent: .maintenance) }
             if status.status == 200, (try? WireJSON.parse(status.body))?[gateway.cluster]?.truth == false {
@@ -32,28 +32,30 @@ struct FirstPoll {
 
     private func states() async throws(TransportError) -> ServerPoll.Report {
         let answer = try await getWithToken("/\(gateway.cluster)/jobs")
-        if let state = state(told: answer, of: "the jobs of \(gateway.cluster)") { return ServerPoll.Report(absent: state) }
+        if let state = state(impliedBy: answer, of: "the jobs of \(gateway.cluster)") {
+            return ServerPoll.Report(absent: state)
+        }
         let jobs =
             answer.status == 200
             ? FirstJobs(
                 answer.body, framework: gateway.framework, walltimeSeconds: gateway.walltimeSeconds,
                 nowSeconds: Double(mesh_realtime_ns()) / 1e9) : nil
-        // Without its jobs a model's state is not known; that it is listed says nothing.
+        // Without the job list a model's state is unknown; being listed implies nothing.
         var report = ServerPoll.Report(absent: jobs == nil ? .unknown : .failed)
         report.models = jobs?.models ?? [:]
         let missing = wanted.subtracting(report.models.keys)
         if jobs == nil {
-            server.tell("the FIRST gateway did not tell the jobs of \(gateway.cluster): \(Self.words(answer))")
+            server.tell("the FIRST gateway did not report the jobs of \(gateway.cluster): \(Self.describe(answer))")
         } else if !missing.isEmpty {
             try await addListed(missing, &report)
         }
         return report
     }
 
-    /// A model in no job is stopped if the gateway has it at all: clusters list only what runs or waits.
+    /// A model in no job is stopped if the gateway lists it, because clusters report only running and queued jobs.
     private func addListed(_ missing: Set<String>, _ report: inout ServerPoll.Report) async throws(TransportError) {
         let answer = try await getWithToken("/list-endpoints")
-        if let state = state(told: answer, of: "the list of models") {
+        if let state = state(impliedBy: answer, of: "the list of models") {
             report.absent = state
             return
         }
@@ -61,7 +63,7 @@ struct FirstPoll {
             let listing = FirstListing(answer.body, cluster: gateway.cluster, framework: gateway.framework)
         else {
             report.absent = .unknown
-            return server.tell("the FIRST gateway did not tell its models: \(Self.words(answer))")
+            return server.tell("the FIRST gateway did not report its models: \(Self.describe(answer))")
         }
         for model in missing {
             if listing.models?.contains(model) == true {
@@ -74,22 +76,22 @@ struct FirstPoll {
         }
     }
 
-    /// What an answer that is no list says of all models there; nil: nothing.
-    private func state(told answer: HTTPAnswer, of what: String) -> ModelState? {
+    /// The state that an error response implies for all models there; nil if it implies none.
+    private func state(impliedBy answer: BufferedHTTPResponse, of what: String) -> ModelState? {
         switch answer.status {
         case 503: return .maintenance
         case 401, 403:
-            server.tell("the FIRST gateway refuses this site's account \(what): \(Self.words(answer))")
+            server.tell("the FIRST gateway refuses this site's account \(what): \(Self.describe(answer))")
             return .failed
         case 404:
-            server.tell("the FIRST gateway has no \(what): \(Self.words(answer))")
+            server.tell("the FIRST gateway has no \(what): \(Self.describe(answer))")
             return .failed
         default: return nil
         }
     }
 
-    /// Shows another token where the first is refused.
-    private func getWithToken(_ path: String) async throws(TransportError) -> HTTPAnswer {
+    /// Sends a GET, and retries once with a new token after a 401.
+    private func getWithToken(_ path: String) async throws(TransportError) -> BufferedHTTPResponse {
         await server.credential?.prepare()
         let shown = server.authorization
         let answer = try await get(path, withToken: true)
@@ -99,16 +101,192 @@ struct FirstPoll {
         return try await get(path, withToken: true)
     }
 
-    private func get(_ path: String, withToken: Bool) async throws(TransportError) -> HTTPAnswer {
+    private func get(_ path: String, withToken: Bool) async throws(TransportError) -> BufferedHTTPResponse {
         var fields: [(StaticString, String)] = [("Accept", "application/json")]
         if withToken, let authorization = server.authorization { fields.append(("Authorization", authorization)) }
         return try await pool.request(
             server.upstream, target: gateway.path + path, fields: fields, limit: Self.answerBytes, deadline: deadline)
     }
 
-    /// The reason in an answer, for the log.
-    private static func words(_ answer: HTTPAnswer) -> String {
+    /// The status and error message of a response, for the log.
+    private static func describe(_ answer: BufferedHTTPResponse) -> String {
         let error = FirstError(status: answer.status, body: answer.body)
         return "\(answer.status) \(error.message.prefix(300))"
+    }
+}
+
+/// The location of a site's models behind a FIRST gateway (argonne-lcf/FIRST, version 1). Requests go to `{gateway}/{cluster}/{framework}/v1/…`;
+/// states come from `{gateway}/{cluster}/jobs` and `{gateway}/list-endpoints`.
+public struct FirstGateway: Sendable, Equatable {
+    /// The path of the gateway's URL without a trailing slash, such as `/resource_server`.
+    public var path: String
+    public var cluster: String
+    /// A label in the gateway's catalog, such as `vllm`; not a protocol.
+    public var framework: String
+    /// The walltime limit of a job, in seconds. The gateway reports only elapsed time, never this limit.
+    public var walltimeSeconds: Double?
+
+    public init(path: String, cluster: String, framework: String, walltimeSeconds: Double? = nil) {
+        self.path = path
+        self.cluster = cluster
+        self.framework = framework
+        self.walltimeSeconds = walltimeSeconds
+    }
+
+    /// The path prefix before `/v1/…`.
+    public var basePath: String { "\(path)/\(cluster)/\(framework)" }
+}
+
+/// The state of each model according to a FIRST gateway's `/{cluster}/jobs`: `{running:[…],queued:[…],stopped:[…],others:[…],…}`, where each job
+/// lists its models in `Models`.
+struct FirstJobs: Equatable {
+    private(set) var models: [String: Observation] = [:]
+
+    /// Parses the response; nil if it is invalid.
+    ///
+    /// - Parameters:
+    ///   - framework: Jobs of other frameworks are skipped; a job that names none is included.
+    ///   - walltimeSeconds: The walltime limit of a job.
+    ///   - nowSeconds: Seconds since 1970.
+    init?(_ body: [UInt8], framework: String, walltimeSeconds: Double?, nowSeconds: Double) {
+        guard let root = try? WireJSON.parse(body), root.pairs != nil else { return nil }
+        for (group, state) in [
+            ("stopped", ModelState.stopped), ("others", .stopped), ("queued", .queued), ("running", .running),
+        ] {
+            for job in root[group]?.items ?? [] {
+                let stated = job["Framework"]?.text ?? framework
+                guard stated == "N/A" || stated.lowercased() == framework.lowercased() else { continue }
+                var seen = Observation(state: Self.state(of: job, in: state))
+                // The scheduler's comment, if any.
+                seen.reason = job["Job Comments"]?.text.flatMap { $0 == "N/A" ? nil : String($0.prefix(200)) }
+                if seen.state == .queued {
+                    seen.etaSeconds = job["Estimated Start Time"]?.text.flatMap(EstimatedStart.init)?.secondsFrom(nowSeconds)
+                }
+                if seen.state == .running || seen.state == .starting, let walltimeSeconds,
+                    let used = job["Walltime"]?.text.flatMap(Self.seconds)
+                {
+                    seen.walltimeRemainingSeconds = max(0, walltimeSeconds - used)
+                }
+                for name in (job["Models"]?.text ?? "").split(separator: ",") { record(Self.trimmed(name), seen) }
+            }
+        }
+    }
+
+    /// Records a job's model. A model in several jobs takes the state of the best one.
+    private mutating func record(_ model: String, _ seen: Observation) {
+        if let known = models[model] {
+            let (old, new) = (Self.rank(known.state), Self.rank(seen.state))
+            if old > new { return }
+            // Prefer the running job with more time left, or the queued job that starts first.
+            if old == new {
+                if known.walltimeRemainingSeconds ?? 0 > seen.walltimeRemainingSeconds ?? 0 { return }
+                if known.etaSeconds ?? .infinity < seen.etaSeconds ?? .infinity { return }
+            }
+        }
+        models[model] = seen
+    }
+
+    private static func rank(_ state: ModelState) -> Int {
+        switch state {
+        case .running: 4
+        case .starting: 3
+        case .queued: 2
+        case .disconnected: 1
+        default: 0
+        }
+    }
+
+    /// The model's state. In a running job, the model may still be starting or may have lost its workers.
+    private static func state(of job: WireValue, in group: ModelState) -> ModelState {
+        guard group == .running, let stated = job["Model Status"]?.text?.lowercased() else { return group }
+        return switch stated {
+        case "starting": .starting
+        case "disconnected": .disconnected
+        case "queued": .queued
+        case "stopped": .stopped
+        case "offline": .offline
+        case "failed": .failed
+        default: .running
+        }
+    }
+
+    /// Parses a PBS duration, `HH:MM:SS`; hours may exceed 24.
+    static func seconds(_ walltime: String) -> Double? {
+        let parts = walltime.split(separator: ":", omittingEmptySubsequences: false)
+        guard parts.count == 3, parts.allSatisfy({ (1...6).contains($0.utf8.count) }),
+            let hours = UInt32(parts[0]), let minutes = UInt32(parts[1]), let seconds = UInt32(parts[2]), minutes < 60,
+            seconds < 60
+        else { return nil }
+        return Double(hours) * 3600 + Double(minutes * 60 + seconds)
+    }
+
+    private static func trimmed(_ text: Substring) -> String {
+        var rest = text
+        while rest.first == " " { rest.removeFirst() }
+        while rest.last == " " { rest.removeLast() }
+        return String(rest)
+    }
+}
+
+/// What a gateway lists of one cluster and framework in `/list-endpoints`.
+struct FirstListing: Equatable {
+    /// nil if the cluster or framework is not listed, or not visible to this account.
+    let models: Set<String>?
+
+    /// Parses the response; nil if it is invalid.
+    init?(_ body: [UInt8], cluster: String, framework: String) {
+        guard let clusters = (try? WireJSON.parse(body))?["clusters"], clusters.pairs != nil else { return nil }
+        let found = clusters[cluster]?["frameworks"]?[framework]?["models"]
+        models = found.map { Set(($0.items ?? []).compactMap(\.text)) }
+    }
+}
+
+/// When a queued job is expected to start, as FIRST relays it from PBS: `Sun Jun  1 12:00:00 2025 (Chicago time)`.
+///
+/// The zone is named in the text and hard-coded in FIRST's function, wherever the cluster is. Its rules are simple (Energy Policy Act of 2005),
+/// so no time zone database is needed.
+struct EstimatedStart: Equatable {
+    /// Seconds since 1970, UTC.
+    let seconds: Double
+
+    /// Parses the text; nil if it has another format.
+    init?(_ text: String) {
+        guard let mark = text.firstRange(of: " (Chicago time)") else { return nil }
+        let words = text[..<mark.lowerBound].split(separator: " ")
+        let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
+        guard words.count == 5, let month = months.firstIndex(of: String(words[1])).map({ $0 + 1 }),
+            let day = Int(words[2]), (1...31).contains(day), let year = Int(words[4]), (2000...2100).contains(year)
+        else { return nil }
+        let clock = words[3].split(separator: ":").compactMap { Int($0) }
+        guard clock.count == 3, (0..<24).contains(clock[0]), (0..<60).contains(clock[1]), (0...60).contains(clock[2]) else {
+            return nil
+        }
+        let secondsOfDay: Int = clock[0] * 3600 + clock[1] * 60 + clock[2]
+        let local: Int = Self.days(year, month, day) * 86400 + secondsOfDay
+        // Daylight saving time runs from the second Sunday of March to the first Sunday of November, at 02:00 each.
+        let begins: Int = Self.sunday(2, year, 3) * 86400 + 7200
+        let ends: Int = Self.sunday(1, year, 11) * 86400 + 7200
+        let hoursBehind = local >= begins && local < ends ? 5 : 6
+        seconds = Double(local + hoursBehind * 3600)
+    }
+
+    /// Seconds from `nowSeconds` until the start; at least 0.
+    func secondsFrom(_ nowSeconds: Double) -> Double { max(0, seconds - nowSeconds) }
+
+    /// Days from 1970-01-01 in the Gregorian calendar.
+    private static func days(_ year: Int, _ month: Int, _ day: Int) -> Int {
+        // Years that begin in March have their leap day last.
+        let shifted = month <= 2 ? year - 1 : year
+        let dayOfYear = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1
+        let leapDays = shifted / 4 - shifted / 100 + shifted / 400
+        return shifted * 365 + leapDays + dayOfYear - 719_468
+    }
+
+    /// The nth Sunday of a month, in days since 1970.
+    private static func sunday(_ number: Int, _ year: Int, _ month: Int) -> Int {
+        let first = days(year, month, 1)
+        // 1970-01-01 was a Thursday.
+        let weekday = (first + 4) % 7
+        return first + (7 - weekday) % 7 + 7 * (number - 1)
     }
 }

@@ -1,15 +1,15 @@
 import Base
 import CLinux
+import Transport
 import Trust
-public import Transport
 
-/// What one task's function may call back with: its answer, proven by a secret that only this task was given.
+/// The channel through which one task's function sends back its response, authenticated by a secret that only this task was given.
 public final class Callback: Sendable {
-    /// UUID version 4; names the task in the callback's address.
+    /// A version 4 UUID that identifies the task in the callback URL.
     public let name: String
     /// 43 characters of base64url: 256 bits.
     let secret: String
-    public let answer = AnswerChannel()
+    public let answer = ResponseChannel()
     fileprivate let userEndpoint: String
     /// Model, endpoint and request, for messages.
     let fields: String
@@ -21,7 +21,7 @@ public final class Callback: Sendable {
         var hasStarted = false
         var isStalled = false
         var failure: TaskFailure?
-        /// Events of FIRST's function kept back: `[DONE]` is not true before the task's result says that nothing was lost.
+        /// The last events of FIRST's function, held back: `[DONE]` must not be sent until the task's result confirms that nothing was lost.
         var heldEnd: [UInt8] = []
         var isDone = false
         var doneAction: (@Sendable () -> Void)?
@@ -38,11 +38,11 @@ public final class Callback: Sendable {
         self.report = report
     }
 
-    /// Begins the answer with the inference server's head.
+    /// Starts the response with the inference server's head.
     ///
-    /// - Returns: false if nobody takes its body.
-    public func begin(_ head: AnswerChannel.Head) -> Bool {
-        // The server never sees a user's token.
+    /// - Returns: false if no one will read the body.
+    public func begin(_ head: ResponseChannel.Head) -> Bool {
+        // A 401 concerns the site's key, because the server never sees a user's token.
         guard head.status != 401 else {
             fail(.refusedKey)
             return false
@@ -51,7 +51,7 @@ public final class Callback: Sendable {
         return answer.begin(head)
     }
 
-    /// Ends the answer: with a status of its own where nothing was sent yet, else in the stream. Only the first failure counts.
+    /// Fails the response: with an error status if nothing was sent yet, otherwise in the stream. Only the first failure counts.
     public func fail(_ failure: TaskFailure) {
         let isFirst = state.withLock { state in
             defer { state.failure = state.failure ?? failure }
@@ -61,15 +61,15 @@ public final class Callback: Sendable {
         report(.failed(failure))
         let message = "\(failure.message) (\(fields))"
         answer.fail(
-            AnswerChannel.Head(
+            ResponseChannel.Head(
                 status: failure.status, contentType: "application/json", retryAfterSeconds: failure.retryAfterSeconds,
-                isPlaceFault: failure.fault != .request),
+                isEndpointFault: failure.fault != .request),
             body: OpenAIError.body(message, code: failure.code, status: failure.status), else: message)
     }
 
     var failure: TaskFailure? { state.withLock { $0.failure } }
 
-    /// No worker takes the task: its client stops waiting.
+    /// Releases the waiting client because no worker has picked up the task.
     func didStall() {
         state.withLock { $0.isStalled = true }
         answer.end(TransportError(.cancelled, "no worker has taken the task"))
@@ -77,12 +77,12 @@ public final class Callback: Sendable {
 
     var isStalled: Bool { state.withLock { $0.isStalled } }
 
-    /// Whether this is the task's secret; in constant time.
+    /// Whether this is the task's secret; compared in constant time.
     public func admits(_ given: UnsafeRawBufferPointer) -> Bool {
         constantTimeEqual(Array(given), Array(secret.utf8))
     }
 
-    /// True for the one connection that brings the answer.
+    /// Claims the callback. Returns true only for the first connection, which delivers the response.
     public func take() -> Bool {
         state.withLock { state in
             defer { state.isTaken = true }
@@ -90,7 +90,7 @@ public final class Callback: Sendable {
         }
     }
 
-    /// Sets what is done when the function has shown that it runs; at once if it has already.
+    /// Sets the action to run when the function starts; runs it immediately if the function has already started.
     func onStart(_ action: @escaping @Sendable () -> Void) {
         let hasStarted = state.withLock {
             if !$0.hasStarted { $0.startAction = action }
@@ -99,7 +99,7 @@ public final class Callback: Sendable {
         if hasStarted { action() }
     }
 
-    /// The function runs.
+    /// Records that the function is running.
     public func started() {
         let action = state.withLock { state in
             state.hasStarted = true
@@ -113,10 +113,10 @@ public final class Callback: Sendable {
 
     public var hasStarted: Bool { state.withLock { $0.hasStarted } }
 
-    /// Keeps the last event of a FIRST stream until the task's result has come.
+    /// Holds back the last event of a FIRST stream until the task's result arrives.
     public func holdEnd(_ event: [UInt8]) { state.withLock { $0.heldEnd = event } }
 
-    /// The function says that it has sent all: only its task's result is missing.
+    /// Records that the function has sent everything; only the task's result is outstanding.
     public func done(_ event: [UInt8]) {
         let action = state.withLock { state in
             state.heldEnd = event
@@ -128,10 +128,10 @@ public final class Callback: Sendable {
         action?()
     }
 
-    /// True after `done`: nothing more is taken.
+    /// True after `done`; no more data is accepted.
     public var isDone: Bool { state.withLock { $0.isDone } }
 
-    /// Sets what is done when the function has said that it is done.
+    /// Sets the action to run when the function reports that it is done.
     func onDone(_ action: @escaping @Sendable () -> Void) { state.withLock { $0.doneAction = action } }
 
     func takeHeldEnd() -> [UInt8] {
@@ -142,22 +142,22 @@ public final class Callback: Sendable {
     }
 }
 
-/// The callbacks that are awaited, by their names.
+/// The pending callbacks, by name.
 public final class CallbackTable: Sendable {
     private let open = Locked<[String: Callback]>([:])
-    /// When a running task last ended at each user endpoint; monotonic nanoseconds.
+    /// When a running task last ended at each user endpoint, in monotonic nanoseconds.
     private let lastEnded = Locked<[String: UInt64]>([:])
 
     public init() {}
 
-    /// A new name and secret; to be closed when the task has ended.
+    /// Creates a callback with a new name and secret. Close it when the task has ended.
     func make(at userEndpoint: String, fields: String, report: @escaping @Sendable (TaskEvent) -> Void) -> Callback {
         add(
             Callback(
                 name: UUIDText.random(), secret: Random.token(), userEndpoint: userEndpoint, fields: fields, report: report))
     }
 
-    /// Awaits the answer of a task that `meshnode globus check` submits.
+    /// Registers the callback of a task that `meshnode globus check` submits.
     public func expect(name: String, secret: String, report: @escaping @Sendable (TaskEvent) -> Void) -> Callback {
         add(Callback(name: name, secret: secret, userEndpoint: "", fields: "request=\(name)", report: report))
     }
@@ -172,7 +172,7 @@ public final class CallbackTable: Sendable {
     public func close(_ callback: Callback) {
         if callback.hasStarted {
             lastEnded.withLock {
-                // Peers' offers name user endpoints too.
+                // Bound the table, because peers' offers also name user endpoints.
                 if $0.count >= 1024 { $0.removeAll() }
                 $0[callback.userEndpoint] = mesh_monotonic_ns()
             }
@@ -180,7 +180,7 @@ public final class CallbackTable: Sendable {
         open.withLock { _ = $0.removeValue(forKey: callback.name) }
     }
 
-    /// Whether a task of any model runs at a user endpoint, or has just ended there.
+    /// Whether a task of any model is running at a user endpoint, or ended there within `seconds`.
     func hasWorked(at userEndpoint: String, withinSeconds seconds: Double) -> Bool {
         if let ended = lastEnded.withLock({ $0[userEndpoint] }), Double(mesh_monotonic_ns() - ended) < seconds * 1e9 {
             return true
@@ -188,13 +188,13 @@ public final class CallbackTable: Sendable {
         return open.withLock { $0 }.values.contains { $0.userEndpoint == userEndpoint && $0.hasStarted && $0.answer.isOpen }
     }
 
-    /// Awaited just now.
+    /// The number of pending callbacks.
     public var count: Int { open.withLock { $0.count } }
 }
 
 /// UUIDs as text (RFC 9562).
 enum UUIDText {
-    /// Version 4: random, by OpenSSL's generator.
+    /// A random version 4 UUID, from OpenSSL's generator.
     static func random() -> String {
         var bytes = Random.bytes(16)
         bytes[6] = bytes[6] & 0x0f | 0x40
@@ -204,6 +204,63 @@ enum UUIDText {
         for (index, digit) in digits.enumerated() {
             if index == 8 || index == 12 || index == 16 || index == 20 { text.append("-") }
             text.append(digit)
+        }
+        return text
+    }
+}
+
+/// A task's response as the relay reads it, whether it came by callback or in the task's result.
+final class TaskResponse: ResponseSource {
+    private let channel: ResponseChannel
+    private let head: ResponseChannel.Head
+    private let client: RequestCancellation
+    /// The chunk returned last.
+    private var chunk = ByteBuffer()
+
+    /// - Parameter client: The cancellation of the request that waits for the response.
+    init(_ channel: ResponseChannel, _ head: ResponseChannel.Head, client: RequestCancellation) {
+        self.channel = channel
+        self.head = head
+        self.client = client
+    }
+
+    var status: Int { head.status }
+    var isEventStream: Bool { head.contentType.lowercased().hasPrefix("text/event-stream") }
+    var announcedLength: Int? { nil }
+
+    func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
+        sink.field("Content-Type", head.contentType)
+        if let seconds = head.retryAfterSeconds { sink.field("Retry-After", seconds) }
+        if head.isBuffered { sink.field("X-Mesh-Stream", "buffered") }
+    }
+
+    func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
+        chunk.removeAll()
+        guard try await channel.take(into: &chunk, for: client, deadline: deadline) else { return nil }
+        return chunk.readable
+    }
+}
+
+/// Sanitizes the response head that a function reports, so that it is safe to send to a client.
+public enum AnswerFields {
+    /// Builds the head of a response that a function streams or returns.
+    ///
+    /// - Parameters:
+    ///   - contentType: Used if it has at most 256 printable ASCII characters; JSON otherwise.
+    ///   - retryAfter: Seconds, clamped to one hour.
+    /// - Returns: nil unless the status is a final HTTP status, 200 to 599.
+    public static func head(status: Int?, contentType: String?, retryAfter: Int?, isBuffered: Bool = false)
+        -> ResponseChannel.Head?
+    {
+        guard let status, (200...599).contains(status) else { return nil }
+        return ResponseChannel.Head(
+            status: status, contentType: text(contentType) ?? "application/json",
+            retryAfterSeconds: retryAfter.map { min(max($0, 0), 3600) }, isBuffered: isBuffered)
+    }
+
+    private static func text(_ text: String?) -> String? {
+        guard let text, !text.isEmpty, text.utf8.count <= 256, text.utf8.allSatisfy({ $0 >= 0x20 && $0 < 0x7f }) else {
+            return nil
         }
         return text
     }

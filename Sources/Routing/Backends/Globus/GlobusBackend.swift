@@ -1,22 +1,22 @@
 import Base
 import CLinux
-public import Globus
+import Globus
 import Transport
 
-/// Which function runs at the endpoint, and so which payload it takes and how it answers.
+/// Which function runs at the endpoint, which determines its payload and how it responds.
 public enum FunctionStyle: String, Sendable, CaseIterable, Codable {
-    /// Ours: streams its answer over one connection back to the node (`Globus/Functions/inference.py`).
+    /// Our function: streams its response over one connection back to the node (`Globus/Functions/inference.py`).
     case meshnode
     /// FIRST's, unchanged: posts lines to `/resource_server/api/streaming/…`.
     case first
 }
 
-/// What a model's tasks need beside the request.
+/// The settings for a model's tasks.
 public struct GlobusBackendSettings: Sendable {
     /// UUID of the Globus Compute endpoint.
     public var endpoint: String
     public var style: FunctionStyle
-    /// For our function, the `server` object of its order, as JSON: where it finds the inference server.
+    /// For our function: the `server` object of its request, as JSON, which locates the inference server.
     public var serverJSON: String
     /// For FIRST's function: the port of the inference server on its own machine.
     public var apiPort: Int
@@ -24,22 +24,22 @@ public struct GlobusBackendSettings: Sendable {
     public var endpointConfig: String?
     public var resourceSpecification: String?
     public var userRuntime: String?
-    /// From submission to the task's end.
+    /// Time limit from submission to the task's end, in seconds.
     public var deadlineSeconds: Double
     /// Where functions reach this node's API port: `https://node.example.org:443`.
     public var callbackURL: String
-    /// PEM of the roots that our function checks this node's certificate against; nil: its system's.
+    /// PEM roots that our function verifies this node's certificate against; nil uses its system roots.
     public var callbackCA: String?
     /// `http://host:port` of the proxy that our function goes through; nil: none.
     public var callbackProxy: String?
-    /// What the function may take for each step: our `timeouts` object.
+    /// The function's time limit for each step; sent as the `timeouts` object.
     public var connectSeconds: Double
     public var firstByteSeconds: Double
     public var stallSeconds: Double
     /// The model's id, and its name at the inference server.
     public var model = ""
     public var upstreamModel = ""
-    /// Whether the model makes embeddings and cannot chat.
+    /// Whether the model produces embeddings and does not support chat.
     public var embedsOnly = false
     /// How long a submitted task may take to reach an idle worker.
     public var startSeconds = 5.0
@@ -86,7 +86,7 @@ public final class GlobusBackend: Sendable {
 
     /// - Parameters:
     ///   - function: UUID of the registered function; nil until `useFunction`.
-    ///   - log: takes what operators should know; no secrets.
+    ///   - log: Receives messages for operators; never secrets.
     public init(
         settings: GlobusBackendSettings, function: String?, service: ComputeService, callbacks: CallbackTable,
         log: @escaping @Sendable (String) -> Void
@@ -100,7 +100,7 @@ public final class GlobusBackend: Sendable {
 
     public var function: String? { state.withLock { $0.function } }
 
-    /// Sets the function's UUID, once it is registered or registered anew.
+    /// Sets the function's UUID after it is registered or re-registered.
     public func useFunction(_ identifier: String) {
         guard identifier != function else { return }
         state.withLock { $0.function = identifier }
@@ -115,10 +115,10 @@ public final class GlobusBackend: Sendable {
         set { state.withLock { $0.lacksJob = newValue } }
     }
 
-    /// Whether a task that starts says so at once.
+    /// Whether a task calls back as soon as it starts.
     var expectsCallback: Bool { settings.style == .meshnode && history.callsBack == true }
 
-    /// Names the process that runs the tasks: a templated endpoint has one for each configuration.
+    /// Identifies the process that runs the tasks: a templated endpoint has one per configuration.
     var userEndpoint: String { "\(settings.endpoint) \(settings.endpointConfig ?? "")" }
 
     /// Sets what is called, on any thread, when the model's state may have changed.
@@ -127,7 +127,7 @@ public final class GlobusBackend: Sendable {
     func changeHistory<Value: Sendable>(_ change: (inout TaskHistory) -> Value) -> Value {
         let now = mesh_monotonic_ns()
         func summary(_ history: TaskHistory) -> (Bool, Bool, String?) {
-            let seconds = min(EndpointJudgement.freshSeconds, settings.jobIdleSeconds)
+            let seconds = min(EndpointAssessment.freshSeconds, settings.jobIdleSeconds)
             return (history.isStalled, history.sawWorker(withinSeconds: seconds, now: now), history.failure(now: now))
         }
         let (value, onChange) = state.withLock { state in
@@ -139,10 +139,10 @@ public final class GlobusBackend: Sendable {
         return value
     }
 
-    /// What messages and log lines name.
+    /// The key=value fields for messages and log lines.
     func fields(request: String) -> String { "model=\(settings.model) endpoint=\(settings.endpoint) request=\(request)" }
 
-    /// Seconds that a task now waits before it is submitted, as the endpoint's figures have it.
+    /// The current wait before a task is submitted, in seconds, from the endpoint's statistics.
     var queueSeconds: Double? { service.figures.endpoints[settings.endpoint]?.queueDelaySeconds }
 
     /// An in-flight task.
@@ -150,16 +150,15 @@ public final class GlobusBackend: Sendable {
         let callback: Callback
         let task: ComputeTask
         let requestID: String
-        /// Ends when the task's outcome has been made an answer.
+        /// Finishes when the task's outcome has been turned into a response.
         let settled: Task<Void, Never>
-        /// Whether it was sent to get a worker, for no client.
+        /// Whether the task was sent only to get a worker started, without a client.
         var isWarmUp = false
     }
 
-    /// Submits a request as a task. Its answer comes through the callback's channel, whichever way it takes.
+    /// Submits a request as a task. Its response arrives through the callback's channel, whether by callback or in the task's result.
     ///
-    /// - Parameters:
-    ///   - body: the client's JSON, with the model's name as the server knows it.
+    /// - Parameter body: The client's JSON, with the server's name for the model.
     func begin(
         path: StaticString, body: String, isStream: Bool, requestID: String, trace: TraceContext?, deadlineSeconds: Double
     ) throws(RoutingFailure) -> Run {
@@ -176,20 +175,21 @@ public final class GlobusBackend: Sendable {
         do throws(RoutingFailure) {
             let arguments = try arguments(
                 for: callback, path: path, body: body, isStream: isStream, requestID: requestID, trace: trace)
-            let order = ComputeOrder(
+            let order = ComputeTaskRequest(
                 endpoint: settings.endpoint, function: function, arguments: arguments,
                 endpointConfig: settings.endpointConfig, resourceSpecification: settings.resourceSpecification,
                 userRuntime: settings.userRuntime,
-                // Our function stops when its client has gone. Until it starts, the task shows whether there is a worker.
+                // Our function stops when its client disconnects. Until it starts, the task shows whether there is a worker.
                 deadlineSeconds: settings.style == .first
                     ? min(settings.deadlineSeconds, deadlineSeconds) : settings.deadlineSeconds)
             let task = try submit(order)
             callback.onStart { task.started() }
             callback.onDone { task.ending() }
-            let end = TaskEnd(
-                style: settings.style, isStream: isStream, isHurried: order.deadlineSeconds < settings.deadlineSeconds,
+            let end = TaskOutcomeHandler(
+                style: settings.style, isStream: isStream,
+                hasShortDeadline: order.deadlineSeconds < settings.deadlineSeconds,
                 log: log)
-            // Off the loops: reading a hostile result of many megabytes takes its time.
+            // Run off the event loops: decoding a hostile result of many megabytes is slow.
             let settled = Task.detached {
                 end.settle(await task.outcome(), callback)
                 self.callbacks.close(callback)
@@ -201,7 +201,7 @@ public final class GlobusBackend: Sendable {
         }
     }
 
-    private func submit(_ order: ComputeOrder) throws(RoutingFailure) -> ComputeTask {
+    private func submit(_ order: ComputeTaskRequest) throws(RoutingFailure) -> ComputeTask {
         do throws(ComputeFailure) {
             return try service.submit(order)
         } catch {
@@ -244,5 +244,156 @@ public final class GlobusBackend: Sendable {
         guard let address = CallbackAddress(settings.callbackURL) else { return nil }
         return FIRSTPayload.Stream(
             host: address.host, port: address.port, scheme: address.scheme, task: callback.name, token: callback.secret)
+    }
+}
+
+extension GlobusBackend {
+    /// The JSON request for our function: protocol version 1, described in docs/internals/protocol.md.
+    func order(
+        _ callback: Callback, path: StaticString, body: String, isStream: Bool, _ requestID: String, _ trace: TraceContext?
+    ) -> String {
+        var text = #"{"version":1,"task":"\#(callback.name)","request":{"path":"\#(path)","stream":\#(isStream),"body":""#
+        text += jsonEscaped(body)
+        text += #"","headers":{"X-Request-Id":"\#(jsonEscaped(requestID))""#
+        if let trace { text += #","traceparent":"\#(trace.text)""# }
+        text += #"}},"server":\#(settings.serverJSON),"#
+        text += #""callback":{"url":"\#(jsonEscaped(callbackPath(callback)))","token":"\#(callback.secret)","ca":"#
+        text += jsonQuoted(settings.callbackCA) + #","proxy":"# + jsonQuoted(settings.callbackProxy)
+        text += #","connectSeconds":\#(settings.connectSeconds)},"timeouts":{"connectSeconds":\#(settings.connectSeconds),"#
+        text += #""firstByteSeconds":\#(settings.firstByteSeconds),"stallSeconds":\#(settings.stallSeconds),"#
+        text += #""totalSeconds":\#(settings.deadlineSeconds)},"resultBytes":\#(Self.resultBytes)}"#
+        return text
+    }
+
+    /// Maximum size of a result. The agent discards a result of 10,485,760 characters entirely, and nesting JSON in JSON adds overhead.
+    private static let resultBytes = 8 << 20
+
+    private func callbackPath(_ callback: Callback) -> String {
+        settings.callbackURL + Self.answerPath + callback.name
+    }
+
+    /// The path to which our function posts its response, followed by the task's name.
+    public static let answerPath = "/resource_server/api/meshnode/answer/"
+}
+
+/// Scheme, host and port of the address that functions call back.
+struct CallbackAddress {
+    let scheme: String
+    let host: String
+    let port: Int
+
+    init?(_ url: String) {
+        let parts = url.split(separator: "/", omittingEmptySubsequences: false)
+        guard parts.count >= 3, parts[0] == "https:" || parts[0] == "http:", !parts[2].isEmpty else { return nil }
+        scheme = parts[0] == "https:" ? "https" : "http"
+        let authority = String(parts[2])
+        if let target = HostPort(authority) {
+            host = target.host
+            port = Int(target.port)
+        } else {
+            host = authority
+            port = scheme == "https" ? 443 : 80
+        }
+    }
+}
+
+// Globus Compute accepts tasks for an endpoint that is dead or has no job, and reports them as pending until they end. So the node itself detects
+// that a task has not started, releases its client, and detects when a worker is back.
+
+extension GlobusBackend {
+    private static let checkInterval = Duration.milliseconds(250)
+    private static let longestProbeSeconds = 300.0
+
+    /// Watches a task until it starts, ends or stalls. A stalled task's client is released.
+    ///
+    /// - Returns: whether it stalled.
+    func watchStart(of run: Run) async -> Bool {
+        var quietSince = mesh_monotonic_ns()
+        var submission: String?
+        var hasProbed = false
+        while !run.callback.hasStarted, !run.task.hasEnded {
+            let now = mesh_monotonic_ns()
+            let isAbandoned = run.callback.answer.isAbandoned
+            if submission == nil || submission != run.task.taskID { quietSince = now }
+            submission = run.task.taskID
+            if Double(now - quietSince) >= settings.startSeconds * 1e9 {
+                var lacksWorker = await isStalled(run)
+                if !lacksWorker, !hasProbed, settings.style == .meshnode, history.callsBack == nil {
+                    hasProbed = true
+                    lacksWorker = await probeFindsNoWorker(beside: run)
+                }
+                if lacksWorker, !run.callback.hasStarted, !run.task.hasEnded {
+                    stall(run)
+                    return true
+                }
+                if isAbandoned, !run.isWarmUp { break }
+                if expectsCallback { quietSince = now }
+            }
+            try? await Task.sleep(for: Self.checkInterval)
+        }
+        if run.callback.answer.isAbandoned, settings.style == .meshnode { run.task.giveUp() }
+        return false
+    }
+
+    /// Whether a task that has not started in time has no worker to wait for.
+    private func isStalled(_ run: Run) async -> Bool {
+        let (history, now) = (history, mesh_monotonic_ns())
+        if history.sawWorker(withinSeconds: settings.startSeconds, now: now) { return false }
+        if history.isStalled || run.isWarmUp { return true }
+        // It may be queued behind other tasks.
+        if expectsCallback, !callbacks.hasWorked(at: userEndpoint, withinSeconds: settings.startSeconds) { return true }
+        guard let status = await recentStatus() else { return false }
+        // The last heartbeat may predate the job.
+        let mayBeNew = history.sawWorker(withinSeconds: EndpointAssessment.freshSeconds, now: now)
+        return !status.isOnline || !mayBeNew && (status.managers == 0 || lacksJob)
+    }
+
+    /// Probes for a worker with a one-token request. Until a first task has started, a silent task may be running at an endpoint that cannot call
+    /// back. A worker answers the probe as soon as its function has given up on the callback.
+    private func probeFindsNoWorker(beside run: Run) async -> Bool {
+        guard let probe = try? submitWarmUp() else { return false }
+        defer { if !probe.callback.hasStarted { probe.task.giveUp() } }
+        let deadline = mesh_monotonic_ns() + UInt64((settings.startSeconds + settings.connectSeconds) * 1e9)
+        while history.callsBack == nil, !run.task.hasEnded, !probe.task.hasEnded {
+            if mesh_monotonic_ns() >= deadline { return true }
+            try? await Task.sleep(for: Self.checkInterval)
+        }
+        return false
+    }
+
+    private func recentStatus() async -> EndpointStatus? {
+        try? await service.status(of: settings.endpoint, maximumAgeSeconds: settings.startSeconds)
+    }
+
+    private func stall(_ run: Run) {
+        let isFirst = changeHistory { $0.onStall() }
+        run.callback.didStall()
+        guard isFirst else { return run.task.giveUp() }
+        log("no worker has taken a task: \(fields(request: run.requestID))")
+        Task.detached { await self.awaitWorker(keeping: run) }
+    }
+
+    /// Keeps the first stalled task, so that its job stays requested, until a worker is seen or the task ends. An endpoint that dies loses its
+    /// tasks and only a submission restarts it, so small probe tasks follow with exponential backoff.
+    private func awaitWorker(keeping first: Run) async {
+        var runs = [first]
+        var pauseSeconds = settings.startSeconds
+        var probedAt = mesh_monotonic_ns()
+        _ = await recentStatus()
+        while history.isStalled, !runs.contains(where: \.task.hasEnded) {
+            let now = mesh_monotonic_ns()
+            if (try? await service.status(of: settings.endpoint, maximumAgeSeconds: 15))?.isOnline != true {
+                pauseSeconds = settings.startSeconds
+            } else if Double(now - probedAt) >= pauseSeconds * 1e9, let probe = try? submitWarmUp() {
+                runs.append(probe)
+                probedAt = now
+                pauseSeconds = min(pauseSeconds * 2, Self.longestProbeSeconds)
+            }
+            try? await Task.sleep(for: Self.checkInterval)
+        }
+        for run in runs where !run.callback.hasStarted { run.task.giveUp() }
+        // Record their failures first, so that the model is not offered in between.
+        for run in runs where run.task.hasEnded { await run.settled.value }
+        changeHistory { $0.onStalledTaskEnded() }
     }
 }

@@ -1,22 +1,22 @@
 import Base
 
-/// The body for chat completions that says what one for Anthropic's Messages API does.
+/// Translates an Anthropic Messages API request into a chat completions body.
 ///
-/// What chat completions cannot say is refused by its name where it is asked for, rather than left out: an answer to half a question looks
-/// like a whole one. Fields that are neither's pass as they are: inference servers have many of their own.
+/// A requested feature that chat completions cannot express is rejected by name rather than dropped, because a response to half a request would
+/// look complete. Fields that belong to neither API pass through, because inference servers have many of their own.
 struct ChatBody {
-    private var made: [WirePair] = []
+    private var generated: [WirePair] = []
     private var passed: [WirePair] = []
     private let server: ServerTraits
-    /// What could be said otherwise.
+    /// The parts of the request that have a fallback translation.
     private(set) var alternatives: LearnedRefusals.Kinds = []
-    /// As `MessageHead.repeatedText`.
+    /// See `MessageHead.repeatedText`.
     private(set) var repeatedText = ""
-    /// Of the prompt, roughly.
+    /// Estimated tokens in the prompt.
     private(set) var promptTokens = 0
 
-    /// Fields that make no difference to what is answered, or only to how Anthropic runs, checks and bills it. Some hold data of the client's
-    /// machine, which go no further.
+    /// Fields that do not affect the response, or only how Anthropic runs, checks and bills it. Some contain data about the client's machine,
+    /// which must not be forwarded.
     static let dropped: Set<String> = [
         "betas", "billing_policy", "cache_control", "context_management", "diagnostics", "fallback_credit_token",
         "fallbacks",
@@ -25,14 +25,14 @@ struct ChatBody {
 
     init(_ root: WireValue, _ server: ServerTraits) throws(RoutingFailure) {
         self.server = server
-        guard let messages = root["messages"]?.items else { throw .unsaid("messages", "a list should be here") }
+        guard let messages = root["messages"]?.items else { throw .untranslatable("messages", "expected a list") }
         var turns = ChatTurns(takesImages: server.takesImages)
         if let system = root["system"], !system.isNull { try turns.addSystem(system, "system") }
         for (index, message) in messages.enumerated() { try turns.add(message, "messages.\(index)") }
         if turns.hasResultImages { alternatives.insert(.images) }
-        set("messages", .list(ChatOrder.strict(turns.list)))
+        set("messages", .list(ChatNormalizer.strict(turns.list)))
         if turns.endsWithAssistant {
-            goOn()
+            continueLastMessage()
             if server.prefix == .lastMessage, let content = turns.list.last?["content"] {
                 repeatedText = content.text ?? (content.items ?? []).compactMap { $0["text"]?.text }.joined()
             }
@@ -47,7 +47,7 @@ struct ChatBody {
             try take(name, pair.value, tools)
         }
         if let user = root["metadata"]?["user_id"]?.text, !Self.namesMachine(user) { set("user", .string(user)) }
-        // A model that can think does so unasked, and few servers can be told how much. Its own template knows how not to.
+        // A reasoning model thinks by default, and few servers accept a budget. Its chat template can turn thinking off.
         if root["thinking"]?["type"]?.text == "disabled", root["chat_template_kwargs"] == nil {
             set("chat_template_kwargs", .members(["enable_thinking": .bool(false), "thinking": .bool(false)]))
         }
@@ -55,23 +55,23 @@ struct ChatBody {
         limitTokens()
     }
 
-    /// Claude Code's name for a user tells the device, the account and the session.
+    /// Whether this is Claude Code's user id, which reveals the device, the account and the session.
     private static func namesMachine(_ user: String) -> Bool { user.hasPrefix("{") || user.contains("_account_") }
 
-    /// As JSON.
+    /// The body as JSON.
     var bytes: [UInt8] {
-        let names = Set(made.compactMap(\.key.text))
+        let names = Set(generated.compactMap(\.key.text))
         let rest = passed.filter { pair in pair.key.text.map { !names.contains($0) } ?? false }
-        return WireValue.dictionary(made + rest).json
+        return WireValue.dictionary(generated + rest).json
     }
 
     mutating func set(_ name: String, _ value: WireValue) {
         remove(name)
-        made.append(WirePair(name, value))
+        generated.append(WirePair(name, value))
     }
 
     mutating func remove(_ name: String) {
-        made.removeAll { $0.key.text == name }
+        generated.removeAll { $0.key.text == name }
         passed.removeAll { $0.key.text == name }
     }
 
@@ -81,10 +81,10 @@ struct ChatBody {
         case "stop_sequences": set("stop", value)
         case "stream":
             set("stream", value)
-            // The last event but one has the usage.
+            // The second-to-last event carries the usage.
             if value.truth == true { set("stream_options", .members(["include_usage": .bool(true)])) }
         case "tool_choice": if !tools.functions.isEmpty { set(toolChoice: value) }
-        // Servers refuse it where there are no tools.
+        // Servers reject this field when there are no tools.
         case "parallel_tool_calls" where tools.functions.isEmpty: break
         case "output_config":
             if let format = value["format"] { set(format: format) }
@@ -93,12 +93,12 @@ struct ChatBody {
         case "service_tier":
             if value.text != "auto" { set(name, value.text == "standard_only" ? .string("default") : value) }
         case "container", "mcp_servers":
-            // They are for tools that run at Anthropic, which are left out where there are others.
+            // These serve tools that run at Anthropic, which are dropped if there are other tools.
             guard value.items?.isEmpty == true || !tools.functions.isEmpty else {
-                throw .unsaid(name, "the server of this model has none")
+                throw .untranslatable(name, "the server of this model does not support this")
             }
         case "compaction":
-            throw .unsaid(name, "conversations are not compacted here; ask the model for a summary instead")
+            throw .untranslatable(name, "conversations are not compacted here; ask the model for a summary instead")
         default: passed.append(WirePair(name, value))
         }
     }
@@ -131,23 +131,23 @@ struct ChatBody {
             ]))
     }
 
-    /// The answer is begun already: it is to be continued.
-    private mutating func goOn() {
+    /// Asks the server to continue the final assistant message.
+    private mutating func continueLastMessage() {
         guard server.prefix == .fields else { return }
         set("continue_final_message", .bool(true))
         set("add_generation_prompt", .bool(false))
     }
 
-    /// Tokens for an answer below which the server says itself what is left: an estimate of the prompt may be far off.
-    private static let sureTokens = 8192
+    /// If fewer tokens than this remain, the server chooses the limit, because the prompt estimate may be far off.
+    private static let minExplicitTokenLimit = 8192
 
-    /// Anthropic's clients must name a limit, and name the most that any model has: what does not fit is lowered to what the context has left.
+    /// Lowers `max_tokens` to what remains of the context. Anthropic's clients must send a limit, and send the largest that any model has.
     private mutating func limitTokens() {
         guard let most = passed.first(where: { $0.key.text == "max_tokens" })?.value.integer else { return }
         alternatives.insert(.tokenLimit)
         if server.choosesTokenLimit { return remove("max_tokens") }
         guard let context = server.contextTokens, most > context - promptTokens else { return }
-        if context - promptTokens >= Self.sureTokens {
+        if context - promptTokens >= Self.minExplicitTokenLimit {
             set("max_tokens", .integer(Int64(context - promptTokens)))
         } else {
             remove("max_tokens")
@@ -156,10 +156,109 @@ struct ChatBody {
 }
 
 extension RoutingFailure {
-    /// What chat completions cannot say, or what is not as the Messages API has it.
+    /// The failure for a request that chat completions cannot express, or that is invalid in the Messages API.
     ///
-    /// - Parameter place: as Anthropic names it: `messages.0.content.1`.
-    static func unsaid(_ place: String, _ why: String) -> RoutingFailure {
-        RoutingFailure(.unsupported, status: 400, "\(place): \(why)")
+    /// - Parameter fieldPath: The field's path in Anthropic's notation: `messages.0.content.1`.
+    static func untranslatable(_ fieldPath: String, _ why: String) -> RoutingFailure {
+        RoutingFailure(.unsupported, status: 400, "\(fieldPath): \(why)")
     }
+}
+
+/// Converts the tools of an Anthropic Messages API request into chat completion functions.
+///
+/// Tools that run at Anthropic are dropped if the model has others to call. They are rejected by name if `tool_choice` requires one, or if there
+/// are no others.
+struct MessagesTools {
+    private(set) var functions: [WireValue] = []
+
+    /// - Parameter loaded: Tools that the conversation has made callable. Of the deferred tools, only these are given to the model.
+    init(_ root: WireValue, loaded: LoadedTools) throws(RoutingFailure) {
+        guard let given = root["tools"], !given.isNull else { return }
+        guard let tools = given.items else { throw .untranslatable("tools", "expected a list") }
+        let demanded = root["tool_choice"]?["type"]?.text == "tool" ? root["tool_choice"]?["name"]?.text : nil
+        var deferred: [WireValue] = []
+        var hosted: (place: String, type: String)?
+        var isSearchedByServer = false
+        for (index, tool) in (tools + loaded.definitions).enumerated() {
+            let type = tool["type"]?.text ?? "custom"
+            guard let schema = type == "custom" ? tool["input_schema"] ?? Self.noParameters : Self.clientTool(type) else {
+                hosted = hosted ?? ("tools.\(index)", type)
+                if type.hasPrefix("tool_search") { isSearchedByServer = true }
+                if tool["name"]?.text == demanded, demanded != nil { throw Self.refusal("tools.\(index)", type) }
+                continue
+            }
+            guard let name = tool["name"]?.text else { throw .untranslatable("tools.\(index).name", "expected a name") }
+            let function = Self.function(name, tool, schema)
+            if tool["defer_loading"]?.truth == true, !loaded.names.contains(name), name != demanded {
+                deferred.append(function)
+            } else {
+                functions.append(function)
+            }
+        }
+        // Include the deferred tools if nothing else can load them.
+        if functions.isEmpty || isSearchedByServer { functions += deferred }
+        if functions.isEmpty, let hosted, root["tool_choice"]?["type"]?.text != "none" {
+            throw Self.refusal(hosted.place, hosted.type)
+        }
+    }
+
+    private static let noParameters = WireValue.members(["type": .string("object"), "properties": .members([:])])
+
+    private static func refusal(_ place: String, _ type: String) -> RoutingFailure {
+        .untranslatable(place, "the tool \(type.prefix(100)) runs at Anthropic, not here; tools that you run yourself work")
+    }
+
+    private static func function(_ name: String, _ tool: WireValue, _ schema: WireValue) -> WireValue {
+        var function = [WirePair("name", .string(name))]
+        if let description = tool["description"]?.text { function.append(WirePair("description", .string(description))) }
+        function.append(WirePair("parameters", schema))
+        if let strict = tool["strict"]?.truth { function.append(WirePair("strict", .bool(strict))) }
+        return .members(["type": .string("function"), "function": .dictionary(function)])
+    }
+
+    /// The input schema of an Anthropic-defined tool that the client runs. Anthropic's models know these schemas; others need them.
+    private static func clientTool(_ type: String) -> WireValue? {
+        clientTools.first { type.hasPrefix($0.key) }?.value
+    }
+
+    private static let clientTools: KeyValuePairs<String, WireValue> = [
+        "bash_2": schema(["command": "string", "restart": "boolean"], required: []),
+        "text_editor_": schema(fileFields, commands: ["view", "create", "str_replace", "insert"]),
+        "memory_": schema(
+            fileFields + [("old_path", "string"), ("new_path", "string")],
+            commands: ["view", "create", "str_replace", "insert", "delete", "rename"]),
+    ]
+
+    private static let fileFields = [
+        ("path", "string"), ("view_range", "array"), ("file_text", "string"), ("old_str", "string"), ("new_str", "string"),
+        ("insert_line", "integer"), ("insert_text", "string"),
+    ]
+
+    private static func schema(_ fields: KeyValuePairs<String, String>, required: [String]) -> WireValue {
+        schema(fields.map { WirePair($0.key, .members(["type": .string($0.value)])) }, required)
+    }
+
+    private static func schema(_ fields: [(String, String)], commands: [String]) -> WireValue {
+        let command = WireValue.members(["type": .string("string"), "enum": .list(commands.map { .string($0) })])
+        let others = fields.map { name, type in
+            let items: [WirePair] =
+                type == "array" ? [WirePair("items", .members(["type": .string("integer")]))] : []
+            return WirePair(name, .dictionary([WirePair("type", .string(type))] + items))
+        }
+        return schema([WirePair("command", command)] + others, ["command"])
+    }
+
+    private static func schema(_ properties: [WirePair], _ required: [String]) -> WireValue {
+        .members([
+            "type": .string("object"), "properties": .dictionary(properties),
+            "required": .list(required.map { .string($0) }),
+        ])
+    }
+}
+
+/// Tools that became callable in the course of a conversation.
+struct LoadedTools {
+    var names: Set<String> = []
+    /// Tool definitions, each in the format of a `tools` entry.
+    var definitions: [WireValue] = []
 }

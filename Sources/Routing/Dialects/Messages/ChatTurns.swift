@@ -1,40 +1,42 @@
 import Base
 
-/// The messages of a conversation as chat completions have them.
+/// Converts the messages of a conversation to the chat completions format.
 ///
-/// Results of tools are messages of their own there, and stand right behind the calls; they are text, so that images in them go into
-/// the user's message that follows.
+/// There, tool results are separate messages that directly follow the calls. They can contain only text, so their images move to the next user
+/// message.
 struct ChatTurns {
     let takesImages: Bool
     private(set) var list: [WireValue] = []
-    /// The assistant has said something last, and called no tool.
+    /// Whether the last message is from the assistant and has no tool call.
     private(set) var endsWithAssistant = false
     private(set) var loadedTools = LoadedTools()
     private(set) var hasResultImages = false
 
     init(takesImages: Bool) { self.takesImages = takesImages }
 
-    /// Claude Code's note for Anthropic's accounting. It differs with each session, which would keep prompts out of the server's cache.
+    /// Claude Code's billing note for Anthropic. It differs per session, which would defeat the server's prefix cache.
     static let billing = "x-anthropic-billing-header"
 
-    mutating func addSystem(_ content: WireValue, _ place: String) throws(RoutingFailure) {
-        var said = ChatContent()
+    mutating func addSystem(_ content: WireValue, _ path: String) throws(RoutingFailure) {
+        var messageContent = ChatContent()
         for (index, block) in (content.items ?? [content]).enumerated() {
-            let place = content.items == nil ? place : "\(place).\(index)"
+            let path = content.items == nil ? path : "\(path).\(index)"
             if let text = block.text ?? (block["type"]?.text == "text" ? block["text"]?.text : nil) {
                 let lines = text.hasPrefix(Self.billing) ? text.drop { !$0.isNewline }.dropFirst() : text[...]
-                if !lines.isEmpty { said.add(text: String(lines)) }
+                if !lines.isEmpty { messageContent.add(text: String(lines)) }
             } else if let change = change(of: block) {
-                said.add(text: change)
+                messageContent.add(text: change)
             } else {
-                try content.items == nil ? said.add(block, place) : said.add(block: block, place)
+                try content.items == nil ? messageContent.add(block, path) : messageContent.add(block: block, path)
             }
         }
-        guard said.images.isEmpty else { throw .unsaid(place, "only text can be here") }
-        if !said.isEmpty { list.append(.members(["role": .string("system"), "content": .string(said.text)])) }
+        guard messageContent.images.isEmpty else { throw .untranslatable(path, "only text is allowed here") }
+        if !messageContent.isEmpty {
+            list.append(.members(["role": .string("system"), "content": .string(messageContent.text)]))
+        }
     }
 
-    /// Takes a tool that comes or goes in the course of the conversation, and tells the model in a line; nil: the block is something else.
+    /// Records a tool that is added or removed during the conversation, and returns a line that informs the model; nil for any other block.
     private mutating func change(of block: WireValue) -> String? {
         let tool = block["tool"]
         guard let name = (tool?["definition"] ?? tool ?? block)["name"]?.text ?? block["tool_name"]?.text else { return nil }
@@ -48,36 +50,36 @@ struct ChatTurns {
         }
     }
 
-    /// - Parameter place: of the message in the request.
-    mutating func add(_ message: WireValue, _ place: String) throws(RoutingFailure) {
-        guard let content = message["content"] else { throw .unsaid("\(place).content", "it is missing") }
+    /// - Parameter path: The path of the message in the request.
+    mutating func add(_ message: WireValue, _ path: String) throws(RoutingFailure) {
+        guard let content = message["content"] else { throw .untranslatable("\(path).content", "it is missing") }
         endsWithAssistant = false
         switch message["role"]?.text {
-        case "user": try addUser(content, "\(place).content")
-        case "assistant": try addAssistant(content, "\(place).content")
-        case "system": try addSystem(content, "\(place).content")
-        default: throw .unsaid("\(place).role", "it must be user, assistant or system")
+        case "user": try addUser(content, "\(path).content")
+        case "assistant": try addAssistant(content, "\(path).content")
+        case "system": try addSystem(content, "\(path).content")
+        default: throw .untranslatable("\(path).role", "it must be user, assistant or system")
         }
     }
 
-    private mutating func addUser(_ content: WireValue, _ place: String) throws(RoutingFailure) {
-        var said = ChatContent()
+    private mutating func addUser(_ content: WireValue, _ path: String) throws(RoutingFailure) {
+        var messageContent = ChatContent()
         var shown: [WireValue] = []
         var hasResults = false
-        if content.items == nil { try said.add(content, place) }
+        if content.items == nil { try messageContent.add(content, path) }
         for (index, block) in (content.items ?? []).enumerated() {
-            let place = "\(place).\(index)"
+            let path = "\(path).\(index)"
             guard block["type"]?.text == "tool_result" else {
-                // Clients put files that a tool has read beside its result.
+                // Clients put files that a tool has read next to its result.
                 if let line = change(of: block) ?? (hasResults ? Self.unreadable(block) : nil) {
-                    said.add(text: line)
+                    messageContent.add(text: line)
                 } else {
-                    try said.add(block: block, place)
+                    try messageContent.add(block: block, path)
                 }
                 continue
             }
             hasResults = true
-            let result = try result(block["content"] ?? .null, "\(place).content")
+            let result = try result(block["content"] ?? .null, "\(path).content")
             let isError = block["is_error"]?.truth == true || block["status"]?.text == "failed"
             list.append(
                 .members([
@@ -86,18 +88,21 @@ struct ChatTurns {
                 ]))
             shown += result.images
         }
-        guard takesImages || said.images.isEmpty else {
-            throw .unsaid(place, "this model takes no images: send text, or choose a model that has the capability images")
+        guard takesImages || messageContent.images.isEmpty else {
+            throw .untranslatable(
+                path, "this model takes no images: send text, or choose a model that has the capability images")
         }
-        said.add(images: shown)
-        if !hasResults || !said.isEmpty { list.append(.members(["role": .string("user"), "content": said.value])) }
+        messageContent.add(images: shown)
+        if !hasResults || !messageContent.isEmpty {
+            list.append(.members(["role": .string("user"), "content": messageContent.value]))
+        }
     }
 
-    /// What a tool gave. The user has not chosen what is in it: what the model cannot see becomes a line that says so.
-    private mutating func result(_ content: WireValue, _ place: String) throws(RoutingFailure) -> ChatContent {
+    /// Converts a tool result. The user did not choose its content, so anything the model cannot read becomes a placeholder line.
+    private mutating func result(_ content: WireValue, _ path: String) throws(RoutingFailure) -> ChatContent {
         var result = ChatContent()
         guard let blocks = content.items else {
-            if !content.isNull { try result.add(content, place) }
+            if !content.isNull { try result.add(content, path) }
             return result
         }
         for (index, block) in blocks.enumerated() {
@@ -106,9 +111,9 @@ struct ChatTurns {
             if let line = change(of: block) ?? Self.unreadable(block) {
                 result.add(text: line)
             } else if isImage, !takesImages {
-                result.add(text: LeftOut.image)
+                result.add(text: ContentPlaceholder.image)
             } else {
-                try result.add(block: block, "\(place).\(index)")
+                try result.add(block: block, "\(path).\(index)")
             }
         }
         return result
@@ -117,29 +122,29 @@ struct ChatTurns {
     private static func unreadable(_ block: WireValue) -> String? {
         guard block["type"]?.text == "document" else { return nil }
         var document = ChatContent()
-        return (try? document.add(block: block, "")) == nil ? LeftOut.document : nil
+        return (try? document.add(block: block, "")) == nil ? ContentPlaceholder.document : nil
     }
 
-    private mutating func addAssistant(_ content: WireValue, _ place: String) throws(RoutingFailure) {
-        var said = ChatContent()
+    private mutating func addAssistant(_ content: WireValue, _ path: String) throws(RoutingFailure) {
+        var messageContent = ChatContent()
         var reasoning = ""
         var calls: [WireValue] = []
         if let blocks = content.items {
             for (index, block) in blocks.enumerated() {
                 switch block["type"]?.text {
-                // Chat templates put in as much of it as their model is to see.
+                // The chat template decides how much of the reasoning the model sees.
                 case "thinking": reasoning += block["thinking"]?.text ?? ""
                 case "tool_use": calls.append(Self.call(block))
-                case "text", "compaction", nil: try said.add(block: block, "\(place).\(index)")
-                // What ran at Anthropic, and thoughts that nobody but Anthropic can read.
+                case "text", "compaction", nil: try messageContent.add(block: block, "\(path).\(index)")
+                // Skip tools that ran at Anthropic, and reasoning that only Anthropic can decrypt.
                 default: break
                 }
             }
         } else {
-            try said.add(content, place)
+            try messageContent.add(content, path)
         }
         var turn = [WirePair("role", .string("assistant"))]
-        turn.append(WirePair("content", said.isEmpty && !calls.isEmpty ? .null : said.value))
+        turn.append(WirePair("content", messageContent.isEmpty && !calls.isEmpty ? .null : messageContent.value))
         if !reasoning.isEmpty { turn.append(WirePair("reasoning_content", .string(reasoning))) }
         if !calls.isEmpty { turn.append(WirePair("tool_calls", .list(calls))) }
         list.append(.dictionary(turn))
@@ -156,8 +161,89 @@ struct ChatTurns {
     }
 }
 
-/// What the model reads in place of what it cannot take in.
-enum LeftOut {
+/// Placeholders for content that the model cannot read.
+enum ContentPlaceholder {
     static let image = "[An image was here. This model cannot see images.]"
     static let document = "[A document was here that this model cannot read. Its text has to be extracted first.]"
+}
+
+/// The content of one message: text and images, in order.
+struct ChatContent {
+    private var parts: [WireValue] = []
+    private var texts: [String] = []
+    private(set) var images: [WireValue] = []
+
+    var isEmpty: Bool { parts.isEmpty }
+    /// All text, one block per line.
+    var text: String { texts.joined(separator: "\n") }
+    /// A string, or a list of parts if there are images. Many chat templates accept only a string.
+    var value: WireValue { images.isEmpty ? .string(text) : .list(parts) }
+
+    /// - Parameter content: A string or a list of blocks.
+    mutating func add(_ content: WireValue, _ path: String) throws(RoutingFailure) {
+        if let text = content.text { return add(text: text) }
+        guard let blocks = content.items else { throw .untranslatable(path, "expected a string or a list of blocks") }
+        for (index, block) in blocks.enumerated() { try add(block: block, "\(path).\(index)") }
+    }
+
+    mutating func add(block: WireValue, _ path: String) throws(RoutingFailure) {
+        switch block["type"]?.text {
+        case "text":
+            guard let text = block["text"]?.text else { throw .untranslatable("\(path).text", "expected a string") }
+            add(text: text)
+        case "image": add(images: [try Self.image(block["source"], path)])
+        case "document":
+            for name in ["title", "context"] { if let text = block[name]?.text { add(text: text) } }
+            try add(document: block["source"], "\(path).source")
+        case "search_result":
+            for name in ["title", "source"] { if let text = block[name]?.text { add(text: text) } }
+            try add(block["content"] ?? .null, "\(path).content")
+        // A summary of the earlier conversation.
+        case "compaction": if let text = block["content"]?.text { add(text: text) }
+        case .some(let type): throw .untranslatable(path, "the server of this model takes no \(type.prefix(100)) here")
+        case nil: throw .untranslatable("\(path).type", "it is missing")
+        }
+    }
+
+    mutating func add(images more: [WireValue]) {
+        parts += more
+        images += more
+    }
+
+    mutating func add(text: String) {
+        texts.append(text)
+        parts.append(.members(["type": .string("text"), "text": .string(text)]))
+    }
+
+    private static func image(_ source: WireValue?, _ path: String) throws(RoutingFailure) -> WireValue {
+        let url: String
+        switch source?["type"]?.text {
+        case "base64":
+            guard let data = source?["data"]?.text, let type = source?["media_type"]?.text else {
+                throw .untranslatable("\(path).source", "it needs media_type and data")
+            }
+            url = "data:\(type);base64,\(data)"
+        case "url":
+            guard let given = source?["url"]?.text else { throw .untranslatable("\(path).source.url", "it is missing") }
+            url = given
+        default: throw .untranslatable("\(path).source", "an image must come as base64 or url: no files are kept here")
+        }
+        return .members(["type": .string("image_url"), "image_url": .members(["url": .string(url)])])
+    }
+
+    private mutating func add(document source: WireValue?, _ path: String) throws(RoutingFailure) {
+        switch source?["type"]?.text {
+        case "text":
+            guard let text = source?["data"]?.text else { throw .untranslatable("\(path).data", "expected a string") }
+            add(text: text)
+        case "content": try add(source?["content"] ?? .null, "\(path).content")
+        case "base64":
+            guard
+                let text = EmbeddedFile.text(
+                    mediaType: source?["media_type"]?.text ?? "", base64: source?["data"]?.text ?? "")
+            else { throw .untranslatable(path, "the server of this model cannot read this type of document; send its text") }
+            add(text: text)
+        default: throw .untranslatable(path, "the server of this model cannot read this type of document; send its text")
+        }
+    }
 }

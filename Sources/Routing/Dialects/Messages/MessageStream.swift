@@ -1,45 +1,45 @@
 import Base
 
-/// The events of a message of Anthropic's API, made of those of a streamed chat completion.
+/// Converts a streamed chat completion into the events of an Anthropic message.
 ///
-/// `message_stop` comes behind the server's own `[DONE]`, and only where a `finish_reason` came before: a stream that was cut does not
-/// look whole. Blocks stand one behind the other, each begun and ended once, with indexes from 0. Servers may write several tool calls at
-/// once: the first goes to the client as it comes, and the others wait until it is whole.
+/// `message_stop` follows the server's own `[DONE]`, and only after a `finish_reason`, so a truncated stream does not look complete. Blocks are
+/// sequential, each started and stopped once, with indexes from 0. Servers may interleave several tool calls: the first is streamed to the
+/// client, and the others are buffered until it is complete.
 struct MessageStream {
     private enum Kind: Equatable {
         case thinking, text
-        /// - Parameter number: its index among the completion's tool calls.
+        /// - Parameter number: The index among the completion's tool calls.
         case tool(number: Int?, id: String, name: String)
     }
 
     private struct Block {
         let kind: Kind
-        /// All arguments of a tool; otherwise what the client does not have yet.
+        /// For a tool, all its arguments; otherwise the text not yet sent to the client.
         var text = ""
 
         var isTool: Bool { if case .tool = kind { true } else { false } }
-        /// Nothing more belongs to it, once another one has begun.
+        /// Whether the block can be closed once another one has begun.
         var isWhole: Bool { !isTool || ToolArguments.isWhole(text) }
     }
 
     private let head: MessageHead
-    /// Bytes of blocks that have not ended, which are kept.
+    /// Maximum bytes buffered for unfinished blocks.
     private let heldBytes: Int
     private var output: [UInt8] = []
     private var hasBegun = false
-    /// Nothing that comes now is for the client.
+    /// Whether the stream has ended; further input is ignored.
     private var isOver = false
-    /// The first is open at the client, the others wait for its end.
+    /// Unfinished blocks. The first is open at the client; the others wait for it to end.
     private var blocks: [Block] = []
     private var held = 0
     private var hasText = false
-    /// Blocks that have ended.
+    /// The number of finished blocks.
     private var ended = 0
-    /// Tool calls begun.
+    /// The number of tool calls started.
     private var calls = 0
-    /// Pieces of the answer: near the number of its tokens, for servers that do not tell.
-    private var pieces = 0
-    /// The choice that said why it ended.
+    /// The number of deltas, which approximates the output tokens if the server reports no usage.
+    private var deltaCount = 0
+    /// The choice that carried the finish reason.
     private var last: WireValue?
     private var usage: MessageUsage?
 
@@ -48,7 +48,7 @@ struct MessageStream {
         self.heldBytes = heldBytes
     }
 
-    /// - Parameter events: whole ones.
+    /// - Parameter events: Complete events only.
     mutating func take(_ events: UnsafeRawBufferPointer, into output: inout [UInt8]) {
         var events = EventData(events)
         while !isOver, let event = events.next() {
@@ -69,7 +69,7 @@ struct MessageStream {
             return fail(FirstError(status: 502, message: "the server sent an event that is no JSON object"))
         }
         if let error = FirstError(event: chunk) { return fail(error) }
-        if let told = MessageUsage(chunk["usage"]) { usage = told }
+        if let reported = MessageUsage(chunk["usage"]) { usage = reported }
         begin(of: chunk)
         guard let choice = chunk["choices"]?.items?.first(where: { $0["index"]?.integer ?? 0 == 0 }) else { return }
         if let delta = choice["delta"] { take(delta: delta) }
@@ -103,22 +103,22 @@ struct MessageStream {
         let number = call["index"]?.integer
         let arguments = call["function"]?["arguments"] ?? .null
         let text = arguments.isNull ? "" : arguments.text ?? String(decoding: arguments.json, as: UTF8.self)
-        var place = blocks.lastIndex { block in
+        var position = blocks.lastIndex { block in
             guard case .tool(let open, let openID, _) = block.kind, number == nil || open == number else { return false }
-            // Some servers number no calls, or all alike: a name with another id begins one, too.
+            // Some servers omit the call index or always use the same one, so a name with a different id also starts a call.
             return name == nil || id == nil || id == openID
         }
-        if place == nil {
+        if position == nil {
             guard let name else {
                 if text.allSatisfy(\.isWhitespace) { return }
-                // Events cannot go back to a call that has ended, and half of its arguments would be worse.
+                // Events cannot reopen a finished call, and passing on partial arguments would be worse.
                 return fail(FirstError(status: 502, message: "the server sent a part of a tool call that has no beginning"))
             }
             begin(.tool(number: number, id: id ?? "toolu_\(head.id.dropFirst(4))_\(calls)", name: name))
             calls += 1
-            place = blocks.count - 1
+            position = blocks.count - 1
         }
-        if let place, !text.isEmpty { add(text, at: place) }
+        if let position, !text.isEmpty { add(text, at: position) }
     }
 
     // MARK: Blocks
@@ -128,20 +128,20 @@ struct MessageStream {
         if blocks.count == 1 { writeStart() } else { endWholeBlocks() }
     }
 
-    private mutating func add(_ text: String, at place: Int) {
-        pieces += 1
-        if place == 0 { writeDelta(text, of: blocks[0].kind) }
-        // The end of arguments is seen by all of them; other text is not needed any more where the client has it.
-        if place == 0, !blocks[0].isTool { return }
-        blocks[place].text += text
+    private mutating func add(_ text: String, at position: Int) {
+        deltaCount += 1
+        if position == 0 { writeDelta(text, of: blocks[0].kind) }
+        // Keep all arguments to detect their end; other text is not needed once it is sent.
+        if position == 0, !blocks[0].isTool { return }
+        blocks[position].text += text
         held += text.utf8.count
         guard held <= heldBytes else {
             return fail(FirstError(status: 502, message: "tool calls are larger than \(heldBytes) bytes"))
         }
-        if place == 0 { endWholeBlocks() }
+        if position == 0 { endWholeBlocks() }
     }
 
-    /// Ends the open block, and those behind it, as far as they are whole and others wait.
+    /// Closes complete blocks from the front while others are waiting.
     private mutating func endWholeBlocks() {
         while blocks.count > 1, blocks[0].isWhole { endFirst() }
     }
@@ -180,13 +180,13 @@ struct MessageStream {
         write("content_block_delta", ["index": .integer(Int64(ended)), "delta": delta])
     }
 
-    // MARK: The end
+    // MARK: End of stream
 
     private mutating func end() {
         isOver = true
         guard let last else { return }
         if MessageStop.isAborted(last) { return fail(FirstError(status: 502, message: "the server aborted its answer")) }
-        // Clients read the first block, be it empty.
+        // Clients read the first block, so emit one even if it is empty.
         if blocks.isEmpty, ended == 0 { begin(.text) }
         while !blocks.isEmpty { endFirst() }
         let stop = MessageStop(last, callsTools: calls > 0, stopSequences: head.stopSequences)
@@ -196,7 +196,7 @@ struct MessageStream {
                 "delta": .members([
                     "stop_reason": .string(stop.reason), "stop_sequence": stop.sequence.map { .string($0) } ?? .null,
                 ]),
-                "usage": (usage ?? MessageUsage(input: head.promptTokens, output: pieces)).value,
+                "usage": (usage ?? MessageUsage(input: head.promptTokens, output: deltaCount)).value,
             ])
         write("message_stop", [:])
     }
@@ -215,7 +215,7 @@ struct MessageStream {
 }
 
 extension EventData.Event {
-    /// All its data: lines of it with a line feed between them.
+    /// The event's data lines, joined with line feeds.
     var text: [UInt8] {
         guard isSplit else { return data.map { Array($0) } ?? [] }
         let lines = bytes.split { $0 == 10 || $0 == 13 }.filter { $0.starts(with: "data:".utf8) }

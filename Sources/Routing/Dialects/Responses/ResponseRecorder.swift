@@ -1,20 +1,20 @@
-public import Base
+import Base
 import CLinux
 
-/// Puts what the client's own node knows into the response objects that pass by, whoever made them: whether the response is kept, under
-/// which name, and what it continues. Hands over what is to be kept before the client has it.
-public final class ResponseRecorder: AnswerRewriter {
-    /// nil: it is not kept.
+/// Stamps passing response objects, whichever server produced them, with what the entry node knows: whether the response is stored, its id, and
+/// the response it continues. Stores a response before the client receives it.
+public final class ResponseRecorder: ResponseRewriter {
+    /// The id to store the response under; nil if it is not stored.
     private let id: String?
     private let previous: String?
     private let keep: @Sendable (WireValue) async -> Bool
-    /// The last word of the answer, until it is kept.
+    /// The final response object, held back until it is stored.
     private var last: (response: WireValue, event: WireValue?)?
 
     /// - Parameters:
-    ///   - id: the name that it is kept under; nil: it is not.
-    ///   - previous: the response that it continues.
-    ///   - keep: takes the whole response; false: it could not be kept after all.
+    ///   - id: The id to store the response under; nil if it is not stored.
+    ///   - previous: The response that it continues.
+    ///   - keep: Stores the complete response; returns false if that failed.
     public init(id: String?, previous: String?, keep: @escaping @Sendable (WireValue) async -> Bool) {
         self.id = id
         self.previous = previous
@@ -54,8 +54,8 @@ public final class ResponseRecorder: AnswerRewriter {
     public func settle(_ output: inout [UInt8]) async {
         guard let (response, event) = last else { return }
         last = nil
-        let told = await keep(response) ? response : response.with("store", .bool(false))
-        output += event.map { Self.event($0, told) } ?? told.json
+        let finalResponse = await keep(response) ? response : response.with("store", .bool(false))
+        output += event.map { Self.event($0, finalResponse) } ?? finalResponse.json
     }
 
     private func mark(_ response: WireValue) -> WireValue {
@@ -65,7 +65,7 @@ public final class ResponseRecorder: AnswerRewriter {
     }
 
     private static func event(_ root: WireValue, _ response: WireValue) -> [UInt8] {
-        // What ends a line would end the event's name.
+        // A newline would terminate the event's name.
         let type = (root["type"]?.text ?? "").filter { !$0.isNewline }
         return Array("event: \(type)\ndata: ".utf8) + root.with("response", response).json + Array("\n\n".utf8)
     }
@@ -74,7 +74,7 @@ public final class ResponseRecorder: AnswerRewriter {
         ["completed", "incomplete"].contains(response["status"]?.text)
     }
 
-    /// Quotes inside strings are escaped, so this can only be a member: a few events of a stream are read.
+    /// A quick filter, so that only a few events are parsed. Quotes inside strings are escaped, so a match can only be a member name.
     private static func holdsResponse(_ data: UnsafeRawBufferPointer) -> Bool {
         let mark: StaticString = "\"response\":"
         return memmem(data.baseAddress, data.count, mark.utf8Start, mark.utf8CodeUnitCount) != nil

@@ -1,0 +1,190 @@
+import Base
+import Routing
+import Storage
+import Transport
+
+/// An error response in OpenAI's format. It is boxed into one reference because every `try` in an async function reserves room for the error in
+/// the task's frame.
+@dynamicMemberLookup
+package struct APIError: Error, Sendable {
+    package struct Facts: Sendable {
+        package var status: Int
+        package var type: String
+        package var code: String?
+        package var parameter: String?
+        package var message: String
+        package var retryAfterSeconds: Int?
+        /// The retry delay in milliseconds, if known that precisely.
+        package var retryAfterMilliseconds: Int?
+        /// Whether the response asks clients not to retry.
+        package var isFinal = false
+        /// Estimated time until the model runs; nil if unknown.
+        package var etaSeconds: Double?
+        /// Whether the body includes `eta_seconds`, even if null. Set when no site runs the model.
+        package var includesETA = false
+        /// A JSON object with extra details, for FIRST's error format.
+        package var info = "{}"
+        /// The route's allowed methods, for a 405.
+        package var allow: String?
+        /// The `WWW-Authenticate` value (RFC 6750 §3, RFC 9728 §5.1). If nil, a 401 sends `Bearer` and other statuses send none.
+        package var challenge: String?
+        /// A JSON object whose members are added next to `error`: the requirements for a new login, in Globus's format.
+        var loginRequirements: String?
+    }
+
+    private final class Box: Sendable {
+        let facts: Facts
+        init(_ facts: Facts) { self.facts = facts }
+    }
+
+    private var box: Box
+
+    package subscript<Value>(dynamicMember fact: WritableKeyPath<Facts, Value>) -> Value {
+        get { box.facts[keyPath: fact] }
+        set {
+            var facts = box.facts
+            facts[keyPath: fact] = newValue
+            box = Box(facts)
+        }
+    }
+
+    package init(
+        _ status: Int, type: String = "invalid_request_error", code: String?, parameter: String? = nil, _ message: String,
+        retryAfterSeconds: Int? = nil, allow: String? = nil
+    ) {
+        box = Box(
+            Facts(
+                status: status, type: type, code: code, parameter: parameter, message: message,
+                retryAfterSeconds: retryAfterSeconds, allow: allow))
+    }
+
+    package init(_ failure: RoutingFailure) {
+        let type: String
+        switch failure.status {
+        case 400, 404: type = "invalid_request_error"
+        case 403: type = "permission_error"
+        case 429: type = "rate_limit_error"
+        default: type = "server_error"
+        }
+        self.init(
+            failure.status, type: type, code: failure.kind.rawValue, parameter: failure.status < 500 ? "model" : nil,
+            failure.message,
+            retryAfterSeconds: failure.retryAfterSeconds)
+        self.etaSeconds = failure.etaSeconds
+        self.includesETA = failure.kind == .noneRunning
+        if failure.kind.isQuota { markAsQuotaRejection(failure) }
+    }
+
+    package init(_ error: HTTPSyntaxError) {
+        switch error.status {
+        case 413: self.init(413, code: "request_too_large", error.reason)
+        case 503: self.init(503, type: "server_error", code: "mesh_overloaded", error.reason, retryAfterSeconds: 2)
+        default: self.init(error.status, code: "bad_http", error.reason)
+        }
+    }
+
+    /// The error for a body that is not a valid inference request.
+    package init(_ error: JSONSyntaxError) {
+        self.init(
+            400, code: error.field == nil ? "invalid_json" : "invalid_value", parameter: error.field,
+            "invalid request body: \(error.reason) (at byte \(error.offset))")
+    }
+
+    package init(_ unmet: UnmetRequirement) {
+        self.init(
+            400, code: unmet.isMissing ? "missing_required_parameter" : "invalid_type", parameter: unmet.field, unmet.message
+        )
+    }
+
+    /// The response body in OpenAI's format.
+    package var body: String { body(.openAI) }
+
+    package func body(_ dialect: Dialect) -> String {
+        guard let loginRequirements = self.loginRequirements else { return plainBody(dialect) }
+        return "\(plainBody(dialect).dropLast()),\(loginRequirements.dropFirst())"
+    }
+
+    private func plainBody(_ dialect: Dialect) -> String {
+        if dialect == .first { return firstBody }
+        let facts = box.facts
+        let eta = facts.includesETA ? #","eta_seconds":\#(facts.etaSeconds.map(JSONWriter.number) ?? "null")"# : ""
+        return dialect.error(
+            status: facts.status, type: facts.type, code: facts.code, parameter: facts.parameter, message: facts.message,
+            more: eta)
+    }
+
+    /// Sends this error as the response.
+    @inline(never)
+    package func send(_ sink: any ResponseSink, _ dialect: Dialect, fields: (any ResponseSink) -> Void) async {
+        let facts = box.facts
+        await sink.respond(status: facts.status, contentType: "application/json", body: body(dialect)) {
+            if let seconds = facts.retryAfterSeconds { $0.field("Retry-After", seconds) }
+            if let milliseconds = facts.retryAfterMilliseconds { $0.field("Retry-After-Ms", milliseconds) }
+            if facts.isFinal { $0.field("X-Should-Retry", "false") }
+            if let allow = facts.allow { $0.field("Allow", allow) }
+            // RFC 9110 §12.5.3.
+            if facts.status == 415 { $0.field("Accept-Encoding", "identity") }
+            if let challenge = facts.challenge {
+                $0.field("WWW-Authenticate", challenge)
+            } else if facts.status == 401 {
+                $0.field("WWW-Authenticate", "Bearer")
+            }
+            fields($0)
+        }
+    }
+}
+
+extension APIError {
+    /// The response body in FIRST's format.
+    var firstBody: String {
+        let (code, message, info) = (self.code, self.message, self.info)
+        guard code != "missing_token" else {
+            return JSONWriter.object {
+                $0.field("detail", "Error: Missing ('Authorization': 'Bearer <your-access-token>') in request headers.")
+            }
+        }
+        return
+            #"{"error":{"code":"\#(jsonEscaped(code ?? "internal_error"))","message":"\#(jsonEscaped(message))","info":\#(info)}}"#
+    }
+
+    package init(_ error: StorageError) {
+        if error.code == .limit {
+            self.init(400, code: "storage_limit_reached", error.message)
+        } else {
+            self.init(
+                503, type: "server_error", code: "storage_unavailable", "this node cannot write or read files just now",
+                retryAfterSeconds: 30)
+        }
+    }
+
+    package init(unwritable what: String) {
+        self.init(500, type: "server_error", code: "internal_error", "\(what) contains a number that JSON cannot represent")
+    }
+}
+
+/// The name most similar to an unknown one, if any is close enough to suggest.
+package func nearest(_ name: String, among names: [String]) -> String? {
+    let wanted = Array(name.lowercased().utf8.prefix(128))
+    var best: (name: String, distance: Int)?
+    for candidate in names.prefix(1000) {
+        let distance = editDistance(wanted, Array(candidate.lowercased().utf8.prefix(128)))
+        if distance < best?.distance ?? .max { best = (candidate, distance) }
+    }
+    guard let best, best.distance <= max(2, wanted.count / 3) else { return nil }
+    return best.name
+}
+
+/// The Levenshtein distance, computed with one row of memory.
+private func editDistance(_ a: [UInt8], _ b: [UInt8]) -> Int {
+    var row = Array(0...b.count)
+    for (i, x) in a.enumerated() {
+        var diagonal = row[0]
+        row[0] = i + 1
+        for (j, y) in b.enumerated() {
+            let above = row[j + 1]
+            row[j + 1] = min(above + 1, row[j] + 1, diagonal + (x == y ? 0 : 1))
+            diagonal = above
+        }
+    }
+    return row[b.count]
+}

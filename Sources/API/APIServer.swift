@@ -1,0 +1,193 @@
+import Base
+import Host
+import Routing
+import Synchronization
+import Transport
+
+/// The API port: finds a request's route, checks the caller's role, and calls the route's handler.
+package final class APIServer: HTTPHandler {
+    private let api: NodeAPI
+    private let table: RouteTable
+    private let metrics: RequestMetrics
+
+    /// Serves the registry's routes and `/openapi.json`, and hands the finished registry to `api`.
+    package init(_ api: NodeAPI, _ registry: Registry) {
+        var registry = registry
+        let document = OpenAPIDocument.Cache(api: api)
+        registry.route(
+            "openAPI", .get, "/openapi.json", role: nil, handler: document.send,
+            .init(.node, "This description (OpenAPI 3.1)", answer: ["openapi": .text]))
+        self.api = api
+        table = RouteTable(registry.routes)
+        metrics = RequestMetrics(table.routes, api: api)
+        registry.metrics.insert(metrics.add, at: 0)
+        api.registry.replace(with: registry)
+    }
+
+    package func refused(_ error: TransportError, from address: SocketAddress?) {
+        let end = error.wasRejected ? "refused" : "failed"
+        api.log.info("API connection from \(address?.description ?? "unknown") \(end): \(error.message)")
+    }
+
+    package func handle(_ exchange: HTTPExchange) async { await handle(exchange, isForUsers: false) }
+
+    /// - Parameter isForUsers: whether the request arrived on a port that does not serve the operator routes.
+    fileprivate func handle(_ exchange: HTTPExchange, isForUsers: Bool) async {
+        api.inFlight.add(1, ordering: .relaxed)
+        if let route = exchange.withPath({ table.find($0) }), route.parameter == nil, let inference = route.kind.inference {
+            await infer(exchange, inference)
+        } else {
+            await dispatch(exchange, isForUsers: isForUsers)
+        }
+        api.inFlight.subtract(1, ordering: .relaxed)
+    }
+
+    /// Serves the busiest routes. Apart from `dispatch`, because a call that reaches no handler cannot escape and needs no allocation.
+    private func infer(_ exchange: HTTPExchange, _ route: InferenceRoute) async {
+        let call = HTTPCall(exchange, requestID: RequestID.make(exchange.worker), entry: api.entry)
+        do throws(APIError) {
+            if try await admit(call, isForUsers: false) != nil { try await api.run(call, route) }
+        } catch {
+            await error.send(call.sink, call.dialect) { call.fields($0) }
+        }
+        count(call)
+    }
+
+    private func dispatch(_ exchange: HTTPExchange, isForUsers: Bool) async {
+        let call = HTTPCall(exchange, requestID: RequestID.make(exchange.worker), entry: api.entry)
+        do throws(APIError) {
+            let operation = try await admit(call, isForUsers: isForUsers)
+            if let handler = operation?.handler {
+                try await handler(call)
+            } else if operation != nil, let inference = call.kind.inference {
+                try await api.run(call, inference)
+            }
+        } catch {
+            await error.send(call.sink, call.dialect) { call.fields($0) }
+        }
+        count(call)
+    }
+
+    /// Checks a request's origin, route and caller.
+    ///
+    /// - Returns: nil for a CORS preflight, which has been answered.
+    private func admit(_ call: HTTPCall, isForUsers: Bool) async throws(APIError) -> Route.Operation? {
+        let exchange = call.exchange
+        if exchange.request.head.first(.origin) != nil, let origin = exchange.text(.origin) {
+            call.allowedOrigin = api.policy.current.crossOrigin.allowed(origin)
+            if exchange.request.head.method == .options {
+                try await api.answerPreflight(call, from: origin)
+                return nil
+            }
+        }
+        let (route, operation) = try enter(call, isForUsers: isForUsers)
+        if let role = route.role { try await api.authorize(call, role, route.path) }
+        if exchange.request.head.first(.contentEncoding) != nil { try refuseCompressed(exchange) }
+        return operation
+    }
+
+    /// Records a request that has been answered.
+    private func count(_ call: HTTPCall) {
+        let inference = call.canonicalRoute ?? call.kind.inference
+        if let inference { api.ended(call, inference, isSecure: call.exchange.stream.isSecure) }
+        metrics.count(inference, call.route, status: call.exchange.status)
+    }
+
+    /// Finds a request's route, and checks that this port serves it and that it allows the request's method.
+    @inline(never)
+    private func enter(_ call: HTTPCall, isForUsers: Bool) throws(APIError) -> (Route, Route.Operation) {
+        let route = try route(of: call)
+        if isForUsers, route.kind.inference == nil, route.isForOperators {
+            throw APIError(404, code: "unknown_route", "\(route.path) is at this node's port for operators (`listen.admin`)")
+        }
+        (call.route, call.kind) = (route, route.kind)
+        guard let operation = route.operation(call.exchange.request.head.method) else {
+            throw APIError(
+                405, code: "method_not_allowed", "\(route.template) takes \(route.allowedMethods) only",
+                allow: route.allowedMethods)
+        }
+        if route.kind.inference != nil { api.beginTrace(call) }
+        return (route, operation)
+    }
+
+    private func route(of call: HTTPCall) throws(APIError) -> Route {
+        let found = call.exchange.withPath { path in
+            table.find(path).map {
+                (route: $0, isSure: $0.parameter == nil || $0.role != .user || !Self.hasStraySlash(path))
+            }
+        }
+        if let found, found.isSure { return found.route }
+        let path = call.exchange.path
+        if let (route, corrected) = table.correct(path) {
+            call.path = corrected
+            return route
+        }
+        if let found { return found.route }
+        let hint = nearest(path, among: table.routes.filter { $0.parameter == nil }.map(\.path))
+        throw APIError(
+            404, code: "unknown_route", "no route \(path.prefix(200))\(hint.map { "; did you mean \($0)?" } ?? "")")
+    }
+
+    /// Object names may contain slashes, but not a trailing or doubled one.
+    private static func hasStraySlash(_ path: UnsafeRawBufferPointer) -> Bool {
+        let slash = UInt8(ascii: "/")
+        return path.last == slash || zip(path, path.dropFirst()).contains { $0 == slash && $1 == slash }
+    }
+
+    @inline(never)
+    private func refuseCompressed(_ exchange: HTTPExchange) throws(APIError) {
+        let codings = exchange.texts(.contentEncoding).joined(separator: ", ")
+        guard !codings.isEmpty, codings.lowercased() != "identity" else { return }
+        throw APIError(
+            415, code: "unsupported_content_encoding", parameter: "Content-Encoding",
+            "the body is compressed (\(codings.prefix(100))), and compressed bodies are not read here: send it as it is, without Content-Encoding"
+        )
+    }
+}
+
+/// The API port of a node with a separate operator port. It serves all but the operator routes.
+package struct UsersPort: HTTPHandler {
+    package let server: APIServer
+
+    package init(server: APIServer) {
+        self.server = server
+    }
+
+    package func handle(_ exchange: HTTPExchange) async { await server.handle(exchange, isForUsers: true) }
+
+    package func refused(_ error: TransportError, from address: SocketAddress?) { server.refused(error, from: address) }
+}
+
+/// Counts requests by route and status class since startup. Each request costs one relaxed atomic addition.
+private struct RequestMetrics: Sendable {
+    private static let classes = 6
+
+    private let api: NodeAPI
+    /// The label of each row: the inference routes in the order of their raw values, the other routes, and `unknown`.
+    private let names: [String]
+    private let rows: [String: Int]
+    private let counts: [SharedCounter]
+
+    init(_ routes: [Route], api: NodeAPI) {
+        self.api = api
+        let others = Set(routes.filter { $0.kind.inference == nil }.map(\.name)).sorted()
+        names = InferenceRoute.allCases.map(\.metricLabel) + others + ["unknown"]
+        rows = Dictionary(zip(names, names.indices)) { first, _ in first }
+        counts = (0..<names.count * Self.classes).map { _ in SharedCounter() }
+    }
+
+    func count(_ inference: InferenceRoute?, _ route: @autoclosure () -> Route?, status: Int) {
+        let row = inference.map { Int($0.rawValue) } ?? route().flatMap { rows[$0.name] } ?? names.count - 1
+        counts[row * Self.classes + min(max(status / 100, 0), Self.classes - 1)].add()
+    }
+
+    func add(to page: inout MetricsPage) {
+        page.family(.counter, "meshnode_requests_total", "Requests answered, by route and status class.") { series in
+            for (index, count) in counts.map(\.value).enumerated() where count > 0 {
+                let (row, column) = index.quotientAndRemainder(dividingBy: Self.classes)
+                series.add(["route": names[row], "status": column == 0 ? "none" : "\(column)xx"], count)
+            }
+        }
+        page.gauge("meshnode_requests_in_flight", "Requests being served.", api.inFlightCount)
+    }
+}

@@ -1,0 +1,241 @@
+import Gossip
+import Routing
+import Transport
+import Trust
+
+/// A caller's privileges. Each role includes those before it.
+package enum Role: Int, Sendable, Comparable {
+    case user, viewer, operate
+
+    package init?(name: String) {
+        switch name {
+        case "user": self = .user
+        case "viewer": self = .viewer
+        case "operator": self = .operate
+        default: return nil
+        }
+    }
+
+    package var name: String {
+        switch self {
+        case .user: "user"
+        case .viewer: "viewer"
+        case .operate: "operator"
+        }
+    }
+
+    package static func < (a: Role, b: Role) -> Bool { a.rawValue < b.rawValue }
+}
+
+/// The authenticated sender of a request. A class, because every step of the request passes it on.
+package final class Caller: Sendable {
+    /// The caller's name, for logs and accounting.
+    package let name: String
+    package let role: Role
+    /// The user as access rules see them, here and at other sites.
+    package let user: RequestUser
+    /// The API key that the caller presented; nil for other kinds of token.
+    package let key: APIKey?
+    /// SHA-256 of the static token that the caller presented; nil for other kinds of token.
+    package let token: SHA256Digest?
+
+    package init(user: RequestUser, role: Role, key: APIKey? = nil, token: SHA256Digest? = nil) {
+        name = user.identity.username
+        self.role = role
+        self.user = user
+        self.key = key
+        self.token = token
+    }
+}
+
+/// The result of authenticating a token.
+package enum Authentication: Sendable {
+    case caller(Caller)
+    /// The token is unknown here; another authenticator may know it.
+    case unknown
+    /// The token is known but not accepted.
+    case refused(AuthenticationRefusal)
+    /// The token cannot be checked right now. The string is a message for the user.
+    case unavailable(retryAfterSeconds: Int, String)
+}
+
+/// Why a token was rejected, worded for its holder.
+package struct AuthenticationRefusal: Error, Sendable, Equatable {
+    /// 401 if another token may succeed, 403 if no token of this user would.
+    package var status: Int
+    package var code: String
+    package var message: String
+    /// The required scope, if the token was issued for another audience.
+    package var scope: String?
+
+    package init(status: Int = 401, code: String, _ message: String, scope: String? = nil) {
+        self.status = status
+        self.code = code
+        self.message = message
+        self.scope = scope
+    }
+}
+
+/// Identifies the caller behind a token.
+package protocol Authenticator: Sendable {
+    /// - Parameters:
+    ///   - token: as sent, without `Bearer `; valid until the call first suspends.
+    ///   - nowSeconds: Unix time.
+    ///   - client: returns the client's network address; called only when needed.
+    func identify(
+        _ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?
+    ) async -> Authentication
+}
+
+/// Authenticates a token against, in order, the static tokens, the API keys and the identity providers.
+package final class AuthenticationChain: Authenticator {
+    package let tokens: Snapshot<StaticTokens>
+    private let keys: KeyStore?
+    private let users: LoggedInUsers?
+
+    package init(tokens: StaticTokens, keys: KeyStore? = nil, users: LoggedInUsers? = nil) {
+        self.tokens = Snapshot(tokens)
+        self.keys = keys
+        self.users = users
+    }
+
+    /// Replaces the static tokens, for a configuration reload.
+    package func replaceTokens(with tokens: StaticTokens) { self.tokens.replace(with: tokens) }
+
+    package func identify(
+        _ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?
+    ) async -> Authentication {
+        if let caller = tokens.current.caller(token) { return .caller(caller) }
+        if let keys {
+            let found = keys.identify(token, nowSeconds: nowSeconds)
+            guard case .unknown = found else { return found }
+        }
+        guard let users else { return .unknown }
+        // Copy the token before suspending: the connection's buffer may move meanwhile.
+        return await users.identify(Array(token), from: client()?.clientName, nowSeconds: nowSeconds, keys: keys)
+    }
+}
+
+extension SocketAddress {
+    /// Identifies the client behind this address: the host for IPv4, the /64 network for IPv6.
+    var clientName: String {
+        guard bytes.count == 16 else { return host }
+        let isMapped = bytes.prefix(10).allSatisfy { $0 == 0 } && bytes[10] == 0xff && bytes[11] == 0xff
+        if isMapped { return SocketAddress(bytes: Array(bytes.suffix(4)), port: 0).host }
+        return SocketAddress(bytes: bytes.prefix(8) + [UInt8](repeating: 0, count: 8), port: 0).host
+    }
+}
+
+/// Tokens listed in the configuration by their SHA-256: service accounts and demo tokens.
+///
+/// Lookup is by digest, so its timing reveals nothing about a nearly correct token.
+package struct StaticTokens: Authenticator {
+    private let callers: [SHA256Digest: Caller]
+
+    package init(_ callers: [SHA256Digest: Caller]) { self.callers = callers }
+
+    package func caller(_ token: UnsafeRawBufferPointer) -> Caller? { callers[Digest.sha256(token)] }
+
+    /// The proof for a `TokenChallenge`; nil if the challenge matches none of these tokens.
+    package func proof(for question: String, api: String) -> String? {
+        callers.keys.lazy.map {
+            TokenChallenge(digest: $0.bytes, api: api, nonce: String(decoding: question.utf8.prefix(32), as: UTF8.self))
+        }
+        .first { constantTimeEqual(Array($0.question.utf8), Array(question.utf8.prefix(97))) }?.proof
+    }
+
+    package func identify(
+        _ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?
+    ) async -> Authentication {
+        caller(token).map { .caller($0) } ?? .unknown
+    }
+}
+
+/// Lets a client find out whether a node knows its static token, without giving the token to a node that does not.
+///
+/// Both sides prove that they have the token's SHA-256. The node's URL is part of the proofs, so no other node can relay them.
+package struct TokenChallenge: Sendable {
+    /// The value to send as `?challenge=`.
+    package let question: String
+    /// The `proof` that a node returns if it knows the token.
+    package let proof: String
+
+    package init(token: String, api: String) {
+        self.init(digest: Digest.sha256(Array(token.utf8)), api: api, nonce: Digest.hex(Random.bytes(16)))
+    }
+
+    package init(digest: [UInt8], api: String, nonce: String) {
+        func signature(_ side: String) -> String {
+            Digest.hex(Digest.hmac(Array("meshnode-challenge/1 \(side) \(nonce) \(api)".utf8), key: digest))
+        }
+        question = nonce + signature("client")
+        proof = signature("node")
+    }
+}
+
+/// An identity provider's verdict on a token.
+package enum UserIntrospection: Sendable {
+    case active(UserIdentity)
+    case refused(AuthenticationRefusal)
+    /// The string is a message for the user.
+    case unavailable(retryAfterSeconds: Int, String)
+}
+
+/// Assigns a logged-in user the highest role whose rule admits them.
+package struct RoleRules: Sendable, Equatable {
+    /// Without a rule, nobody is an operator.
+    package var operate: AccessRule?
+    package var viewer: AccessRule?
+    /// Without a rule, everyone who can log in has the user role.
+    package var user: AccessRule?
+
+    package init(operate: AccessRule? = nil, viewer: AccessRule? = nil, user: AccessRule? = nil) {
+        self.operate = operate
+        self.viewer = viewer
+        self.user = user
+    }
+
+    package func role(of identity: UserIdentity, nowSeconds: UInt64) throws(AccessRefusal) -> Role {
+        // An OpenID provider controls its usernames and must not be able to create an operator by choosing one.
+        var proven = identity
+        if identity.isOpenID { proven.username = identity.subject }
+        func admits(_ rule: AccessRule) -> Bool {
+            !rule.isEmpty && rule.refusal(of: proven, rule: "", nowSeconds: nowSeconds) == nil
+        }
+        if let operate, admits(operate) { return .operate }
+        if let viewer, admits(viewer) { return .viewer }
+        if let refusal = user?.refusal(of: identity, rule: "the role user", nowSeconds: nowSeconds) { throw refusal }
+        return .user
+    }
+}
+
+/// Authenticates tokens issued by Globus or an OpenID provider.
+package final class LoggedInUsers: Sendable {
+    private let introspect: @Sendable ([UInt8], _ client: String?) async -> UserIntrospection
+    private let roles: RoleRules
+
+    /// - Parameter introspect: resolves a token to its user. It caches results, coalesces calls for the same token and limits calls per client.
+    package init(
+        roles: RoleRules, introspect: @escaping @Sendable ([UInt8], _ client: String?) async -> UserIntrospection
+    ) {
+        self.roles = roles
+        self.introspect = introspect
+    }
+
+    package func identify(
+        _ token: [UInt8], from client: String?, nowSeconds: UInt64, keys: KeyStore?
+    ) async -> Authentication {
+        switch await introspect(token, client) {
+        case .active(let identity):
+            keys?.saw(identity, nowSeconds: nowSeconds)
+            do throws(AccessRefusal) {
+                let role = try roles.role(of: identity, nowSeconds: nowSeconds)
+                return .caller(Caller(user: RequestUser(identity), role: role))
+            } catch {
+                return .refused(AuthenticationRefusal(status: 403, code: "access_denied", error.description))
+            }
+        case .refused(let refusal): return .refused(refusal)
+        case .unavailable(let seconds, let message): return .unavailable(retryAfterSeconds: seconds, message)
+        }
+    }
+}

@@ -1,0 +1,229 @@
+import Base
+import CLinux
+import Gossip
+import Host
+import Routing
+import Storage
+import Synchronization
+import Transport
+
+extension NodeAPI {
+    /// Authenticates and authorizes the caller, and records them in the call.
+    @inline(never)
+    package func authorize(_ call: HTTPCall, _ role: Role, _ path: @autoclosure () -> String) async throws(APIError) {
+        let caller: Caller
+        do throws(APIError) { caller = try await identify(call) } catch {
+            auditRefusal(of: call, error)
+            throw error
+        }
+        guard caller.role >= role else { throw refuse(caller, lacking: role, at: path()) }
+        call.caller = caller
+        try checkBlocks(caller)
+    }
+
+    @inline(never)
+    private func auditRefusal(of call: HTTPCall, _ error: APIError) {
+        // A request without a token is not an access attempt.
+        guard error.status == 403 || error.code == "invalid_token" else { return }
+        audit?.record(
+            .refusal, actor: clientAddress(call.exchange)?.host ?? "unknown", subject: "API: \(error.code ?? "refused")",
+            detail: error.message)
+    }
+
+    @inline(never)
+    private func refuse(_ caller: Caller, lacking role: Role, at path: String) -> APIError {
+        audit?.record(
+            .refusal, actor: caller.user.identity.auditName, subject: "API: role_too_low",
+            detail: "\(path) needs the role \(role.name)")
+        return APIError(
+            403, type: "permission_error", code: "role_too_low",
+            "\(path) needs the role \(role.name); this token has \(caller.role.name)")
+    }
+
+    /// Rejects any request from a caller whom this node's operator has blocked.
+    @inline(never)
+    package func checkBlocks(_ caller: Caller) throws(APIError) {
+        guard let blocks = router.blocks.current else { return }
+        let identity = caller.user.identity
+        let now = wallSeconds()
+        guard
+            let block = blocks.user(identity, nowSeconds: now)
+                ?? blocks.key(caller.key?.id, of: identity, nowSeconds: now)
+        else { return }
+        audit?.record(
+            .refusal, actor: caller.user.identity.auditName, subject: "API",
+            detail: "\(block.kind.rawValue) \(block.subject) is blocked")
+        throw APIError(
+            403, type: "permission_error", code: block.kind.failure.rawValue, block.message(at: router.me))
+    }
+
+    /// Authenticates the request.
+    package func identify(_ call: HTTPCall) async throws(APIError) -> Caller {
+        let exchange = call.exchange
+        guard let range = bearerToken(exchange.request) else { throw missingToken() }
+        let token = UnsafeRawBufferPointer(rebasing: exchange.headBytes[range])
+        let found = await authenticator.identify(token, nowSeconds: wallSeconds()) { clientAddress(exchange) }
+        return try caller(of: exchange, found)
+    }
+
+    @inline(never)
+    private func missingToken() -> APIError {
+        challenged(
+            APIError(
+                401, type: "authentication_error", code: "missing_token",
+                "this route needs a token: send it as `Authorization: Bearer TOKEN`"))
+    }
+
+    @inline(never)
+    private func caller(of exchange: HTTPExchange, _ found: Authentication) throws(APIError) -> Caller {
+        switch found {
+        case .caller(let caller):
+            if let key = caller.key, !key.allows(clientAddress(exchange)) {
+                throw APIError(
+                    403, type: "permission_error", code: "key_network_not_allowed",
+                    "this key may not be used from your network address")
+            }
+            return caller
+        case .unknown:
+            throw challenged(
+                APIError(401, type: "authentication_error", code: "invalid_token", "this token is not known here"),
+                error: "invalid_token")
+        case .refused(let refusal):
+            var error = APIError(
+                refusal.status, type: refusal.status == 401 ? "authentication_error" : "permission_error",
+                code: refusal.code, refusal.message)
+            if ["policy_not_met", "insufficient_scope", "consent_required"].contains(refusal.code) {
+                error.loginRequirements = loginRequirements(refusal.message, needsLogin: refusal.code == "policy_not_met")
+            }
+            throw refusal.status == 401 ? challenged(error, error: "invalid_token", scope: refusal.scope) : error
+        case .unavailable(let seconds, let message):
+            throw APIError(
+                503, type: "server_error", code: "authentication_unavailable", message, retryAfterSeconds: seconds)
+        }
+    }
+
+    /// Builds a Globus Auth Requirements Error, which makes the Globus SDKs log the user in again.
+    ///
+    /// - Parameter needsLogin: true if consent alone is not enough.
+    private func loginRequirements(_ message: String, needsLogin: Bool) -> String? {
+        guard let login = self.login, let scope = login.scope else { return nil }
+        return JSONWriter.object {
+            $0.field("code", needsLogin ? "AuthorizationRequired" : "ConsentRequired")
+            $0.key("authorization_parameters")
+            $0.object {
+                $0.field("session_message", message)
+                $0.field("required_scopes", [scope])
+                if !login.policies.isEmpty { $0.field("session_required_policies", login.policies) }
+                if needsLogin { $0.field("prompt", "login") }
+            }
+        }
+    }
+
+    /// Adds the challenge that points a 401 at the resource metadata (RFC 9728 §5.1).
+    private func challenged(_ error: APIError, error code: String? = nil, scope: String? = nil) -> APIError {
+        guard login != nil || !issuers.isEmpty else { return error }
+        var error = error
+        var challenge = #"Bearer resource_metadata="\#(settings.apiURL)/.well-known/oauth-protected-resource""#
+        if let code { challenge += #", error="\#(code)""# }
+        if let scope = scope ?? login?.scope { challenge += #", scope="\#(scope)""# }
+        error.challenge = challenge
+        return error
+    }
+
+    /// The range of the token within the request head.
+    package func bearerToken(_ client: RequestBytes) -> Range<Int>? {
+        let bytes = client.bytes
+        if let value = client.head.first(.authorization) {
+            guard value.count > 7, equalsFolded(UnsafeRawBufferPointer(rebasing: bytes[value].prefix(7)), "bearer ") else {
+                return nil
+            }
+            var start = value.lowerBound + 7
+            while start < value.upperBound, bytes[start] == 32 { start += 1 }
+            return start < value.upperBound ? start..<value.upperBound : nil
+        }
+        return client.head.first(.xAPIKey).flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    /// The client's address: the connection's peer or, if that is a trusted proxy, the last `X-Forwarded-For` entry that is not one. Earlier
+    /// entries can be forged.
+    package func clientAddress(_ exchange: HTTPExchange) -> SocketAddress? {
+        guard let peer = exchange.stream.remoteAddress, isProxy(peer) else { return exchange.stream.remoteAddress }
+        // A proxy may extend the client's header or append its own. Either way the last entry is the nearest hop.
+        let hops = exchange.texts(.xForwardedFor).flatMap { $0.split(separator: ",") }
+        for hop in hops.reversed().prefix(16) {
+            guard let address = SocketAddress(literal: String(hop.trimmed), port: 0) else { return nil }
+            if !isProxy(address) { return address }
+        }
+        return peer
+    }
+
+    /// Adds the caller and the data requirements to `needs`, and checks this node's federation-wide access rules. Call it for everything that
+    /// leads to a model: requests, listings, batches.
+    ///
+    /// - Parameter dataClasses: the request's data labels.
+    package func admit(_ caller: Caller?, _ needs: inout RequestNeeds, dataClasses: [String] = []) throws(APIError) {
+        needs.user = caller?.user
+        needs.nowSeconds = wallSeconds()
+        needs.blocks = router.blocks.current
+        needs.data = try demands(of: caller?.user.identity, dataClasses)
+        guard !rules.isEmpty,
+            let refusal = self.rules.refusal(of: caller?.user.identity, nowSeconds: needs.nowSeconds)
+        else { return }
+        router.counters.forbidden.add(1, ordering: .relaxed)
+        var error = APIError(403, type: "permission_error", code: "access_denied", "\(refusal)")
+        if refusal.part == .authenticationAge, let user = caller?.user.identity, !user.isProgram, !user.isOpenID {
+            error.loginRequirements = loginRequirements(error.message, needsLogin: true)
+        }
+        throw error
+    }
+
+    /// Whether the caller, with the presented key, may use the model at any site.
+    package func mayUse(_ routes: ModelRoutes, _ needs: RequestNeeds, _ caller: Caller?) -> Bool {
+        if let key = caller?.key, !allows(key, model: routes.id) { return false }
+        if needs.blocks?.model(routes.id, nowSeconds: needs.nowSeconds) != nil { return false }
+        return routes.candidates.contains { router.choice.policyExclusion(of: $0, for: needs) == nil }
+    }
+
+    /// A key may list any alias of a model, or a model that it has replaced.
+    private func allows(_ key: APIKey, model id: String) -> Bool {
+        guard let names = key.limits.models else { return true }
+        return names.contains(id) || names.contains { currentRoutes(of: $0)?.id == id }
+    }
+
+    /// Rejects a model that the caller's API key does not allow.
+    package func checkKey(_ caller: Caller?, model id: String) throws(APIError) {
+        guard let key = caller?.key, !allows(key, model: id) else { return }
+        throw APIError(
+            403, type: "permission_error", code: "key_model_not_allowed", parameter: "model",
+            "this key may not be used for \(id)")
+    }
+
+    /// The labels of all `Mesh-Data-Class` headers.
+    package func dataClasses(_ client: RequestBytes) throws(APIError) -> [String] {
+        guard client.head.first(.meshDataClass) != nil else { return [] }
+        return try checked(client.texts(.meshDataClass).flatMap(dataClassNames), "Mesh-Data-Class")
+    }
+
+    /// Validates the number and length of a caller's data class labels.
+    package func checked(_ names: [String], _ parameter: String) throws(APIError) -> [String] {
+        guard (1...DataClass.perRequest).contains(names.count),
+            names.allSatisfy({ $0.utf8.count <= DataClass.nameBytesAllowed })
+        else {
+            throw APIError(
+                400, code: "invalid_data_class", parameter: parameter,
+                "\(parameter) takes 1 to \(DataClass.perRequest) data classes separated by commas")
+        }
+        return names
+    }
+
+    /// The requirements that a request's data places on the site that runs it.
+    ///
+    /// - Throws: 400 for an unknown class, listing the known ones: its requirements could not be enforced.
+    package func demands(of user: UserIdentity?, _ asked: [String]) throws(APIError) -> DataRestrictions {
+        do throws(UnknownDataClass) {
+            return try settings.data.demands(of: user, asked: asked, nowSeconds: wallSeconds())
+        } catch {
+            throw APIError(400, code: "unknown_data_class", parameter: "Mesh-Data-Class", "\(error)")
+        }
+    }
+}

@@ -1,0 +1,291 @@
+import Base
+import FoundationEssentials
+import Gossip
+import Routing
+import Transport
+import Trust
+
+/// A key's restrictions, on top of its owner's.
+package struct KeyLimits: Codable, Sendable, Equatable {
+    /// The allowed model IDs; nil for all that the owner may use.
+    package var models: [String]?
+    /// The project that all its usage is charged to; nil for any of the owner's.
+    package var project: String?
+    /// Maximum tokens per UTC day.
+    package var tokensPerDay: Int?
+    /// The CIDR blocks that it may be used from; nil for any address.
+    package var networks: [String]?
+
+    package static let modelsAllowed = 64
+    package static let networksAllowed = 32
+    package static let tokensPerDayAllowed = 1...1_000_000_000_000
+    package static let textBytesAllowed = 256
+}
+
+/// One API key, without its secret. The owner's identity is shared by all keys of one owner.
+package final class APIKey: Sendable {
+    package let id: String
+    package let name: String
+    let digest: SHA256Digest
+    package let owner: KeyOwner
+    /// SHA-256 of the static token that created the key, which is valid only as long as that token; nil for other kinds of token.
+    package let token: SHA256Digest?
+    /// Creation time, in seconds since 1970.
+    package let createdAt: UInt64
+    package let expiresAt: UInt64
+    package let limits: KeyLimits
+    private let networks: [NetworkBlock]
+    private let use: Locked<Use>
+
+    /// The key's mutable usage state.
+    package struct Use: Sendable, Equatable {
+        /// Time of the last use, in seconds since 1970; 0 if never used.
+        package var lastUsedAt: UInt64 = 0
+        /// When this state was last persisted.
+        var savedAt: UInt64 = 0
+    }
+
+    init(
+        id: String, name: String, digest: SHA256Digest, owner: KeyOwner, token: SHA256Digest? = nil, createdAt: UInt64,
+        expiresAt: UInt64, limits: KeyLimits, use: Use = Use()
+    ) {
+        self.id = id
+        self.name = name
+        self.digest = digest
+        self.owner = owner
+        self.token = token
+        self.createdAt = createdAt
+        self.expiresAt = expiresAt
+        self.limits = limits
+        networks = (limits.networks ?? []).compactMap { NetworkBlock($0) }
+        self.use = Locked(use)
+    }
+
+    package var used: Use { use.withLock { $0 } }
+
+    /// Minimum interval between writes of a key's last use. A crash loses at most this much.
+    static let saveSeconds: UInt64 = 60
+
+    /// Records a use. Returns the state to persist, if a write is due.
+    package func note(nowSeconds: UInt64) -> Use? {
+        use.withLock {
+            $0.lastUsedAt = nowSeconds
+            guard nowSeconds >= $0.savedAt + Self.saveSeconds || nowSeconds < $0.savedAt else { return nil }
+            $0.savedAt = nowSeconds
+            return $0
+        }
+    }
+
+    /// Whether the key may be used from an address. An unknown address matches no block.
+    func allows(_ address: SocketAddress?) -> Bool {
+        guard limits.networks != nil else { return true }
+        guard let address else { return false }
+        return networks.contains { $0.contains(address) }
+    }
+}
+
+/// The owner of API keys: their last seen identity, which is checked at each use of a key.
+package final class KeyOwner: Sendable {
+    package let subject: String
+    private let state: Locked<State>
+
+    package struct State: Sendable {
+        package var user: RequestUser
+        /// When the identity provider last confirmed the user, as Unix time in seconds.
+        package var seenAt: UInt64
+    }
+
+    package init(_ identity: UserIdentity, seenAt: UInt64) {
+        subject = identity.subject
+        state = Locked(State(user: RequestUser(identity), seenAt: seenAt))
+    }
+
+    package var current: State { state.withLock { $0 } }
+
+    /// Adopts an identity seen at another time, if that is more recent.
+    func saw(_ identity: UserIdentity, ifAfter seenAt: UInt64) {
+        state.withLock { if seenAt > $0.seenAt { $0 = State(user: RequestUser(identity), seenAt: seenAt) } }
+    }
+
+    /// Records a freshly confirmed identity.
+    ///
+    /// - Returns: whether to persist it, because it changed or the last update is old.
+    func saw(_ identity: UserIdentity, at nowSeconds: UInt64, recheckSeconds: UInt64) -> Bool {
+        state.withLock {
+            if $0.user.identity == identity, nowSeconds < $0.seenAt + recheckSeconds { return false }
+            if $0.user.identity != identity { $0.user = RequestUser(identity) }
+            $0.seenAt = nowSeconds
+            return true
+        }
+    }
+}
+
+package struct WeakOwner {
+    weak var owner: KeyOwner?
+}
+
+/// The form of a key: `mk_SITE_ID_SECRET`, the secret 256 bits in base64url.
+enum KeyText {
+    static let prefix = "mk_"
+    /// Hexadecimal digits in an ID: 48 bits, enough to be unique within a site.
+    static let idDigits = 12
+    static let bytesAllowed = 256
+
+    static func make(site: String) -> (id: String, text: String) {
+        let id = Digest.hex(Random.bytes(idDigits / 2))
+        return (id, "\(prefix)\(site)_\(id)_\(Random.token())")
+    }
+
+    /// The site that issued a key; nil if the token is not a key.
+    static func site(_ token: UnsafeRawBufferPointer) -> String? {
+        guard token.count <= bytesAllowed, token.starts(with: prefix.utf8) else { return nil }
+        let rest = token.dropFirst(prefix.utf8.count)
+        guard let end = rest.firstIndex(of: UInt8(ascii: "_")) else { return nil }
+        let site = rest[rest.startIndex..<end]
+        let isLabel = site.allSatisfy { (97...122).contains($0) || (48...57).contains($0) || $0 == UInt8(ascii: "-") }
+        return isLabel && (1...63).contains(site.count) ? String(decoding: site, as: UTF8.self) : nil
+    }
+}
+
+/// A block of IP addresses in CIDR notation (RFC 4632, RFC 4291 §2.3), from which a key may be used.
+package struct NetworkBlock: Sendable, Equatable {
+    /// The block in its original notation.
+    package let text: String
+    private let bytes: [UInt8]
+    private let bits: Int
+
+    /// Parses `10.0.0.0/8` or a single address. Returns nil for anything else, or if a bit past the prefix is set.
+    package init?(_ text: String) {
+        let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+        guard text.utf8.count <= 64, let first = parts.first, let address = SocketAddress(literal: String(first), port: 0)
+        else {
+            return nil
+        }
+        var bits = address.bytes.count * 8
+        if parts.count == 2 {
+            guard parts[1].utf8.count <= 3, parts[1].utf8.allSatisfy({ (48...57).contains($0) }),
+                let written = Int(parts[1]),
+                written <= bits
+            else { return nil }
+            bits = written
+        }
+        for bit in bits..<address.bytes.count * 8 where address.bytes[bit / 8] & (0x80 >> UInt8(bit % 8)) != 0 { return nil }
+        self.text = text
+        bytes = address.bytes
+        self.bits = bits
+    }
+
+    /// IPv4-mapped IPv6 addresses (RFC 4291 §2.5.5.2) count as IPv4.
+    package func contains(_ address: SocketAddress) -> Bool {
+        var other = address.bytes
+        if other.count == 16, other[..<10].allSatisfy({ $0 == 0 }), other[10] == 0xff, other[11] == 0xff {
+            other = Array(other[12...])
+        }
+        guard other.count == bytes.count else { return false }
+        let whole = bits / 8
+        guard other[..<whole] == bytes[..<whole] else { return false }
+        let rest = UInt8(bits % 8)
+        return rest == 0 || (other[whole] ^ bytes[whole]) >> (8 - rest) == 0
+    }
+}
+
+extension CreateKeyRequest {
+    /// Maximum size of the request body.
+    package static let bodyBytes = 32_768
+    package static let expiresInSecondsAllowed: ClosedRange<UInt64> = 60...31_536_000
+
+    private struct Body: Decodable {
+        var name: String
+        var expiresInSeconds: Double?
+        var models: [String]?
+        var project: String?
+        var tokensPerDay: Int?
+        var networks: [String]?
+    }
+
+    private struct AnyName: CodingKey {
+        let stringValue: String
+        var intValue: Int? { nil }
+        init(stringValue: String) { self.stringValue = stringValue }
+        init?(intValue: Int) { nil }
+    }
+
+    private struct Names: Decodable {
+        var names: [String]
+        init(from decoder: any Decoder) throws {
+            names = try decoder.container(keyedBy: AnyName.self).allKeys.map(\.stringValue)
+        }
+    }
+
+    private static let members = ["name", "expiresInSeconds", "models", "project", "tokensPerDay", "networks"]
+
+    /// Parses the body of `POST /v1/keys`. Unknown fields are rejected, so that a misspelled limit is not silently lost.
+    package init(json: [UInt8]) throws(APIError) {
+        let data = Data(json)
+        guard let names = try? JSONDecoder().decode(Names.self, from: data).names else {
+            throw APIError(400, code: "invalid_json", "the body is not a JSON object with a \"name\"")
+        }
+        if let unknown = names.first(where: { !Self.members.contains($0) }) {
+            let hint = nearest(unknown, among: Self.members).map { "; did you mean \($0)?" } ?? ""
+            throw APIError(400, code: "unknown_parameter", parameter: String(unknown.prefix(64)), "no such field\(hint)")
+        }
+        let body: Body
+        do {
+            body = try JSONDecoder().decode(Body.self, from: data)
+        } catch DecodingError.typeMismatch(_, let context), DecodingError.valueNotFound(_, let context),
+            DecodingError.dataCorrupted(let context)
+        {
+            let name = context.codingPath.first?.stringValue ?? "name"
+            throw APIError(400, code: "invalid_parameter", parameter: name, "\(name) is of the wrong type")
+        } catch {
+            throw APIError(400, code: "missing_parameter", parameter: "name", "a key needs a name")
+        }
+        self.init(
+            name: body.name, expiresInSeconds: try Self.seconds(body.expiresInSeconds),
+            limits: KeyLimits(
+                models: body.models, project: body.project, tokensPerDay: body.tokensPerDay, networks: body.networks))
+        try check()
+    }
+
+    private static func seconds(_ given: Double?) throws(APIError) -> UInt64? {
+        guard let given else { return nil }
+        let allowed = expiresInSecondsAllowed
+        guard given.isFinite, given >= Double(allowed.lowerBound), given <= Double(allowed.upperBound) else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "expiresInSeconds",
+                "expiresInSeconds takes \(allowed.lowerBound) to \(allowed.upperBound)")
+        }
+        return UInt64(given)
+    }
+
+    /// Validates all fields.
+    package func check() throws(APIError) {
+        func fail(_ name: String, _ message: String) -> APIError {
+            APIError(400, code: "invalid_parameter", parameter: name, message)
+        }
+        func isText(_ text: String) -> Bool {
+            (1...KeyLimits.textBytesAllowed).contains(text.utf8.count)
+                && text.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
+        }
+        guard isText(name), name.utf8.count <= 64 else {
+            throw fail("name", "a name has 1 to 64 bytes, no control characters")
+        }
+        if let project = limits.project, !isText(project) { throw fail("project", "invalid project name") }
+        if let models = limits.models {
+            guard (1...KeyLimits.modelsAllowed).contains(models.count), models.allSatisfy(isText) else {
+                throw fail("models", "models takes 1 to \(KeyLimits.modelsAllowed) ids of models")
+            }
+        }
+        if let tokens = limits.tokensPerDay, !KeyLimits.tokensPerDayAllowed.contains(tokens) {
+            throw fail("tokensPerDay", "tokensPerDay takes 1 to \(KeyLimits.tokensPerDayAllowed.upperBound)")
+        }
+        if let networks = limits.networks {
+            guard (1...KeyLimits.networksAllowed).contains(networks.count) else {
+                throw fail("networks", "networks takes 1 to \(KeyLimits.networksAllowed) blocks")
+            }
+            if let wrong = networks.first(where: { NetworkBlock($0) == nil }) {
+                throw fail("networks", "\(wrong.prefix(64)) is not a block of addresses such as 10.0.0.0/8")
+            }
+        }
+    }
+}

@@ -1,0 +1,384 @@
+import Base
+import Gossip
+import Host
+import Routing
+import Storage
+import Transport
+import Trust
+
+/// Limits on the lifetime and number of API keys.
+package struct KeySettings: Sendable, Equatable {
+    /// Maximum lifetime of a key; 0 disables key creation.
+    package var maximumDays = 90
+    /// A key expires at most this long after its owner's login at the identity provider.
+    package var reauthenticationDays = 30
+    /// A key is suspended once its owner has not been seen for this long, until they log in again.
+    package var unseenDays = 30
+    /// How often the identity of an owner who also uses login tokens is saved again.
+    package var recheckSeconds: UInt64 = 600
+    /// Maximum number of keys per owner. Expired keys are retained only while there is room.
+    package var perUser = 50
+    /// Maximum number of keys on the node, including expired ones.
+    package var allowed = 100_000
+
+    package init() {}
+}
+
+/// This node's API keys: looked up in memory by SHA-256 and persisted in a database.
+package final class KeyStore: Sendable {
+    package struct State {
+        var byDigest: [SHA256Digest: APIKey] = [:]
+        package var byID: [String: APIKey] = [:]
+        var owners: [String: KeyOwner] = [:]
+        /// Owners of other things that act on their behalf, such as batches, while those reference them.
+        package var others: [String: WeakOwner] = [:]
+        /// Keys that are revoked in memory but still in the database, by ID, so that the revocation can be retried.
+        var unwritten: [String: APIKey] = [:]
+
+        /// Removes a key, and its owner if it was their last.
+        package mutating func remove(_ key: APIKey) {
+            byDigest[key.digest] = nil
+            byID[key.id] = nil
+            if !byID.values.contains(where: { $0.owner.subject == key.owner.subject }) { owners[key.owner.subject] = nil }
+        }
+    }
+
+    package let settings: KeySettings
+    /// The role rules for logged-in users. They do not apply to holders of static tokens.
+    package let roles: RoleRules
+    package let site: String
+    package let state: Locked<State>
+    package let shelf: KeyDatabase
+    /// Returns the SHA-256 of the static token currently configured under a name.
+    package let staticToken: @Sendable (String) -> SHA256Digest?
+    package let log: @Sendable (LogLevel, String) -> Void
+
+    /// Opens the database. A damaged file is moved aside and logged.
+    ///
+    /// - Parameters:
+    ///   - roles: the users that the node admits; checked when a key is created and at each use.
+    ///   - staticToken: returns the SHA-256 of the static token currently configured under a name. Its keys are valid only as long as it is.
+    ///   - replacedTokens: the names of static tokens that have changed since the last start.
+    /// - Throws: if the file is unusable; the error says what to do.
+    package init(
+        path: String, site: String, settings: KeySettings, roles: RoleRules = RoleRules(), thread: StorageThread,
+        nowSeconds: UInt64,
+        staticToken: @escaping @Sendable (String) -> SHA256Digest?, replacedTokens: Set<String> = [],
+        log: @escaping @Sendable (LogLevel, String) -> Void
+    ) throws(StorageError) {
+        let database = try DatabaseFile.open(path, migrations: KeyDatabase.migrations, nowSeconds: nowSeconds)
+        if let damaged = database.damagedFile {
+            log(.error, "\(path) was damaged and is now \(damaged); the keys in it are lost and have to be made again")
+        }
+        try KeyDatabase.prune(database, nowSeconds: nowSeconds)
+        try KeyDatabase.bindToTokens(database) { replacedTokens.contains($0) ? nil : staticToken($0) }
+        let (keys, unreadable) = try KeyDatabase.load(database)
+        if unreadable > 0 { log(.warning, "\(unreadable) rows of \(path) cannot be read and are left out") }
+        var state = State()
+        for key in keys {
+            state.byDigest[key.digest] = key
+            state.byID[key.id] = key
+            state.owners[key.owner.subject] = key.owner
+        }
+        self.state = Locked(state)
+        self.settings = settings
+        self.roles = roles
+        self.site = site
+        self.staticToken = staticToken
+        self.log = log
+        shelf = KeyDatabase(database: database, thread: thread)
+    }
+
+    /// Authenticates an API key. Tokens without the key prefix are `.unknown`.
+    package func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication {
+        guard token.starts(with: KeyText.prefix.utf8) else { return .unknown }
+        guard let site = KeyText.site(token) else {
+            return .refused(AuthenticationRefusal(code: "invalid_key", "this looks like an API key, but is malformed"))
+        }
+        guard site == self.site else {
+            return .refused(
+                AuthenticationRefusal(
+                    code: "key_of_other_site",
+                    "this key was made at the site \(site) and is valid only there; this is \(self.site)"))
+        }
+        let digest = Digest.sha256(token)
+        guard let key = state.withLock({ $0.byDigest[digest] }) else {
+            return .refused(
+                AuthenticationRefusal(
+                    code: "invalid_key", "this key is not known here: it was revoked, or made at another node"))
+        }
+        if let refusal = refusal(of: key, nowSeconds: nowSeconds) { return .refused(refusal) }
+        if let use = key.note(nowSeconds: nowSeconds) { save { try await $0.note(key.id, use) } }
+        return .caller(Caller(user: key.owner.current.user, role: .user, key: key))
+    }
+
+    /// Re-authenticates an earlier caller by key ID, against the key's current state.
+    package func identify(id: String, nowSeconds: UInt64) -> Authentication {
+        guard let key = state.withLock({ $0.byID[id] }) else { return .unknown }
+        if let refusal = refusal(of: key, nowSeconds: nowSeconds) { return .refused(refusal) }
+        return .caller(Caller(user: key.owner.current.user, role: .user, key: key))
+    }
+
+    /// Re-authenticates the creator of something that still acts on their behalf, using their last seen identity.
+    ///
+    /// - Parameter token: SHA-256 of the static token that created it; nil for other kinds of token.
+    package func identify(_ owner: KeyOwner, token: SHA256Digest?, nowSeconds: UInt64) -> Authentication {
+        if let refusal = refusal(of: owner, token: token, nowSeconds: nowSeconds) { return .refused(refusal) }
+        return .caller(Caller(user: owner.current.user, role: .user))
+    }
+
+    /// Why a known key is currently not accepted; nil if it is.
+    private func refusal(of key: APIKey, nowSeconds: UInt64) -> AuthenticationRefusal? {
+        guard nowSeconds < key.expiresAt else {
+            return AuthenticationRefusal(code: "key_expired", "this key has expired; log in and make another")
+        }
+        return refusal(of: key.owner, token: key.token, nowSeconds: nowSeconds)
+    }
+
+    private func refusal(of owner: KeyOwner, token: SHA256Digest?, nowSeconds: UInt64) -> AuthenticationRefusal? {
+        let owner = owner.current
+        let identity = owner.user.identity
+        if identity.isStatic {
+            return isValid(token, of: identity)
+                ? nil
+                : AuthenticationRefusal(code: "key_owner_gone", "the token that created this is not valid any more")
+        }
+        guard nowSeconds < owner.seenAt + UInt64(settings.unseenDays) * 86_400 else {
+            return AuthenticationRefusal(
+                code: "key_sleeps",
+                "its owner has not logged in here for \(settings.unseenDays) days: "
+                    + "log in and use the new token once")
+        }
+        do throws(AccessRefusal) {
+            try checkRole(of: identity, nowSeconds: nowSeconds)
+        } catch { return AuthenticationRefusal(status: 403, code: "access_denied", error.description) }
+        return nil
+    }
+
+    /// Whether a static token is still the one configured under its name.
+    package func isValid(_ token: SHA256Digest?, of identity: UserIdentity) -> Bool {
+        guard let token else { return false }
+        return staticToken(identity.staticName) == token
+    }
+
+    /// Checks an owner against the role rules, as for their login token.
+    package func checkRole(of identity: UserIdentity, nowSeconds: UInt64) throws(AccessRefusal) {
+        guard !identity.subject.hasPrefix(UserIdentity.staticPrefix) else { return }
+        _ = try roles.role(of: identity, nowSeconds: nowSeconds)
+    }
+
+    /// Records an identity confirmed by the provider. The user's keys are checked against it from now on.
+    package func saw(_ identity: UserIdentity, nowSeconds: UInt64) {
+        let (owner, other) = state.withLock { ($0.owners[identity.subject], $0.others[identity.subject]?.owner) }
+        if let other { _ = other.saw(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) }
+        guard let owner, owner.saw(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) else { return }
+        save { try await $0.saw(owner) }
+    }
+
+    /// Returns an owner object for something that acts on a user's behalf. `saw` updates it for as long as it is referenced.
+    ///
+    /// - Parameter seenAt: when the identity provider confirmed the user, as Unix time in seconds.
+    package func follow(_ identity: UserIdentity, seenAt: UInt64) -> KeyOwner {
+        state.withLock { state in
+            state.others = state.others.filter { $0.value.owner != nil }
+            let known = state.others[identity.subject]?.owner ?? KeyOwner(identity, seenAt: seenAt)
+            known.saw(identity, ifAfter: seenAt)
+            if let owner = state.owners[identity.subject]?.current {
+                known.saw(owner.user.identity, ifAfter: owner.seenAt)
+            }
+            state.others[identity.subject] = WeakOwner(owner: known)
+            return known
+        }
+    }
+
+    /// Writes to the database in the background.
+    func save(_ body: @escaping @Sendable (KeyDatabase) async throws -> Void) {
+        let shelf = shelf
+        let log = log
+        Task {
+            do { try await body(shelf) } catch { log(.warning, "keys could not be saved: \(error)") }
+        }
+    }
+}
+
+/// A request to create an API key.
+package struct CreateKeyRequest: Sendable {
+    package var name: String
+    package var expiresInSeconds: UInt64?
+    package var limits = KeyLimits()
+
+    package init(name: String, expiresInSeconds: UInt64? = nil, limits: KeyLimits = KeyLimits()) {
+        self.name = name
+        self.expiresInSeconds = expiresInSeconds
+        self.limits = limits
+    }
+}
+
+extension KeyStore {
+    /// Creates a key. Its text is returned only this once.
+    ///
+    /// - Parameter token: SHA-256 of the static token that the user presented; nil for other kinds of token.
+    package func make(
+        _ order: CreateKeyRequest, for user: UserIdentity, token: SHA256Digest? = nil, nowSeconds: UInt64
+    ) async throws(APIError) -> (key: APIKey, text: String) {
+        // The token may have been replaced since the request began.
+        guard !user.isStatic || isValid(token, of: user) else {
+            throw APIError(401, type: "authentication_error", code: "invalid_token", "this token is not valid any more")
+        }
+        do throws(AccessRefusal) {
+            try checkRole(of: user, nowSeconds: nowSeconds)
+        } catch { throw APIError(403, type: "permission_error", code: "access_denied", error.description) }
+        let expiresAt = try expiry(order, of: user, nowSeconds: nowSeconds)
+        let (id, text) = KeyText.make(site: site)
+        // All keys of an owner share one object, even if two are created concurrently.
+        let owner = state.withLock { state in
+            if let known = state.owners[user.subject] { return known }
+            let made = KeyOwner(user, seenAt: nowSeconds)
+            state.owners[user.subject] = made
+            return made
+        }
+        _ = owner.saw(user, at: nowSeconds, recheckSeconds: 0)
+        let key = APIKey(
+            id: id, name: order.name, digest: SHA256Digest.of(text), owner: owner, token: token,
+            createdAt: nowSeconds, expiresAt: expiresAt, limits: order.limits)
+        let gone = try reserve(key, nowSeconds: nowSeconds)
+        do throws(StorageError) {
+            try await shelf.insert(key, insteadOf: gone.map(\.id))
+        } catch {
+            forget([key])
+            log(.error, "a key could not be saved: \(error)")
+            throw APIError(
+                503, type: "server_error", code: "storage_unavailable", "the key could not be saved; try again later")
+        }
+        return (key, text)
+    }
+
+    /// The key's expiry: as requested, capped by the maximum lifetime and the remaining validity of the owner's login.
+    private func expiry(_ order: CreateKeyRequest, of user: UserIdentity, nowSeconds: UInt64) throws(APIError) -> UInt64 {
+        guard settings.maximumDays > 0 else {
+            throw APIError(403, type: "permission_error", code: "keys_disabled", "this site makes no API keys")
+        }
+        var latest = nowSeconds + UInt64(settings.maximumDays) * 86_400
+        if !user.isProgram {
+            // Few OpenID providers put the time of the login into an access token.
+            guard let login = user.authenticatedAt ?? (user.isOpenID ? nowSeconds : nil) else {
+                throw APIError(
+                    403, type: "permission_error", code: "login_time_unknown",
+                    "your login time, which limits the key's lifetime, is unknown: log in again")
+            }
+            // A login time in the future, from a fast clock, counts as now.
+            latest = min(latest, min(login, nowSeconds) + UInt64(settings.reauthenticationDays) * 86_400)
+        }
+        guard latest > nowSeconds else {
+            throw APIError(
+                403, type: "permission_error", code: "login_too_old",
+                "your login is older than \(settings.reauthenticationDays) days: log in again")
+        }
+        return order.expiresInSeconds.map { min(nowSeconds + $0, latest) } ?? latest
+    }
+
+    /// Reserves a slot for a key, so that concurrent requests cannot exceed the limit. Evicts expired keys, oldest first: the owner's own or, if
+    /// the node is full, anyone's.
+    ///
+    /// - Returns: the evicted keys.
+    private func reserve(_ key: APIKey, nowSeconds: UInt64) throws(APIError) -> [APIKey] {
+        let outcome: Result<[APIKey], Refusal> = state.withLock { state in
+            let own = state.byID.values.filter { $0.owner.subject == key.owner.subject }
+            var gone = own.filter { $0.expiresAt <= nowSeconds }.sorted { $0.expiresAt < $1.expiresAt }
+            let living = own.count - gone.count
+            guard living < settings.perUser else {
+                return .failure(Refusal("you have \(living) keys, as many as one user may have: revoke some"))
+            }
+            gone = Array(gone.prefix(max(0, own.count + 1 - settings.perUser)))
+            if gone.isEmpty, state.byID.count >= settings.allowed {
+                guard let oldest = state.byID.values.min(by: { $0.expiresAt < $1.expiresAt }), oldest.expiresAt <= nowSeconds
+                else {
+                    if own.isEmpty { state.owners[key.owner.subject] = nil }
+                    return .failure(Refusal("this node has as many keys as it can hold"))
+                }
+                gone = [oldest]
+            }
+            for other in gone { state.remove(other) }
+            state.byDigest[key.digest] = key
+            state.byID[key.id] = key
+            state.owners[key.owner.subject] = key.owner
+            return .success(gone)
+        }
+        do throws(Refusal) {
+            return try outcome.get()
+        } catch { throw APIError(409, type: "invalid_request_error", code: "too_many_keys", error.message) }
+    }
+
+    private struct Refusal: Error {
+        let message: String
+        init(_ message: String) { self.message = message }
+    }
+
+    private func forget(_ keys: [APIKey]) {
+        state.withLock { state in
+            for key in keys { state.remove(key) }
+        }
+    }
+
+    /// Tracks a revocation that could not be persisted; a nil `key` clears it.
+    private func keepUnwritten(_ id: String, _ key: APIKey?) {
+        state.withLock { $0.unwritten[id] = key }
+    }
+
+    /// Keys of one owner, or of all; the newest first.
+    package func list(of subject: String?) -> [APIKey] {
+        state.withLock { Array($0.byID.values) }.filter { subject == nil || $0.owner.subject == subject }
+            .sorted { ($0.createdAt, $0.id) > ($1.createdAt, $1.id) }
+    }
+
+    /// Revokes a key immediately.
+    ///
+    /// - Parameter subject: the required owner; nil for any.
+    /// - Returns: nil if that owner has no such key.
+    package func revoke(_ id: String, of subject: String?) async throws(APIError) -> APIKey? {
+        guard let key = state.withLock({ $0.byID[id] ?? $0.unwritten[id] }), subject == nil || key.owner.subject == subject
+        else { return nil }
+        // Update memory first: the key stops working now, even if the disk write fails.
+        forget([key])
+        do throws(StorageError) {
+            try await shelf.remove([id])
+            keepUnwritten(id, nil)
+        } catch {
+            keepUnwritten(id, key)
+            log(.error, "the revocation of key \(id) could not be saved: \(error)")
+            throw APIError(
+                503, type: "server_error", code: "storage_unavailable",
+                "the key is revoked until this node starts again, but that could not be saved: try again")
+        }
+        return key
+    }
+}
+
+extension SHA256Digest {
+    package static func of(_ text: String) -> SHA256Digest {
+        var text = text
+        return text.withUTF8 { Digest.sha256(UnsafeRawBufferPointer($0)) }
+    }
+}
+
+/// Purging revokes a user's keys, and deletes the owner's identity with the last one.
+extension KeyStore: PersonalStore {
+    package var holds: String { "apiKeys" }
+
+    package func purge(user: String) async throws -> Int {
+        let keys = list(of: nil).filter {
+            $0.owner.subject == user || $0.owner.current.user.identity.username == user
+        }
+        for key in keys { _ = try await revoke(key.id, of: nil) }
+        try await shelf.scrubDeletedData()
+        return keys.count
+    }
+}
+
+extension KeyDatabase {
+    package func scrubDeletedData() throws(StorageError) { try database.scrubDeletedData() }
+}
+
+extension ResponseStore: PersonalStore {
+    package nonisolated var holds: String { "responses" }
+}

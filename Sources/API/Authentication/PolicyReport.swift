@@ -1,0 +1,128 @@
+import Base
+import Gossip
+import Host
+import Routing
+import Transport
+
+/// Where policy allows one user's requests for one model to run, and why not elsewhere, regardless of the sites' current state.
+package struct PolicyReport {
+    private let model: String
+    private let needs: RequestNeeds
+    private let verdicts: [PolicyVerdict]
+    private let known: DataPolicy
+
+    /// - Parameters:
+    ///   - needs: includes the user and their data's requirements.
+    ///   - entryRefusal: the refusal by the entry node's own rules, if any.
+    ///   - known: the entry node's data policy.
+    package init(
+        model: String, candidates: [Candidate], needs: RequestNeeds, choice: Choice = Choice(), entryRefusal: AccessRefusal?,
+        known: DataPolicy
+    ) {
+        self.model = model
+        self.needs = needs
+        self.known = known
+        verdicts = candidates.map { PolicyVerdict(of: $0, needs, choice, entryRefusal: entryRefusal) }
+    }
+
+    /// The answer of `GET /v1/policy`.
+    package var json: String {
+        JSONWriter.object { root in
+            root.field("model", model)
+            root.field("user", needs.user?.identity.username)
+            root.field("allowed", verdicts.contains(where: \.isAllowed))
+            root.field("dataClasses", needs.data.classes)
+            root.key("paths")
+            root.names(needs.data.paths?.names)
+            root.key("residency")
+            root.names(needs.data.sites?.sorted())
+            root.field("knownDataClasses", known.classes.map(\.name).sorted())
+            root.key("sites")
+            root.array { list in for verdict in verdicts { verdict.write(to: &list) } }
+        }
+    }
+}
+
+extension JSONWriter {
+    /// Writes the names, or `null` if there is no restriction.
+    fileprivate mutating func names(_ names: [String]?) {
+        guard let names else { return value(nil as String?) }
+        array { writer in for name in names { writer.value(name) } }
+    }
+}
+
+/// The policy decision for one candidate that could run a request.
+struct PolicyVerdict {
+    let candidate: Candidate
+    let refusal: String?
+
+    var isAllowed: Bool { refusal == nil }
+
+    /// - Parameter entryRefusal: the refusal by this node's own entry rules, if any.
+    init(of candidate: Candidate, _ needs: RequestNeeds, _ choice: Choice, entryRefusal: AccessRefusal?) {
+        self.candidate = candidate
+        if let entryRefusal {
+            refusal = entryRefusal.description
+        } else if !candidate.isLocal, candidate.variant.policy == "local" {
+            refusal = Exclusion.localOnly.description
+        } else {
+            refusal = choice.policyExclusion(of: candidate, for: needs)?.description
+        }
+    }
+
+    /// A human-readable explanation.
+    var reason: String {
+        if let refusal { return refusal }
+        let way = candidate.variant.path?.words ?? "takes a path that its site does not disclose"
+        return "a request there \(way)" + (candidate.isAway ? ", by way of the mesh" : "")
+    }
+
+    func write(to list: inout JSONWriter) {
+        list.object {
+            $0.field("site", candidate.node.siteName)
+            $0.field("node", candidate.node.node)
+            $0.field("allowed", isAllowed)
+            $0.field("reason", reason)
+            $0.field("state", candidate.state.rawValue)
+            $0.field("path", candidate.variant.path?.rawValue)
+            $0.field("viaPeer", candidate.isAway)
+            $0.field("dataClasses", candidate.variant.dataClasses)
+            $0.field("highAssurance", candidate.variant.highAssurance)
+            $0.field("api", candidate.api)
+        }
+    }
+}
+
+/// A hypothetical user described in query parameters: `as=alice@anl.gov&group=UUID`.
+package struct DescribedUser {
+    package let identity: UserIdentity
+
+    /// Maximum number of groups, and of policies.
+    static let listAllowed = 64
+
+    /// Reads `as` and the optional `domain`, `identityProvider`, `group` and `policy`; the last two are repeatable.
+    ///
+    /// - Parameter parameter: the name to read instead of `as`.
+    /// - Throws: 400 if it is missing.
+    package init(_ exchange: HTTPExchange, by parameter: String = "as") throws(APIError) {
+        guard let name = exchange.query(parameter), !name.isEmpty, name.utf8.count <= IdentityLimits.textBytes else {
+            throw APIError(
+                400, code: "missing_parameter", parameter: parameter,
+                "say which user: \(parameter)=alice@anl.gov, or \(parameter)=static:NAME for a token of the configuration")
+        }
+        func list(_ key: String) -> [String] { exchange.queries(key, atMost: Self.listAllowed).compactMap { $0 } }
+        identity = UserIdentity(
+            described: name, domain: exchange.query("domain"), identityProvider: exchange.query("identityProvider"),
+            groups: list("group"), policies: list("policy"), nowSeconds: wallSeconds())
+    }
+}
+
+extension NodeAPI {
+    /// The data classes from the repeatable `data_class` or `class` parameters, or else from the request header.
+    package func dataClasses(asked exchange: HTTPExchange) throws(APIError) -> [String] {
+        let limit = DataClass.perRequest + 1
+        let given = exchange.queries("data_class", atMost: limit) + exchange.queries("class", atMost: limit)
+        guard !given.isEmpty else { return try dataClasses(exchange.request) }
+        return try checked(given.flatMap { dataClassNames($0 ?? "") }, "data_class")
+    }
+}

@@ -1,0 +1,87 @@
+import Base
+import Gossip
+import Routing
+import Transport
+
+/// A site's projects and their members. Queried on every request, so each user's membership is cached.
+package final class ProjectList: Sendable {
+    /// One user's projects.
+    package struct Membership: Sendable, Equatable {
+        /// In the configuration's order.
+        package var names: [String] = []
+        /// The default project for requests that name none, if any.
+        package var usual: String?
+
+        package init(names: [String] = [], usual: String? = nil) {
+            self.names = names
+            self.usual = usual
+        }
+    }
+
+    /// Maximum number of cached users.
+    private static let maxCachedUsers = 8192
+
+    private let projects: [Project]
+    private let known = Locked<[String: (user: UserIdentity, membership: Membership)]>([:])
+
+    /// - Returns: nil if there are no projects. Then no request has a project, whatever it names.
+    package init?(_ projects: [Project]) {
+        if projects.isEmpty { return nil }
+        self.projects = projects
+    }
+
+    package func membership(of user: UserIdentity) -> Membership {
+        if let found = known.withLock({ $0[user.subject] }), found.user == user { return found.membership }
+        let own = projects.filter { $0.members.refusal(of: user, rule: $0.name, nowSeconds: 0) == nil }
+        let membership = Membership(names: own.map(\.name), usual: own.first(where: \.isDefault)?.name)
+        known.withLock {
+            if $0.count >= Self.maxCachedUsers { $0.removeAll() }
+            $0[user.subject] = (user, membership)
+        }
+        return membership
+    }
+}
+
+extension NodeAPI {
+    /// The request's project: its key's, the one that it names, or its user's default.
+    ///
+    /// - Throws: 403 if the user is not a member (listing their projects), or if the key is for another project.
+    package func project(of call: Call) throws(APIError) -> String? {
+        guard let projects = self.projects, let caller = call.caller else { return nil }
+        let own = projects.membership(of: caller.user.identity)
+        // The SDKs send an empty header if their environment variable is empty.
+        let named = call.client.text(.openAIProject).flatMap { $0.isEmpty ? nil : $0 }
+        let ofKey = caller.key?.limits.project
+        guard let wanted = named ?? ofKey else { return own.usual }
+        try check(wanted, own)
+        if let ofKey, ofKey != wanted {
+            throw APIError(
+                403, type: "permission_error", code: "project_not_allowed", parameter: "OpenAI-Project",
+                "this key is for the project \(ofKey) alone")
+        }
+        return wanted
+    }
+
+    /// Checks that the caller is a member of the project. Non-members are not told whether it exists.
+    package func check(_ wanted: String, _ own: ProjectList.Membership) throws(APIError) {
+        if own.names.contains(wanted) { return }
+        // An invalid name is arbitrary text, so do not echo it.
+        let subject = Project.isName(wanted) ? "you are in no project \(wanted)" : "that is not a valid project name"
+        throw APIError(
+            403, type: "permission_error", code: "project_not_allowed", parameter: "OpenAI-Project",
+            "\(subject); \(own.words(site: router.me.site))")
+    }
+
+}
+
+extension ProjectList.Membership {
+    /// Maximum number of names in an error message.
+    private static let maxListedNames = 32
+
+    fileprivate func words(site: String) -> String {
+        if names.isEmpty { return "you are in none: ask the operators of site \(site)" }
+        let rest =
+            names.count > Self.maxListedNames ? " and \(names.count - Self.maxListedNames) more (GET /v1/projects)" : ""
+        return "yours are \(names.prefix(Self.maxListedNames).joined(separator: ", "))\(rest)"
+    }
+}

@@ -1,5 +1,0 @@
-public import Storage
-
-extension SiteBatchShelf: PersonalStore {
-    public nonisolated var holds: String { "siteBatches" }
-}

@@ -1,0 +1,124 @@
+import Gossip
+import Routing
+import Synchronization
+import Transport
+import Trust
+
+extension NodeAPI {
+    private static let keyBytes = 255
+
+    /// Serves a request that has an `Idempotency-Key` from the single run shared by all requests with that key.
+    ///
+    /// - Returns: false if the request must be handled normally.
+    @inline(never)
+    func answerOnce(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) -> Bool {
+        let exchange = call.exchange
+        guard exchange.request.head.first(.idempotencyKey) != nil, let requests = self.idempotency,
+            let caller = call.caller
+        else { return false }
+        let keys = exchange.texts(.idempotencyKey)
+        guard let key = keys.first, keys.count == 1, (1...Self.keyBytes).contains(key.utf8.count) else {
+            throw APIError(
+                400, code: "invalid_header", parameter: "Idempotency-Key",
+                "Idempotency-Key takes one value of 1 to \(Self.keyBytes) bytes")
+        }
+        let body: Range<Int>
+        do throws(HTTPSyntaxError) {
+            body = try await call.readBody(limit: settings.bodyLimit)
+        } catch { throw APIError(error) }
+        let identity = caller.user.identity
+        let name = IdempotentRequests.Name(
+            caller: identity.subject, apiKey: caller.key?.id, path: exchange.path, key: key)
+        let digest = Digest.sha256(UnsafeRawBufferPointer(rebasing: exchange.headBytes[body]))
+        switch requests.claim(name, username: identity.username, body: digest, now: exchange.worker.loop.now) {
+        case .full: return false
+        case .otherBody:
+            throw APIError(
+                422, code: "idempotency_key_reused", parameter: "Idempotency-Key",
+                "this Idempotency-Key was used for another request: a retry has the same body, a new request a new key")
+        case .first(let answer, let reader):
+            let run = IdempotentRequests.Run(name: name, answer: answer)
+            let shared = SharedRun(
+                caller: caller, requestID: call.requestID, kind: call.kind, canonicalRoute: call.canonicalRoute, work: work)
+            let isStarted = requests.start(run, exchange.request.copy(body: body), on: exchange.worker.index) {
+                await self.answer(shared, $0, to: $1, $2, on: $3)
+            }
+            guard isStarted else {
+                requests.forget(name, answer)
+                answer.end(isWhole: false)
+                return false
+            }
+            try await relay(answer, reader, call, isReplayed: false)
+        case .again(let answer, let reader):
+            requests.replayed.add(1, ordering: .relaxed)
+            try await relay(answer, reader, call, isReplayed: true)
+        }
+        return true
+    }
+
+    /// Streams the shared response to one client, from its beginning.
+    private func relay(
+        _ answer: SharedResponse, _ reader: Int, _ call: HTTPCall, isReplayed: Bool
+    ) async throws(APIError) {
+        let exchange = call.exchange
+        defer { answer.leave(reader, now: exchange.worker.loop.now) }
+        do throws(TransportError) {
+            while true {
+                switch answer.next(reader, wantsHead: !exchange.isHeadCommitted) {
+                case .head(let head):
+                    call.begin(head, isReplayed: isReplayed)
+                    if head.isEventStream { try await exchange.flush() }
+                case .bytes(let piece): try await exchange.write(array: piece)
+                case .end: return try await exchange.finishResponse()
+                case .wait(let parking):
+                    guard await parking.wait(for: exchange.cancellation, deadline: .max) == .granted else { return }
+                case .broken:
+                    // Leave the response unfinished: closing the connection signals the truncation.
+                    if exchange.isHeadCommitted || exchange.clientIsGone { return }
+                    throw TransportError(.connectionLost, "the request did not run to completion")
+                }
+            }
+        } catch {
+            if exchange.isHeadCommitted || exchange.clientIsGone { return }
+            throw APIError(502, type: "server_error", code: "mesh_upstream_failed", error.message, retryAfterSeconds: 1)
+        }
+    }
+}
+
+/// The one run of a request that several clients may wait for.
+private struct SharedRun: Sendable {
+    let caller: Caller
+    let requestID: String
+    let kind: RouteKind
+    let canonicalRoute: InferenceRoute?
+    let work: InferenceWork
+}
+
+extension NodeAPI {
+    private func answer(
+        _ run: SharedRun, _ client: RequestBytes, to sink: SharedSink, _ cancellation: RequestCancellation,
+        on worker: WorkerContext
+    ) async {
+        let call = Call(
+            client, to: sink, cancellation, on: worker, requestID: run.requestID, entry: entry, startedAt: worker.loop.now)
+        call.caller = run.caller
+        call.kind = run.kind
+        call.canonicalRoute = run.canonicalRoute
+        call.isShared = true
+        await answer(call, run.work)
+    }
+}
+
+extension HTTPCall {
+    /// Writes the head of a shared response, plus this client's own headers.
+    fileprivate func begin(_ head: SharedResponse.Head, isReplayed: Bool) {
+        exchange.startResponse(head.status)
+        for field in head.fields {
+            field.name.withUnsafeBytes { name in field.value.withUnsafeBytes { exchange.field(name: name, value: $0) } }
+        }
+        echoRequestID(exchange)
+        writeAllowedOrigin(to: exchange)
+        if isReplayed { exchange.field("Idempotent-Replayed", "true") }
+        exchange.endFields(head.length.map { .length($0) } ?? .streamed)
+    }
+}

@@ -1,0 +1,393 @@
+import Base
+import Gossip
+import Routing
+import Transport
+
+extension NodeAPI {
+    /// Handles one inference request: reads it, determines its needs and routes it to the best site.
+    ///
+    /// - Parameter prepare: modifies the request before it is parsed. Receives the client's body, which is valid until it first suspends.
+    package func infer(
+        _ call: Call, _ route: InferenceRoute,
+        prepare: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void = { _, _ in }
+    ) async throws(APIError) {
+        // Routes that only sometimes run inference have not started a trace yet.
+        if call.trace == nil { beginTrace(call) }
+        var draft = try draft(of: call)
+        let body: Range<Int>
+        do throws(HTTPSyntaxError) {
+            body = try await call.readBody(limit: settings.bodyLimit)
+        } catch { throw APIError(error) }
+        guard !body.isEmpty else {
+            throw APIError(400, code: "empty_body", "the request has no body; it takes a JSON object with a \"model\"")
+        }
+        if readiness.awaitsFirstView { await awaitFirstView(call, route, body, sites: draft.needs.sites) }
+        try await prepare(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
+        // Applies whichever path the request came in on.
+        if route == .responses { try await prepareResponse(call, &draft, body) }
+        let (request, routes, tokens) = try request(call, route, body, draft)
+        let prompt = request.needs.promptTokens
+        // Take quotas last: they must be settled once taken, and the body may move while another node is queried.
+        let quotas = try await takeQuotas(call, model: routes.id, project: request.project, tokens)
+        call.isRouted = true
+        let failure = await router.run(request, at: routes) { sink, origin in
+            call.fields(sink)
+            origin?.write(to: sink)
+        }
+        quotas?.settle(call.inFlight.tokensUsed(prompt: prompt))
+        guard let failure else { return }
+        if let answer = failure.answer { return await pass(answer, failure, call) }
+        throw APIError(failure)
+    }
+
+    /// Validates the request's headers before its body is read.
+    @inline(never)
+    private func draft(of call: Call) throws(APIError) -> InferenceDraft {
+        let client = call.client
+        let now = call.worker.loop.now
+        let deadline = try deadline(client, now: now)
+        let patience = client.head.first(.meshDeadline) == nil ? min(deadline, now &+ router.timeouts.start) : deadline
+        let resumes = try resumes(client)
+        var needs = try siteFields(client)
+        try admit(call.caller, &needs, dataClasses: try dataClasses(client))
+        return InferenceDraft(
+            needs: needs, deadline: deadline, patience: patience, resumes: resumes, project: try project(of: call))
+    }
+
+    @inline(never)
+    private func prepareResponse(_ call: Call, _ draft: inout InferenceDraft, _ body: Range<Int>) async throws(APIError) {
+        let made = draft.body.map { GeneratedBody($0) }
+        defer { withExtendedLifetime(made) {} }
+        try await prepareResponse(call, &draft, made?.bytes ?? UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
+    }
+
+    /// Scans the body to determine the request's needs and the candidates for its model.
+    ///
+    /// - Returns: also the estimated token usage.
+    @inline(never)
+    private func request(
+        _ call: Call, _ route: InferenceRoute, _ body: Range<Int>, _ draft: InferenceDraft
+    ) throws(APIError) -> (InferenceRequest, ModelRoutes, TokenEstimate) {
+        let client = call.client
+        var needs = draft.needs
+        let made = draft.body.map { GeneratedBody($0) }
+        defer { withExtendedLifetime(made) {} }
+        let bytes = made?.bytes ?? UnsafeRawBufferPointer(rebasing: client.bytes[body])
+        if route == .messages || route == .countTokens { try check(messages: bytes, route) }
+        let scan: InferenceBody
+        do throws(JSONSyntaxError) {
+            scan = try route.scan(bytes, contentTypes: client.texts(.contentType))
+        } catch { throw APIError(error) }
+        guard let modelRange = scan.model, !modelRange.isEmpty else {
+            throw APIError(400, code: "missing_model", parameter: "model", "the request names no \"model\"")
+        }
+        do throws(UnmetRequirement) { try route.check(scan) } catch { throw APIError(error) }
+        let name = JSONScanner.text(bytes, in: modelRange)
+        let routes = try resolve(name, &needs, for: call)
+        if needs.sites != nil { try rejectIfCatalogsPending(routes, needs.sites) }
+        needs.model = routes.id
+        needs.capabilities = route.capability.union(capabilities(scan))
+        if scan.hasImages, !routes.candidates.contains(where: { $0.able.contains(.images) }) {
+            guard route.hasToolImagesOnly(bytes) else {
+                throw APIError(
+                    400, code: "unsupported_by_model", parameter: route == .responses ? "input" : "messages",
+                    "\(routes.id) takes no images at any site: send text, or choose a model that has the capability images")
+            }
+            needs.capabilities.remove(.images)
+        }
+        needs.contextTokens = routes.contextNeeded(
+            prompt: promptTokens(scan, bytes, route), answer: scan.maxTokens ?? 0, for: needs, router.choice)
+        needs.promptTokens = scan.estimatedPromptTokens
+        let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
+        let typicalTokens = router.lengths.most(of: lengths)
+        needs.answerTokens = min(
+            scan.maxTokens ?? Self.longAnswerTokens, typicalTokens ?? scan.maxTokens ?? Self.defaultAnswerTokens,
+            Self.longAnswerTokens)
+        if route == .embeddings, !needs.mayChangeVariant, needs.revision == nil, needs.dtype == nil {
+            needs.variant = routes.embeddingVariant
+        }
+        needs.affinity = AffinityKey.of(scan, bytes, model: routes.id)
+        needs.servedBy = router.affinities.place(of: needs.affinity)
+        try checkKey(call.caller, model: routes.id)
+        let request = InferenceRequest(
+            call.inFlight, route: route, body: body, modelRange: modelRange, needs: needs, requestID: call.requestID,
+            user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: draft.deadline)
+        request.isStream = scan.stream
+        request.patience = draft.patience
+        request.maxOutputTokens = min(scan.maxTokens ?? Self.longAnswerTokens, Self.longAnswerTokens)
+        request.trace = call.trace
+        if made != nil || !draft.rewriters.isEmpty { request.replace(body: made, rewriters: draft.rewriters) }
+        request.promptRange = scan.prompt
+        request.dialect = call.dialect
+        if let dialect = draft.dialect { request.dialect = dialect }
+        request.key = call.caller?.key?.id
+        request.project = draft.project
+        if scan.isFlexible || call.batch != nil { request.priority = .batch }
+        request.mayWait = call.batch != .rejectWhenFull
+        if call.batch != nil {
+            request.isRetried = { [isLast = call.isLastTry] in LineVerdict($0).retries(isLastTry: isLast) }
+        }
+        request.resumes = draft.resumes
+        request.isShared = call.isShared
+        request.lengths = lengths
+        if router.recordsUsage || router.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
+        return (request, routes, TokenEstimate(scan, route, typicalAnswerTokens: typicalTokens))
+    }
+
+    /// Delays a request for an unknown model until the other nodes' catalogs have arrived.
+    @inline(never)
+    private func awaitFirstView(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>, sites: [String]?) async {
+        let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
+        guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
+        let name = JSONScanner.text(bytes, in: range)
+        let ownSite = "@\(router.me.site)"
+        let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name
+        while readiness.awaitsFirstView, currentRoutes(of: model)?.isOffered(at: sites) != true {
+            await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
+        }
+    }
+
+    /// Estimated tokens of the longest prompt, after truncation. Each prompt gets a context of its own.
+    private func promptTokens(_ scan: InferenceBody, _ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute) -> Int {
+        var prompt = route.takesLists ? scan.longestPromptTokens(bytes) : scan.estimatedPromptTokens
+        // Only the server knows how much of the tool schemas its chat template includes.
+        if scan.hasTools, let messages = scan.prompt { prompt = min(prompt, messages.count / 4) }
+        return min(prompt, scan.truncatedPromptTokens ?? .max)
+    }
+
+    /// Expected output tokens for a request without a limit. `longAnswerTokens` caps limits too high to be meaningful.
+    static let defaultAnswerTokens = 512
+    static let longAnswerTokens = 4096
+
+    /// Passes a backend's final error response on to the client.
+    @inline(never)
+    private func pass(_ answer: (status: Int, contentType: String, body: [UInt8]), _ failure: RoutingFailure, _ call: Call)
+        async
+    {
+        await call.sink.respond(
+            status: answer.status, contentType: "application/json",
+            body: call.dialect.reshaped(answer.body, status: answer.status)
+        ) {
+            if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
+            call.fields($0)
+        }
+    }
+
+    private func capabilities(_ scan: InferenceBody) -> Capabilities {
+        var needed: Capabilities = []
+        if scan.hasTools { needed.insert(.tools) }
+        if scan.hasAudio { needed.insert(.audio) }
+        if scan.hasImages { needed.insert(.images) }
+        if scan.wantsStructuredOutput { needed.insert(.structuredOutput) }
+        if scan.wantsLogprobs { needed.insert(.logprobs) }
+        return needed
+    }
+
+    /// Finds a model by ID or alias. An ID takes precedence over an alias of the same name.
+    package func routes(of name: String) -> ModelRoutes? {
+        let view = router.view
+        return view.routes[name] ?? router.policies.aliases[name].flatMap { view.routes[$0] }
+    }
+
+    /// Finds a model by ID or alias, optionally with `@site`. A retired model resolves to its successor.
+    package func resolve(_ name: String, _ needs: inout RequestNeeds, _ caller: Caller?) throws(APIError) -> ModelRoutes {
+        if let routes = routes(of: name) {
+            guard routes.isRetiring, let found = try callersSuccessor(of: routes, for: needs) else { return routes }
+            return found.routes
+        }
+        return try resolvePinnedOrRetired(name, &needs, caller).routes
+    }
+
+    /// Resolves a model name and records its retirement for the response headers.
+    package func resolve(_ name: String, _ needs: inout RequestNeeds, for call: Call) throws(APIError) -> ModelRoutes {
+        if let routes = routes(of: name) {
+            guard routes.isRetiring else { return routes }
+            if let found = try callersSuccessor(of: routes, for: needs) {
+                call.retirement = found.of
+                return found.routes
+            }
+            call.retirement = retirement(of: routes, for: needs)
+            return routes
+        }
+        let (routes, ended) = try resolvePinnedOrRetired(name, &needs, call.caller)
+        call.retirement = ended ?? retirement(of: routes, for: needs)
+        return routes
+    }
+
+    private func resolvePinnedOrRetired(
+        _ name: String, _ needs: inout RequestNeeds, _ caller: Caller?
+    ) throws(APIError) -> (routes: ModelRoutes, of: Retirement?) {
+        let view = router.view
+        let name = router.policies.aliases[name] ?? name
+        if let found = try successor(of: name, at: nil) { return found }
+        if let at = name.lastIndex(of: "@") {
+            let (model, site) = (String(name[..<at]), String(name[name.index(after: at)...]))
+            let routes = view.routes[model]
+            let isThere = routes?.candidates.contains { $0.node.siteName == site } == true
+            let following = isThere ? nil : try successor(of: model, at: site)
+            if let found = isThere ? routes : following?.routes {
+                if let allowed = needs.sites, !allowed.contains(site) {
+                    throw APIError(
+                        400, code: "contradictory_sites", parameter: "model",
+                        "the model is pinned to \(site), which Mesh-Site does not allow")
+                }
+                needs.sites = [site]
+                return (found, following?.of)
+            }
+            // The site's catalog may not have arrived yet.
+            if let routes, !readiness.awaitsOthers, !readiness.awaitsFirstView {
+                let usable = routes.candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
+                let sites = Set(usable.map(\.node.siteName)).sorted().joined(separator: ", ")
+                throw APIError(
+                    404, code: "model_not_found", parameter: "model",
+                    "site \(site) does not have the model \(routes.id)\(sites.isEmpty ? "" : "; it is at \(sites)")")
+            }
+        }
+        let known = view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
+        let hint = nearest(name, among: known).map { "; did you mean \($0)?" } ?? "."
+        if readiness.awaitsOthers || readiness.awaitsFirstView {
+            throw APIError(
+                503, type: "server_error", code: "model_not_running", parameter: "model",
+                "this site does not have the model \(name.prefix(200))\(hint) The node has just started, and no other site has answered it yet",
+                retryAfterSeconds: 1)
+        }
+        throw APIError(
+            404, code: "model_not_found", parameter: "model",
+            "no site has the model \(name.prefix(200))\(hint) GET /v1/models lists all")
+    }
+
+    // MARK: Headers
+
+    /// Parses `Mesh-Deadline`: decimal seconds from receipt. Defaults to one hour, so that no request waits forever.
+    private func deadline(_ client: RequestBytes, now: UInt64) throws(APIError) -> UInt64 {
+        guard let text = client.text(.meshDeadline) else { return now &+ 3_600_000_000_000 }
+        guard let seconds = Double(text), seconds.isFinite, seconds > 0, seconds <= 86_400 else {
+            throw APIError(
+                400, code: "invalid_header", parameter: "Mesh-Deadline",
+                "Mesh-Deadline takes seconds above 0 and up to 86400")
+        }
+        return now &+ UInt64(seconds * 1e9)
+    }
+
+    /// Parses `Mesh-Resume: continue`, which resumes an interrupted stream at another site.
+    private func resumes(_ client: RequestBytes) throws(APIError) -> Bool {
+        guard client.text(.meshResume) != nil else { return false }
+        for text in client.texts(.meshResume) where text != "continue" {
+            throw APIError(
+                400, code: "invalid_header", parameter: "Mesh-Resume",
+                "Mesh-Resume takes the word continue, not \"\(text.prefix(100))\"")
+        }
+        return true
+    }
+
+    /// Parses `Mesh-Site` and `Mesh-Require`.
+    private func siteFields(_ client: RequestBytes) throws(APIError) -> RequestNeeds {
+        var needs = RequestNeeds(model: "")
+        if let text = client.text(.meshSite) {
+            let sites = text.split(separator: ",").map { String($0.trimmed) }
+            guard !sites.isEmpty, sites.count <= 64, sites.allSatisfy({ !$0.isEmpty }) else {
+                throw APIError(
+                    400, code: "invalid_header", parameter: "Mesh-Site", "Mesh-Site takes site names separated by commas")
+            }
+            needs.sites = sites
+        }
+        if let text = client.text(.meshRequire) {
+            // Reject an empty value too: a revision that a script left empty must not mean any revision.
+            for part in text.isEmpty ? [""] : text.split(separator: ",") {
+                let pair = part.split(separator: "=", maxSplits: 1).map { String($0.trimmed) }
+                switch (pair.first, pair.count) {
+                case ("revision", 2): needs.revision = pair[1]
+                case ("dtype", 2): needs.dtype = pair[1]
+                case ("variant", 2) where pair[1] == "any": needs.mayChangeVariant = true
+                default:
+                    throw APIError(
+                        400, code: "invalid_header", parameter: "Mesh-Require",
+                        "Mesh-Require takes revision=…, dtype=… and variant=any, separated by commas")
+                }
+            }
+        }
+        return needs
+    }
+}
+
+/// A request under preparation, which special routes may modify before normal routing.
+package struct InferenceDraft {
+    package var needs: RequestNeeds
+    /// When the client stops waiting for the response, in monotonic nanoseconds. `patience` is the same for a model start.
+    fileprivate(set) var deadline: UInt64
+    fileprivate(set) var patience: UInt64
+    fileprivate(set) var resumes: Bool
+    fileprivate(set) var project: String?
+    /// A replacement for the client's body; nil forwards the original.
+    var body: [UInt8]?
+    /// Transformations applied to the response.
+    package var rewriters: [any ResponseRewriter] = []
+    /// The dialect of the response, including server errors; nil for that of the call's route.
+    package var dialect: Dialect?
+}
+
+extension ResponseOrigin {
+    /// Writes the headers that identify where a response came from.
+    func write(to sink: any ResponseSink) {
+        sink.field("X-Mesh-Site", site)
+        sink.field("X-Mesh-Variant", variant)
+        sink.field("X-Mesh-Route", route)
+    }
+}
+
+extension Substring {
+    package var trimmed: Substring {
+        var rest = self
+        while rest.first == " " || rest.first == "\t" { rest.removeFirst() }
+        while rest.last == " " || rest.last == "\t" { rest.removeLast() }
+        return rest
+    }
+}
+
+extension InferenceRoute {
+    /// Whether the input may be a list in which each text is a separate prompt.
+    fileprivate var takesLists: Bool {
+        switch self {
+        case .embeddings, .completions, .rerank, .score, .classify, .pooling: true
+        default: false
+        }
+    }
+}
+
+extension InferenceBody {
+    /// Estimated tokens of the longest prompt in a list of texts or of token lists.
+    fileprivate func longestPromptTokens(_ bytes: UnsafeRawBufferPointer) -> Int {
+        guard let prompt, bytes[prompt.lowerBound] == UInt8(ascii: "[") else { return estimatedPromptTokens }
+        var numbers = 0
+        var longest = 0
+        try? JSONScanner.array(bytes, in: prompt) { (range, kind) throws(JSONSyntaxError) in
+            if kind == .number { numbers += 1 } else { longest = max(longest, JSONScanner.decodedCount(bytes, in: range)) }
+        }
+        return max(numbers, longest / 4, 1)
+    }
+}
+
+/// Right after startup a node does not know what other sites offer, and must not claim that they lack a model.
+extension NodeAPI {
+    /// Waits for the catalogs of the other nodes, for a few seconds at most.
+    func awaitFirstView(on loop: Loop) async {
+        while readiness.awaitsFirstView { await Alarm(loop: loop).sleep(nanoseconds: 10_000_000) }
+    }
+
+    /// Answers 503 where a request allows only sites whose catalogs may not have arrived yet.
+    func rejectIfCatalogsPending(_ routes: ModelRoutes, _ sites: [String]?) throws(APIError) {
+        guard !routes.isOffered(at: sites), readiness.awaitsOthers || readiness.awaitsFirstView else { return }
+        throw APIError(
+            503, type: "server_error", code: "model_not_running", parameter: "model",
+            "the node has just started, and no site that the request allows has offered it \(routes.id) yet",
+            retryAfterSeconds: 1)
+    }
+}
+
+extension ModelRoutes {
+    /// Whether one of these sites has the model; nil stands for any site.
+    package func isOffered(at sites: [String]?) -> Bool {
+        guard let sites else { return true }
+        return candidates.contains { sites.contains($0.node.siteName) }
+    }
+}

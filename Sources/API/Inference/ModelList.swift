@@ -1,0 +1,146 @@
+import Base
+import Gossip
+import Routing
+import Transport
+
+extension NodeAPI {
+    /// `GET /v1/models`: the models that the caller may use and that at least one reachable site offers.
+    package func listModels(_ call: HTTPCall) async throws(APIError) {
+        var needs = RequestNeeds(model: "")
+        try admit(call.caller, &needs)
+        await awaitFirstView(on: call.exchange.worker.loop)
+        let view = router.view
+        guard let showsAll = Bool(call.exchange.query("all") ?? "false") else {
+            throw APIError(400, code: "invalid_parameter", parameter: "all", "all takes true or false")
+        }
+        let text = JSONWriter.object { root in
+            root.field("object", "list")
+            if showsAll { root.field("role", call.caller?.role.name) }
+            root.key("data")
+            root.array { list in
+                for id in view.models {
+                    guard let routes = view.routes[id], showsAll || isListed(routes), mayUse(routes, needs, call.caller)
+                    else {
+                        continue
+                    }
+                    describe(routes, needs, isAnthropicClient: call.isAnthropicClient, &list)
+                }
+            }
+        }
+        await call.json(text)
+    }
+
+    /// `GET /v1/models/{id}`; the ID may contain slashes.
+    func showModel(_ call: HTTPCall) async throws(APIError) {
+        let prefix = "/v1/models/"
+        let encoded = String(call.path.dropFirst(prefix.count))
+        let name = decodePercent(encoded.utf8) ?? encoded
+        var needs = RequestNeeds(model: name)
+        try admit(call.caller, &needs)
+        let routes = try resolve(name, &needs, for: call)
+        try checkKey(call.caller, model: routes.id)
+        if let block = needs.blocks?.model(routes.id, nowSeconds: needs.nowSeconds) {
+            throw APIError(
+                403, type: "permission_error", code: block.kind.failure.rawValue, parameter: "model",
+                block.message(at: router.me))
+        }
+        let refusals = routes.candidates.compactMap { router.choice.policyExclusion(of: $0, for: needs) }
+        if refusals.count == routes.candidates.count, let refusal = router.policyFailure(routes, needs) {
+            throw APIError(refusal)
+        }
+        guard isListed(routes) else {
+            throw APIError(
+                404, code: "model_not_found", parameter: "model", "no site that has \(routes.id) can be reached just now")
+        }
+        var writer = JSONWriter()
+        describe(
+            routes, needs, isAnthropicClient: call.isAnthropicClient, continuing: call.exchange.query("continues"), &writer)
+        await call.json(writer.text)
+    }
+
+    private func isListed(_ routes: ModelRoutes) -> Bool {
+        routes.candidates.contains { $0.state != .offline && $0.state != .disconnected }
+    }
+
+    /// The data classes that the caller may send to these candidates from this node.
+    private func dataClasses(of places: [Candidate], _ needs: RequestNeeds) -> [String] {
+        settings.data.classes.map(\.name).sorted().filter { name in
+            var labelled = needs
+            guard
+                let data = try? settings.data.demands(of: needs.user?.identity, asked: [name], nowSeconds: needs.nowSeconds)
+            else { return false }
+            labelled.data = data
+            return places.contains { router.choice.policyExclusion(of: $0, for: labelled) == nil }
+        }
+    }
+
+    private func describe(
+        _ routes: ModelRoutes, _ needs: RequestNeeds, isAnthropicClient: Bool, continuing origin: String? = nil,
+        _ writer: inout JSONWriter
+    ) {
+        let usable = routes.candidates.filter {
+            router.choice.policyExclusion(of: $0, for: needs) == nil && router.choice.block(on: $0, for: needs) == nil
+        }
+        writer.object {
+            $0.field("id", routes.id)
+            $0.field("object", "model")
+            $0.field("created", settings.startedAt)
+            $0.field("owned_by", settings.federation)
+            // The fields that Anthropic's SDKs read.
+            $0.field("type", "model")
+            $0.field("display_name", routes.id)
+            $0.field("created_at", Timestamp.text(seconds: settings.startedAt))
+            $0.field("state", usable.bestState.rawValue)
+            $0.field("context_tokens", usable.compactMap { $0.variant.contextTokens.value }.min())
+            // Anthropic's API defines `capabilities` as a different object.
+            if !isAnthropicClient { $0.field("capabilities", usable.capabilityNames) }
+            $0.fields(of: usable.retirement)
+            $0.key("sites")
+            $0.array { list in
+                // Users see all nodes of a site as one entry.
+                for (site, places) in usable.bySite {
+                    list.object {
+                        $0.field("site", site)
+                        $0.field("state", places.bestState.rawValue)
+                        $0.field("data_classes", dataClasses(of: places, needs))
+                        $0.fields(of: places.retirement)
+                        guard let origin else { return }
+                        $0.field(
+                            "continuation", places.continuation(of: routes.candidates.filter { $0.node.siteName == origin }))
+                    }
+                }
+            }
+        }
+    }
+}
+
+extension [Candidate] {
+    /// The candidate in the best state.
+    package var best: Candidate? {
+        let order: [ModelState] = [
+            .running, .starting, .queued, .stopped, .maintenance, .unknown, .failed, .disconnected, .offline,
+        ]
+        for state in order { if let found = first(where: { $0.state == state }) { return found } }
+        return first
+    }
+
+    package var bestState: ModelState { best?.state ?? .unknown }
+
+    /// The candidates grouped by site, in order of first appearance.
+    var bySite: [(site: String, places: [Candidate])] {
+        var found: [(site: String, places: [Candidate])] = []
+        for candidate in self {
+            if let index = found.firstIndex(where: { $0.site == candidate.node.siteName }) {
+                found[index].places.append(candidate)
+            } else {
+                found.append((candidate.node.siteName, [candidate]))
+            }
+        }
+        return found
+    }
+
+    /// The union of the variants' capabilities.
+    var capabilityNames: [String] {
+        reduce(into: Capabilities()) { $0.formUnion($1.capabilities ?? []) }.names
+    }
+}

@@ -1,0 +1,138 @@
+import Base
+import CLinux
+import Gossip
+import Routing
+import Transport
+
+extension NodeAPI {
+    /// The minimum output tokens assumed for a request that sets no limit.
+    static let assumedAnswerTokens = 1024
+
+    /// Reserves room in every quota that applies to a request, before it is routed.
+    ///
+    /// - Returns: a hold to settle when the request ends; nil if no quota applies.
+    /// - Throws: 429, in the form that OpenAI's and Anthropic's clients expect.
+    @inline(never)
+    package func takeQuotas(
+        _ call: Call, model: String, project: String?, _ tokens: TokenEstimate
+    ) async throws(APIError) -> QuotaReservation? {
+        guard let quotas = router.quotas, !quotas.isEmpty || call.caller?.key?.limits.tokensPerDay != nil else { return nil }
+        let request = QuotaRequest(
+            user: call.caller?.user, key: call.caller?.key?.id, keyTokensPerDay: call.caller?.key?.limits.tokensPerDay,
+            project: project, model: model)
+        do throws(QuotaRefusal) {
+            let hold = try await quotas.take(
+                request, tokens, leavesHeadroom: call.batch != nil, now: mesh_realtime_ns() / 1_000_000,
+                deadline: call.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
+            call.quotas = hold?.met
+            return hold
+        } catch {
+            call.quotas = error.met
+            throw APIError(error)
+        }
+    }
+}
+
+extension TokenEstimate {
+    /// The estimate for a request of unknown size, which needs at least one token.
+    package static let any = TokenEstimate(expected: 1, least: 1)
+
+    /// Estimates prompt plus output tokens. Routes that generate no text count only the prompt.
+    ///
+    /// - Parameter typicalAnswerTokens: a length that nearly all of this model's responses to this user stay below; nil if unknown.
+    init(_ scan: InferenceBody, _ route: InferenceRoute, typicalAnswerTokens: Int?) {
+        let prompt = scan.estimatedPromptTokens
+        func whole(_ answer: Int) -> Int { prompt + min(answer * max(scan.choices, 1), 1 << 40) }
+        self.init(
+            expected: route.generatesText
+                ? whole(scan.maxTokens ?? max(NodeAPI.assumedAnswerTokens, typicalAnswerTokens ?? 0)) : prompt,
+            least: route.generatesText ? whole(scan.maxTokens ?? 0) : prompt)
+    }
+}
+
+extension InferenceRoute {
+    /// Whether the route generates text token by token.
+    fileprivate var generatesText: Bool {
+        switch self {
+        case .chat, .completions, .responses, .messages: true
+        default: false
+        }
+    }
+}
+
+extension APIError {
+    package init(_ refusal: QuotaRefusal) {
+        self.init(
+            429, type: refusal.type, code: refusal.code, refusal.message, retryAfterSeconds: refusal.retryAfterSeconds)
+        self.retryAfterMilliseconds = refusal.retryAfterMilliseconds
+        self.isFinal = Self.isFinal(retryAfterSeconds: refusal.retryAfterSeconds)
+    }
+
+    /// Makes another site's quota rejection look like one of this node's own.
+    mutating func markAsQuotaRejection(_ failure: RoutingFailure) {
+        self.parameter = nil
+        if failure.kind == .quotaSpent { self.type = failure.kind.rawValue }
+        self.isFinal = Self.isFinal(retryAfterSeconds: failure.retryAfterSeconds)
+    }
+
+    /// Whether clients should not retry. The SDKs honor `Retry-After` up to a minute; beyond that they would retry every few seconds in vain.
+    ///
+    /// - Parameter retryAfterSeconds: nil if there will never be room.
+    package static func isFinal(retryAfterSeconds: Int?) -> Bool { retryAfterSeconds.map { $0 > 60 } ?? true }
+}
+
+extension AppliedQuotas {
+    /// Writes the rate limit headers for the request quota and the token quota closest to exhaustion, as the dialect's SDKs expect them.
+    func write(to sink: any ResponseSink, _ dialect: Dialect) {
+        let now = mesh_realtime_ns() / 1_000_000
+        let requests = requests?.later(from: at, to: now)
+        let tokens = tokens?.later(from: at, to: now)
+        if dialect == .anthropic {
+            if let requests {
+                sink.field("anthropic-ratelimit-requests-limit", requests.limit)
+                sink.field("anthropic-ratelimit-requests-remaining", max(0, requests.remaining))
+                sink.field("anthropic-ratelimit-requests-reset", requests.resetTime(now: now))
+            }
+            if let tokens {
+                sink.field("anthropic-ratelimit-tokens-limit", tokens.limit)
+                sink.field("anthropic-ratelimit-tokens-remaining", max(0, tokens.remaining))
+                sink.field("anthropic-ratelimit-tokens-reset", tokens.resetTime(now: now))
+            }
+            return
+        }
+        if let requests {
+            sink.field("x-ratelimit-limit-requests", requests.limit)
+            sink.field("x-ratelimit-remaining-requests", max(0, requests.remaining))
+            sink.field("x-ratelimit-reset-requests", requests.resetText)
+        }
+        if let tokens {
+            sink.field("x-ratelimit-limit-tokens", tokens.limit)
+            sink.field("x-ratelimit-remaining-tokens", max(0, tokens.remaining))
+            sink.field("x-ratelimit-reset-tokens", tokens.resetText)
+        }
+    }
+}
+
+extension QuotaStatus {
+    /// The status with its reset time advanced from `then` to `now`, since a response may come long after its request. Both are Unix time in
+    /// milliseconds.
+    func later(from then: UInt64, to now: UInt64) -> QuotaStatus {
+        var stand = self
+        if now > then { stand.resetSeconds = max(0, resetSeconds - Double(now - then) / 1000) }
+        return stand
+    }
+
+    private var wholeSeconds: Int { Int(min(max(resetSeconds, 0), 86_400).rounded(.up)) }
+
+    /// The time until the reset in OpenAI's format: `1s`, `6m0s`, `23h59m59s`. Short enough to avoid a heap allocation.
+    var resetText: String {
+        let (seconds, minutes, hours) = (wholeSeconds % 60, wholeSeconds / 60 % 60, wholeSeconds / 3600)
+        if hours > 0 { return "\(hours)h\(minutes)m\(seconds)s" }
+        return minutes > 0 ? "\(minutes)m\(seconds)s" : "\(seconds)s"
+    }
+
+    /// The reset time in RFC 3339.
+    ///
+    /// - Parameter now: Unix time in milliseconds.
+    func resetTime(now: UInt64) -> String { Timestamp.text(seconds: now / 1000 + UInt64(wholeSeconds)) }
+}

@@ -1,0 +1,44 @@
+import Gossip
+import Routing
+
+/// The health report that a node sends to other nodes.
+package struct NodeHealth: Codable, Sendable, Equatable {
+    /// The node's clock, as Unix time in milliseconds.
+    package var at: UInt64
+    /// Free space on the disk of its state directory.
+    package var stateFreeBytes: UInt64
+    /// Entries buffered in memory for its databases.
+    package var heldEntries: Int
+    /// How long a new task would wait to be submitted to Globus Compute, at the slowest endpoint; nil without endpoints.
+    package var globusQueueSeconds: Double?
+    /// Whether it serves only its own users with its own models; nil from older versions.
+    package var isIsolated: Bool?
+    /// Interactive requests that entered at the node in the last 15 minutes. `failures` counts those that the mesh failed, and `lastFailure` is
+    /// the latest error.
+    package var requests: Int?
+    package var failures: Int?
+    package var lastFailure: String?
+    /// The same requests by model and site; nil from older versions.
+    package var outcomes: [RequestCounts]?
+    /// Whether peers have tried to connect to it and none has succeeded.
+    package var isUnreachable: Bool?
+    /// Nodes with excessive clock skew, and how many seconds each is ahead.
+    package var wrongClocks: [String: Double]?
+
+    package init(at: UInt64, stateFreeBytes: UInt64, heldEntries: Int, globusQueueSeconds: Double? = nil) {
+        self.at = at
+        self.stateFreeBytes = stateFreeBytes
+        self.heldEntries = heldEntries
+        self.globusQueueSeconds = globusQueueSeconds
+    }
+}
+
+extension DialBack {
+    /// What to do about a node that others cannot reach.
+    package static let advice =
+        "give the network team the output of meshnode doctor --firewall, or name carriers (docs/network.md)"
+}
+
+extension Decision.Place {
+    package var name: String { "\(federation.map { "\($0):" } ?? "")\(site)/\(node)" }
+}

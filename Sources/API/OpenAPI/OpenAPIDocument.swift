@@ -1,0 +1,259 @@
+import Base
+import Routing
+import Transport
+
+/// `GET /openapi.json`: the API in OpenAPI 3.1, generated from the route table so that the two cannot diverge.
+enum OpenAPIDocument {
+    /// Generates the document on the first request for it.
+    final class Cache: Sendable {
+        private let api: NodeAPI
+        private let cached = Locked<String?>(nil)
+
+        init(api: NodeAPI) { self.api = api }
+
+        func send(_ call: HTTPCall) async {
+            let text = cached.withLock { $0 } ?? OpenAPIDocument.text(of: api.registry.current.routes)
+            cached.withLock { $0 = text }
+            await call.json(text)
+        }
+    }
+
+    static func text(of routes: [Route]) -> String { JSONWriter.object { write(routes, to: &$0) } }
+
+    private static func write(_ routes: [Route], to root: inout JSONWriter) {
+        root.field("openapi", "3.1.0")
+        root.key("info")
+        root.object {
+            $0.field("title", "MeshNode")
+            $0.field("version", "1")
+            $0.field(
+                "description",
+                "One node of a federation of inference sites. Any node takes a request and sends it to the best site. "
+                    + "Objects may have more fields than are described here: ignore those that you do not know.")
+        }
+        root.key("servers")
+        root.array { $0.object { $0.field("url", "/") } }
+        root.key("tags")
+        root.array { list in
+            for group in OperationDescription.Group.allCases { list.object { $0.field("name", group.rawValue) } }
+        }
+        root.key("paths")
+        root.object { paths in
+            for route in routes {
+                write(route, isFirst: routes.first { $0.name == route.name }?.path == route.path, to: &paths)
+            }
+        }
+        root.key("components")
+        root.object { writeComponents(to: &$0) }
+    }
+
+    private static func write(_ route: Route, isFirst: Bool, to paths: inout JSONWriter) {
+        paths.key(route.template)
+        paths.object { item in
+            for operation in route.operations {
+                item.key("\(operation.method)")
+                let id = operationID(route, operation.method, isFirst: isFirst)
+                item.object { write(route, id, operation.description(), to: &$0) }
+            }
+        }
+    }
+
+    private static func write(
+        _ route: Route, _ id: String, _ description: OperationDescription, to operation: inout JSONWriter
+    ) {
+        operation.field("operationId", id)
+        operation.field("summary", description.summary)
+        if let text = description.text { operation.field("description", text) }
+        operation.field("tags", [description.group.rawValue])
+        operation.key("security")
+        operation.array { list in
+            guard route.role != nil else { return }
+            for scheme in ["bearer", "apiKey"] { list.object { $0.field(scheme, []) } }
+        }
+        operation.field("x-role", route.role?.name)
+        write(description.parameters, of: route, to: &operation)
+        if let body = description.body { write(body, to: &operation) }
+        operation.key("responses")
+        operation.object { write(description.answers, of: route, to: &$0) }
+    }
+
+    /// A unique operation ID, even for a route with several paths.
+    private static func operationID(_ route: Route, _ method: HTTPMethod, isFirst: Bool) -> String {
+        guard route.tail.isEmpty else { return route.name + route.tail.replacing("/", with: ".") }
+        let name = route.operations.count == 1 ? route.name : "\(route.name).\(method)"
+        return isFirst ? name : name + route.path.split(separator: "/").map { ".\($0)" }.joined()
+    }
+
+    private static func write(
+        _ parameters: [OperationDescription.Parameter], of route: Route,
+        to operation: inout JSONWriter
+    ) {
+        guard route.parameter != nil || !parameters.isEmpty else { return }
+        operation.key("parameters")
+        operation.array { list in
+            if let pathName = route.parameter {
+                list.object {
+                    $0.field("name", pathName)
+                    $0.field("in", "path")
+                    $0.field("required", true)
+                    $0.key("schema")
+                    Schema.name.write(to: &$0)
+                }
+            }
+            for parameter in parameters {
+                list.object {
+                    $0.field("name", parameter.name)
+                    $0.field("in", parameter.isHeader ? "header" : "query")
+                    $0.field("description", parameter.text)
+                    if parameter.isRequired { $0.field("required", true) }
+                    $0.key("schema")
+                    parameter.schema.write(to: &$0)
+                }
+            }
+        }
+    }
+
+    private static func write(_ body: OperationDescription.Body, to operation: inout JSONWriter) {
+        operation.key("requestBody")
+        operation.object {
+            $0.field("required", true)
+            $0.key("content")
+            $0.object {
+                $0.key(body.type)
+                $0.object {
+                    $0.key("schema")
+                    body.schema.write(to: &$0)
+                    if let example = body.example {
+                        $0.key("example")
+                        $0.value(json: example)
+                    }
+                }
+            }
+        }
+    }
+}
+
+extension OpenAPIDocument {
+    /// Error statuses of inference routes. Errors from servers are passed through.
+    private static let inferenceErrors = [
+        (400, "The request is invalid: `param` names the field"),
+        (404, "No site has the model, or none that can be reached"),
+        (413, "The body is too large"), (429, "A limit is reached; `Retry-After` says when to retry"),
+        (502, "The servers that were tried failed"),
+        (503, "The model is not running, or all slots are busy; see `Retry-After`"),
+        (504, "The request timed out"),
+    ]
+
+    /// Writes the responses, with errors in the route's dialect.
+    static func write(_ answers: [OperationDescription.Answer], of route: Route, to responses: inout JSONWriter) {
+        for status in answers.map(\.status).uniqued {
+            responses.key("\(status)")
+            responses.object {
+                $0.field("description", status < 300 ? "Success" : "Status \(status)")
+                if route.kind.inference != nil { writeOrigin(to: &$0) }
+                $0.key("content")
+                $0.object { content in
+                    for answer in answers where answer.status == status {
+                        content.key(answer.type)
+                        content.object {
+                            guard let schema = answer.schema else { return }
+                            $0.key("schema")
+                            schema.write(to: &$0)
+                        }
+                    }
+                }
+            }
+        }
+        var errors: [(String, String)] = []
+        if let role = route.role {
+            errors.append(("401", "The token is missing or not known"))
+            errors.append(("403", role > .user ? "The role \(role.name) is needed" : "Access denied"))
+        }
+        if route.kind.inference != nil { errors += inferenceErrors.map { ("\($0.0)", $0.1) } }
+        errors.append(("default", "Any other error"))
+        for (status, text) in errors where !answers.contains(where: { "\($0.status)" == status }) {
+            responses.key(status)
+            responses.object {
+                $0.field("description", text)
+                $0.key("content")
+                $0.object {
+                    $0.key("application/json")
+                    $0.object {
+                        $0.key("schema")
+                        Schema.named(errorName(route.kind.dialect)).write(to: &$0)
+                    }
+                }
+            }
+        }
+    }
+
+    private static func writeOrigin(to response: inout JSONWriter) {
+        response.key("headers")
+        response.object { headers in
+            for (name, text) in [
+                ("X-Request-Id", "the request id, as in its receipt"), ("X-Mesh-Site", "the site that ran it"),
+                ("X-Mesh-Variant", "revision and dtype of the model, as known"),
+                ("X-Mesh-Route", "why that site was chosen"),
+                ("Deprecation", "when the model ends or ended (RFC 9745)"), ("Sunset", "the same moment (RFC 8594)"),
+            ] {
+                headers.key(name)
+                headers.object {
+                    $0.field("description", text)
+                    $0.key("schema")
+                    Schema.text.write(to: &$0)
+                }
+            }
+        }
+    }
+
+    private static func errorName(_ dialect: Dialect) -> String {
+        switch dialect {
+        case .openAI, .responses: "Error"
+        case .anthropic: "AnthropicError"
+        case .first: "FirstError"
+        }
+    }
+
+    private static let errors: [(Dialect, Schema)] = [
+        (
+            .openAI,
+            [
+                "error": [
+                    "message": .text, "type": .text, "param": .maybe(.text), "code": .maybe(.either([.text, .integer])),
+                ]
+            ]
+        ),
+        (.anthropic, ["type": .word(["error"]), "error": ["type": .text, "message": .text]]),
+        (.first, ["error": ["code": .maybe(.text), "message": .text, "info": [:]]]),
+    ]
+
+    static func writeComponents(to components: inout JSONWriter) {
+        components.key("securitySchemes")
+        components.object {
+            $0.key("bearer")
+            $0.object {
+                $0.field("type", "http")
+                $0.field("scheme", "bearer")
+                $0.field("description", "`Authorization: Bearer TOKEN`: a login token, an API key, or a static token")
+            }
+            $0.key("apiKey")
+            $0.object {
+                $0.field("type", "apiKey")
+                $0.field("in", "header")
+                $0.field("name", "x-api-key")
+                $0.field("description", "The same token, as Anthropic's clients send it")
+            }
+        }
+        components.key("schemas")
+        components.object { schemas in
+            for (name, schema) in errors.map({ (errorName($0.0), $0.1) }) + [("Model", .model), ("Receipt", .receipt)] {
+                schemas.key(name)
+                schema.write(to: &schemas)
+            }
+        }
+    }
+}
+
+extension [Int] {
+    fileprivate var uniqued: [Int] { reduce(into: []) { if !$0.contains($1) { $0.append($1) } } }
+}

@@ -1,0 +1,148 @@
+import Base
+import Gossip
+import Routing
+
+/// A JSON schema, written like the value that it describes: `["site": .text, "models": [.text]]`.
+package indirect enum Schema: Sendable {
+    case anything, text, integer, number, boolean, null
+    /// A non-empty string.
+    case name
+    /// A string of one to this many characters, without control characters.
+    case line(Int)
+    /// A string that matches a regular expression.
+    case pattern(String)
+    case amount(ClosedRange<Double>)
+    /// RFC 3339 in UTC.
+    case time
+    case count(ClosedRange<Int>)
+    case word([String])
+    /// An object. Fields are required unless `optional`; additional fields are always allowed.
+    case object([(String, Schema)])
+    case list(Schema)
+    /// The given schema or null.
+    case maybe(Schema)
+    /// A field that may be absent.
+    case optional(Schema)
+    case either([Schema])
+    case all([Schema])
+    /// A reference to a named schema in the document.
+    case named(String)
+
+    /// A duration. The unit is part of the field's name.
+    package static func seconds(_ allowed: ClosedRange<some BinaryInteger>) -> Schema {
+        .amount(Double(allowed.lowerBound)...Double(allowed.upperBound))
+    }
+
+    package static func words<Words: CaseIterable & RawRepresentable<String>>(_ type: Words.Type) -> Schema {
+        .word(type.allCases.map(\.rawValue))
+    }
+}
+
+extension Schema: ExpressibleByDictionaryLiteral, ExpressibleByArrayLiteral {
+    package init(dictionaryLiteral elements: (String, Schema)...) { self = .object(elements) }
+    /// An array whose items each match one of `elements`.
+    package init(arrayLiteral elements: Schema...) { self = .list(elements.count == 1 ? elements[0] : .either(elements)) }
+}
+
+extension Schema {
+    /// Writes JSON Schema 2020-12, as used by OpenAPI 3.1.
+    package func write(to writer: inout JSONWriter) {
+        writer.object { write(into: &$0) }
+    }
+
+    private func write(into writer: inout JSONWriter) {
+        switch self {
+        case .anything: break
+        case .text: writer.field("type", "string")
+        case .name:
+            writer.field("type", "string")
+            writer.field("minLength", 1)
+        case .line(let longest):
+            writer.field("type", "string")
+            writer.field("minLength", 1)
+            writer.field("maxLength", longest)
+            writer.field("pattern", #"^[^\u0000-\u001f\u007f-\u009f]*$"#)
+        case .pattern(let expression):
+            writer.field("type", "string")
+            writer.field("pattern", expression)
+        case .amount(let allowed):
+            writer.field("type", "number")
+            writer.field("minimum", allowed.lowerBound)
+            writer.field("maximum", allowed.upperBound)
+        case .integer: writer.field("type", "integer")
+        case .number: writer.field("type", "number")
+        case .boolean: writer.field("type", "boolean")
+        case .null: writer.field("type", "null")
+        case .time:
+            writer.field("type", "string")
+            writer.field("format", "date-time")
+        case .count(let allowed):
+            writer.field("type", "integer")
+            writer.field("minimum", allowed.lowerBound)
+            writer.field("maximum", allowed.upperBound)
+        case .word(let words): writer.field("enum", words)
+        case .object(let fields): write(fields, into: &writer)
+        case .list(let item):
+            writer.field("type", "array")
+            writer.key("items")
+            item.write(to: &writer)
+        case .maybe(let schema): write("anyOf", [schema, .null], into: &writer)
+        case .optional(let schema): schema.write(into: &writer)
+        case .either(let schemas): write("anyOf", schemas, into: &writer)
+        case .all(let schemas): write("allOf", schemas, into: &writer)
+        case .named(let name): writer.field("$ref", "#/components/schemas/\(name)")
+        }
+    }
+
+    private func write(_ fields: [(String, Schema)], into writer: inout JSONWriter) {
+        writer.field("type", "object")
+        let required = fields.filter { !$0.1.isOptional }.map(\.0)
+        if !required.isEmpty { writer.field("required", required) }
+        writer.key("properties")
+        writer.object { properties in
+            for (name, schema) in fields {
+                properties.key(name)
+                schema.write(to: &properties)
+            }
+        }
+    }
+
+    private func write(_ how: String, _ schemas: [Schema], into writer: inout JSONWriter) {
+        writer.key(how)
+        writer.array { list in for schema in schemas { schema.write(to: &list) } }
+    }
+
+    private var isOptional: Bool { if case .optional = self { true } else { false } }
+}
+
+/// Response schemas. Unknown values are null, with the key present.
+extension Schema {
+    package static let modelState = Schema.words(ModelState.self)
+    package static let nodeState = Schema.words(NodeState.self)
+
+    package static let model: Schema = [
+        "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
+        "context_tokens": .maybe(.integer), "capabilities": [.text], "retires": .maybe(.text), "successor": .maybe(.text),
+        "sites": [
+            [
+                "site": .text, "state": modelState, "data_classes": [.text], "retires": .maybe(.text),
+                "successor": .maybe(.text),
+            ]
+        ],
+    ]
+
+    package static let seen: Schema = [
+        "site": .text, "node": .text, "state": modelState, "score": .maybe(.number), "ageSeconds": .maybe(.number),
+        "excluded": .maybe(.text), "expectedSeconds": .maybe(.number),
+    ]
+
+    package static let receipt: Schema = [
+        "id": .integer, "requestId": .text, "at": .time, "model": .text, "user": .text, "entry": .text,
+        "site": .maybe(.text),
+        "reason": .maybe(.words(RouteReason.self)), "tries": .integer, "bounces": .integer, "outcome": .text,
+        "candidates": [seen], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
+    ]
+
+    // MARK: Request bodies
+
+}

@@ -1,5 +1,0 @@
-public import Storage
-
-extension ResponseShelf: PersonalStore {
-    public nonisolated var holds: String { "responses" }
-}

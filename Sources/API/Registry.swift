@@ -1,0 +1,73 @@
+import Routing
+import Storage
+import Transport
+
+/// The routes, metrics and stores that capabilities add to a node. Each capability registers once, before any port opens.
+package struct Registry: Sendable {
+    /// Answers a request for a stored resource that this node owns, whether it came from a client or through another node.
+    package typealias ResourceHandler =
+        @Sendable (StoredObjectQuery, StoredObjectID, StoredObjectRequester) async -> MeshResponse
+
+    /// Routes of the API port, in the order of registration.
+    package private(set) var routes: [Route] = []
+    /// Routes of the mesh port.
+    package var peerRoutes: [MeshRoute] = []
+    /// Callbacks that add metrics to a scrape.
+    package var metrics: [@Sendable (inout MetricsPage) async -> Void] = []
+    /// The stores from which `/mesh/purge` deletes a user's data, in this order.
+    package var personalData: [any PersonalStore] = []
+    /// Write-behind queues. Their backlog shows in `/metrics` and `/mesh/health`.
+    package var databaseWriters: [any DatabaseWriter] = []
+    package var resources: [StoredObjectKind: ResourceHandler] = [:]
+    /// Readiness checks. Each returns why the node is not ready, or nil.
+    package var readinessChecks: [@Sendable () -> String?] = []
+    /// Callbacks that add to the node's own report in `/mesh/health`.
+    package var healthReports: [@Sendable (inout NodeHealth) -> Void] = []
+
+    package init() {}
+
+    /// Adds a route to the API port and to `/openapi.json`. All methods of one path share the name, role and dialect of the first.
+    ///
+    /// - Parameters:
+    ///   - name: the `route` label in metrics, and the stem of the `operationId`. Users rely on both.
+    ///   - path: may hold one `{parameter}`, which matches slashes too.
+    ///   - role: the lowest role that may call it; nil if it needs no token.
+    ///   - dialect: the format of its errors.
+    package mutating func route(
+        _ name: String, _ method: HTTPMethod, _ path: String, role: Role?, dialect: Dialect = .openAI,
+        handler: @escaping Route.Handler, _ description: @autoclosure @escaping @Sendable () -> OperationDescription
+    ) {
+        add(
+            Route.Operation(method: method, handler: handler, description: description),
+            to: Route(name, path, role: role, kind: RouteKind(dialect: dialect)))
+    }
+
+    /// Adds an inference route.
+    ///
+    /// - Parameter handler: nil forwards the request unchanged.
+    package mutating func inference(_ route: InferenceRoute, _ path: String, handler: Route.Handler? = nil) {
+        add(
+            Route.Operation(method: .post, handler: handler, description: { route.description }),
+            to: Route(route.metricLabel, path, role: .user, kind: RouteKind(route)))
+    }
+
+    private mutating func add(_ operation: Route.Operation, to route: Route) {
+        if let index = routes.firstIndex(where: { $0.template == route.template }) {
+            routes[index] = routes[index].adding(operation)
+        } else {
+            routes.append(route.adding(operation))
+        }
+    }
+}
+
+/// A store of personal data that can be purged by user.
+package protocol PersonalStore: Sendable {
+    /// The store's name in the response to a purge, such as `receipts`.
+    var holds: String { get }
+
+    /// Deletes all of a user's data.
+    ///
+    /// - Parameter user: the name as receipts and keys show it.
+    /// - Returns: the number of items deleted.
+    func purge(user: String) async throws -> Int
+}

@@ -1,0 +1,246 @@
+import Gossip
+import Host
+import Routing
+import Storage
+import Transport
+import Trust
+
+extension NodeAPI {
+    /// Timeout for a query to another node, in nanoseconds.
+    private static let queryTimeoutNanoseconds: UInt64 = 10_000_000_000
+    /// Maximum number of other nodes of the site to try if the storing node is unavailable.
+    private static let maxSiblingQueries = 3
+
+    /// Queries, on the caller's behalf, the node that the object's ID names, which may be this one.
+    ///
+    /// - Throws: 503 naming the storing node if it is unreachable.
+    package func ask(_ verb: StoredObjectQuery.Verb, _ id: StoredObjectID, arguments: [String: String] = [:], _ call: Call)
+        async throws(APIError)
+        -> MeshResponse
+    {
+        guard let caller = call.caller else { throw APIError(401, code: "missing_token", "this route needs a token") }
+        let proof = proof(call, id)
+        let question = StoredObjectQuery(
+            verb: verb, id: "\(id)", arguments: arguments, proof: proof.map { Digest.hex($0) })
+        if id.keeper == router.me {
+            let own = await answer(
+                question, id,
+                StoredObjectRequester(
+                    user: caller.user.identity, entry: router.me, isOurs: true, proof: proof,
+                    token: caller.token ?? caller.key?.token))
+            guard own.status == 404 else { return own }
+            return await querySiblings(of: id, question, caller.user, call.worker) ?? own
+        }
+        let answer: BufferedHTTPResponse
+        do throws(TransportError) {
+            answer = try await ask(id.keeper, question, caller.user, call.worker)
+        } catch {
+            log.info("cannot query the node that stores \(id): \(error.message)")
+            if let answer = await querySiblings(of: id, question, caller.user, call.worker) { return answer }
+            throw APIError(
+                503, type: "server_error", code: "keeper_unreachable",
+                "\(id) is kept by the node \(id.keeper.node) of site \(id.keeper.site), which cannot be reached just now",
+                retryAfterSeconds: 30)
+        }
+        // The user's token is valid; the problem is between the two nodes.
+        guard answer.status != 401 else {
+            throw APIError(
+                502, type: "server_error", code: "keeper_refused",
+                "site \(id.keeper.site), which stores \(id), rejected this node's assertion of your identity")
+        }
+        if answer.status == 404, let heir = await querySiblings(of: id, question, caller.user, call.worker) {
+            return heir
+        }
+        return MeshResponse(answer.status, "application/json", answer.body)
+    }
+
+    private func ask(
+        _ node: NodeID, _ question: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext
+    ) async throws(TransportError) -> BufferedHTTPResponse {
+        try await router.ask(
+            node, StoredObjectQuery.path, question.encode(), for: user, limit: 2 * settings.bodyLimit,
+            deadline: worker.loop.now &+ Self.queryTimeoutNanoseconds, worker)
+    }
+
+    /// Queries the site's other nodes if the storing node lacks the object or is unreachable: its batches may have been moved to one of them.
+    ///
+    /// - Returns: nil if none has the object.
+    private func querySiblings(
+        of id: StoredObjectID, _ question: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext
+    ) async -> MeshResponse? {
+        guard id.kind.isInherited else { return nil }
+        let others = router.view.mesh.nodes.filter {
+            $0.id.site == id.keeper.site && $0.id != id.keeper && $0.state == .alive
+        }
+        for other in others.prefix(Self.maxSiblingQueries) {
+            var answer: MeshResponse?
+            if other.id == router.me {
+                answer = await self.answer(
+                    question, id,
+                    StoredObjectRequester(
+                        user: user.identity, entry: router.me, isOurs: true, proof: OwnershipProof.decode(question.proof)))
+            } else if let told = try? await ask(other.id, question, user, worker) {
+                answer = MeshResponse(told.status, "application/json", told.body)
+            }
+            if let answer, answer.status < 400 { return answer }
+        }
+        return nil
+    }
+
+    /// The caller's ownership proof for an object; nil if their identity suffices.
+    package func proof(_ call: Call, _ id: StoredObjectID) -> [UInt8]? {
+        guard call.caller?.user.identity.isStatic == true, let token = bearerToken(call.client) else { return nil }
+        return OwnershipProof.of(Array(call.client.bytes[token]), for: id, from: router.me)
+    }
+
+    /// The mesh route on which other nodes query this node's stored objects.
+    package var storedObjectRoute: MeshRoute {
+        MeshRoute(StoredObjectQuery.path, bodyLimit: StoredObjectQuery.bytesAllowed, isForUsers: true) { call in
+            guard let user = call.user, let question = StoredObjectQuery.decode(call.body),
+                let id = StoredObjectID(question.id),
+                id.keeper == self.router.me || (id.keeper.site == self.router.me.site && id.kind.isInherited)
+            else { return .refusal(400, "bad_question", "not a valid query for an object stored on this node") }
+            let asker = StoredObjectRequester(
+                user: user.identity, entry: call.peer, isOurs: call.peer.site == self.router.me.site,
+                proof: OwnershipProof.decode(question.proof))
+            return await self.answer(question, id, asker)
+        }
+    }
+
+    private func answer(_ question: StoredObjectQuery, _ id: StoredObjectID, _ asker: StoredObjectRequester) async
+        -> MeshResponse
+    {
+        await registry.current.resources[id.kind]?(question, id, asker)
+            ?? .refusal(404, "not_found", "this node stores nothing of this kind")
+    }
+
+    /// Forwards the storing node's response to the client.
+    package func pass(_ answer: MeshResponse, _ call: HTTPCall) async {
+        await call.exchange.respond(status: answer.status, contentType: answer.contentType, body: answer.body) {
+            $0.field("Cache-Control", "no-store")
+            call.fields($0)
+        }
+    }
+
+    /// The caller, as a requester of objects stored on this node.
+    package func asker(_ call: HTTPCall) -> StoredObjectRequester {
+        StoredObjectRequester(
+            user: call.caller?.user.identity ?? UserIdentity(staticToken: ""), entry: router.me, isOurs: true, proof: nil)
+    }
+}
+
+/// The proven identity of a user who requests a stored object.
+package struct StoredObjectRequester: Sendable {
+    package let user: UserIdentity
+    /// The user's entry node.
+    package let entry: NodeID
+    /// Whether the entry node belongs to this site.
+    package let isOurs: Bool
+    package let proof: [UInt8]?
+    /// SHA-256 of the static token that the user presented to this node, or that created their API key. Nil for other kinds of token or another
+    /// entry node.
+    package var token: SHA256Digest?
+
+    package func owns(_ owner: ResourceOwner) -> Bool {
+        if user.isStatic {
+            // A matching proof counts, whichever node the object was created through.
+            if let proof, let known = owner.proof, constantTimeEqual(proof, known) { return true }
+            // Another site could give one of its tokens the name of one of ours. So this node suffixes foreign token names with their site, and a
+            // site may vouch only for names with its own suffix.
+            guard isOurs || user.subject.hasSuffix("@\(entry.siteName)") else { return false }
+        }
+        if user.provesSubject { return user.subject == owner.subject }
+        // Two issuers, or two users of one issuer in turn, may have the same name.
+        if user.isOpenID || UserIdentity.isOpenID(owner.subject), user.subject != owner.subject { return false }
+        // A static token can have any name, so a username match does not apply to its objects.
+        return owner.proof == nil && user.username == owner.username
+    }
+}
+
+/// Proves, through any node that has a static token, that an object belongs to the token's holder. The token never leaves the node, and a proof
+/// covers one object, or all batches on one node.
+enum OwnershipProof {
+    /// - Parameter me: the holder's entry node.
+    static func of(_ token: [UInt8], for id: StoredObjectID, from me: NodeID) -> [UInt8] {
+        id.keeper.site == me.site ? of(token, for: id) : forOtherSite(token, for: id)
+    }
+
+    /// The proof for nodes of this site, which know the tokens' digests anyway.
+    private static func of(_ token: [UInt8], for id: StoredObjectID) -> [UInt8] {
+        Digest.hmac(Array("kept \(id.proven)".utf8), key: token)
+    }
+
+    /// The proof for other sites. A recipient could brute-force the token offline, so the proof of a possibly human-chosen token reveals nothing
+    /// about it. Such a proof is stable for a user while this node runs, which is how nodes of release 0.1.0 recognize the user; later releases
+    /// use the token's name and site.
+    private static func forOtherSite(_ token: [UInt8], for id: StoredObjectID) -> [UInt8] {
+        of(TokenStrength.isRandom(token) ? token : Digest.hmac(token, key: ownKey), for: id)
+    }
+
+    private static let ownKey = Random.bytes(32)
+
+    /// Decodes a proof from hexadecimal.
+    static func decode(_ text: String?) -> [UInt8]? { text.flatMap { SHA256Digest(hex: $0) }?.bytes }
+}
+
+/// Judges from its form whether a token is random, and so cannot be guessed.
+package enum TokenStrength {
+    /// 128 bits in hexadecimal digits.
+    private static let hexadecimalLength = 32
+    /// 256 bits in base64. Fewer would do, but passphrases can be that long, and one of this length is unguessable anyway.
+    private static let base64Length = 43
+    /// A repeated run of this many characters is a pattern, not chance.
+    private static let pattern = 6
+
+    /// A new static token that `isRandom` recognises.
+    package static func draw() -> String {
+        while true {
+            let token = Random.token()
+            if isRandom(Array(token.utf8)) { return token }
+        }
+    }
+
+    /// True for `openssl rand -hex 16`, `openssl rand -base64 32` and UUIDs. One in a few hundred is mistaken for a chosen token, which costs
+    /// little.
+    static func isRandom(_ token: [UInt8]) -> Bool {
+        let kinds = token.map(Kind.init)
+        let changes = zip(kinds, kinds.dropFirst()).count { $0 != $1 }
+        let isHexadecimal = token.allSatisfy { byte in
+            (48...57).contains(byte) || (97...102).contains(byte | 0x20) || byte == UInt8(ascii: "-")
+        }
+        // Words and years have long runs of one character class. In random tokens, half of the adjacent pairs differ in class for hexadecimal,
+        // and three in five for base64.
+        if isHexadecimal {
+            guard token.count >= hexadecimalLength, changes * 4 >= token.count else { return false }
+        } else {
+            guard token.count >= base64Length, Set(kinds).isSuperset(of: [.digit, .lower, .upper]),
+                changes * 5 >= token.count * 2
+            else { return false }
+        }
+        return !repeats(token) && !counts(token)
+    }
+
+    private enum Kind {
+        case digit, lower, upper, other
+
+        init(_ byte: UInt8) {
+            switch byte {
+            case 48...57: self = .digit
+            case 65...90: self = .upper
+            case 97...122: self = .lower
+            default: self = .other
+            }
+        }
+    }
+
+    private static func repeats(_ token: [UInt8]) -> Bool {
+        var seen: Set<ArraySlice<UInt8>> = []
+        return token.indices.dropLast(pattern - 1).contains { !seen.insert(token[$0..<$0 + pattern]).inserted }
+    }
+
+    /// Whether the token is mostly a sequence such as `0123456789abcdef`.
+    private static func counts(_ token: [UInt8]) -> Bool {
+        let steps = zip(token, token.dropFirst()).count { $1 == $0 &+ 1 || $0 == $1 &+ 1 || $0 == $1 }
+        return steps * 2 > token.count
+    }
+}

@@ -1,0 +1,204 @@
+import API
+import Base
+import CLinux
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+extension AccessCapability {
+    func registerBlocks(in registry: inout Registry) {
+        registry.route(
+            "blocks", .get, "/mesh/blocks", role: .operate, handler: listBlocks,
+            .init(
+                .operators, "List active blocks", answer: ["at": .time, "isolated": .boolean, "blocks": [.block]]))
+        registry.route(
+            "blocks", .post, "/mesh/blocks", role: .operate, handler: block,
+            .init(
+                .operators, "Block a peer, a user, a key or a model at this node",
+                body: .init(
+                    schema: .blockRequest,
+                    example: #"{"kind":"user","subject":"eve@example.org","reason":"stolen laptop","seconds":86400}"#),
+                answer: .block, status: 201))
+        registry.route(
+            "unblock", .delete, "/mesh/blocks/{id}", role: .operate, handler: unblock,
+            .init(.operators, "Remove a block", answer: .block))
+        registry.route(
+            "isolate", .post, "/mesh/isolate", role: .operate, handler: isolate,
+            .init(
+                .operators, "Start or end isolation: only this node's own users, on its own models",
+                body: .init(
+                    schema: .isolation, example: #"{"isolated":false}"#),
+                answers: [
+                    .init(schema: ["isolated": .boolean]), .init(status: 201, schema: .block),
+                ]))
+    }
+
+    /// `GET /mesh/blocks`: lists the active blocks.
+    private func listBlocks(_ call: HTTPCall) async throws(APIError) {
+        let found = access.blocks.list(nowSeconds: wallSeconds())
+        await call.json(
+            JSONWriter.object { root in
+                root.field("at", Timestamp.now)
+                root.field("isolated", found.contains { $0.kind == .isolation })
+                root.key("blocks")
+                root.array { list in for block in found { list.object { describe(block, &$0) } } }
+            })
+    }
+
+    private func describe(_ block: Block, _ writer: inout JSONWriter) {
+        writer.field("id", block.id)
+        writer.field("kind", block.kind.rawValue)
+        writer.field("subject", block.subject)
+        writer.field("reason", block.reason)
+        writer.field("by", block.by)
+        writer.field("at", Timestamp.text(seconds: block.at))
+        writer.field("until", block.until.map { Timestamp.text(seconds: $0) })
+    }
+
+    /// `POST /mesh/blocks`: blocks a peer, user, key or model at this node.
+    private func block(_ call: HTTPCall) async throws(APIError) {
+        let store = access.blocks
+        var order = try BlockRequest(json: try await call.body(limit: BlockRequest.bodyBytes))
+        try validate(&order, call.caller)
+        await answer(try await set(order, store, call), call, status: 201)
+    }
+
+    /// `POST /mesh/isolate`: starts or ends isolation, in which this node serves only its own users with its own models.
+    package func isolate(_ call: HTTPCall) async throws(APIError) {
+        let store = access.blocks
+        guard let order = try BlockRequest.isolation(json: try await call.body(limit: BlockRequest.bodyBytes)) else {
+            let lifted = try await store.lift(nowSeconds: wallSeconds()) { $0.kind == .isolation }
+            await recordLifted(lifted, call)
+            return await call.json(#"{"isolated":false}"#)
+        }
+        await answer(try await set(order, store, call), call, status: 201)
+    }
+
+    /// `DELETE /mesh/blocks/{id}`.
+    package func unblock(_ call: HTTPCall) async throws(APIError) {
+        let id = String(call.path.dropFirst("/mesh/blocks/".count))
+        let lifted = try await access.blocks.lift(nowSeconds: wallSeconds()) { $0.id == id }
+        guard let block = lifted.first else {
+            throw APIError(404, code: "block_not_found", "there is no block \(id.prefix(64)) in force here")
+        }
+        await recordLifted(lifted, call)
+        await answer(block, call, status: 200)
+    }
+
+    private func set(_ order: BlockRequest, _ store: BlockStore, _ call: HTTPCall) async throws(APIError) -> Block {
+        let who = call.actor
+        let block: Block
+        do throws(APIError) {
+            block = try await store.add(order, by: who, nowSeconds: wallSeconds())
+        } catch {
+            // If only the disk write failed, the block is still active.
+            if error.status == 503 { await blocksChanged() }
+            throw error
+        }
+        let what = block.kind == .isolation ? "isolation" : "\(block.kind.rawValue) \(block.subject)"
+        let until = block.until.map { " until \(Timestamp.text(seconds: $0))" } ?? ""
+        audit.record(.block, actor: who, subject: what, detail: "set\(until), block \(block.id): \(block.reason)")
+        log.warning("\(what) blocked by \(who)\(until): \(block.reason)")
+        await blocksChanged()
+        return block
+    }
+
+    private func recordLifted(_ lifted: [Block], _ call: HTTPCall) async {
+        let who = call.actor
+        for block in lifted {
+            let what = block.kind == .isolation ? "isolation" : "\(block.kind.rawValue) \(block.subject)"
+            audit.record(.block, actor: who, subject: what, detail: "lifted, block \(block.id)")
+            log.warning("\(what) unblocked by \(who)")
+        }
+        await blocksChanged()
+    }
+
+    private func answer(_ block: Block, _ call: HTTPCall, status: Int) async {
+        await call.json(
+            JSONWriter.object {
+                describe(block, &$0)
+                if block.kind == .isolation { $0.field("isolated", true) }
+            }, status: status)
+    }
+
+    /// Enforces the current blocks. Requests are ended first, so that each gets an error, and then the connections to blocked peers.
+    private func blocksChanged() async {
+        let router = router
+        for worker in workers {
+            Task {
+                await worker.run { await router.enforceBlocks(on: $0) }
+                guard let blocks = router.blocks.current else { return }
+                let now = mesh_realtime_ns() / 1_000_000_000
+                let error = TransportError(.revoked, "the peer is blocked by this node's operator")
+                await worker.endConnections(error) { peer in
+                    (peer as? NodeID).map { blocks.peer($0, nowSeconds: now) != nil } ?? false
+                }
+            }
+        }
+        await mesh.publishCatalog()
+    }
+
+    // MARK: Validation
+
+    /// Validates and normalizes the block's subject, and prevents operators from locking themselves out.
+    private func validate(_ order: inout BlockRequest, _ caller: Caller?) throws(APIError) {
+        switch order.kind {
+        case .peer: try validatePeer(order.subject)
+        case .user:
+            let identity = caller?.user.identity
+            let names = [identity?.subject, identity?.username].compactMap { $0?.lowercased() }
+            guard !names.contains(order.subject.lowercased()) else { throw lockedOut("that is you") }
+        case .key:
+            let block = Block(id: "", kind: .key, subject: order.subject, reason: "", by: "", at: 0)
+            if BlockSet([block]).key(caller?.key?.id, of: caller?.user.identity, nowSeconds: 0) != nil {
+                throw lockedOut("that is the credential of this request")
+            }
+        case .model:
+            // Resolve an alias to its model.
+            if let routes = router.view.routes[order.subject] { order.subject = routes.id }
+        case .isolation: break
+        }
+    }
+
+    private func validatePeer(_ subject: String) throws(APIError) {
+        let halves = subject.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        if halves.count == 2, halves[1] == "*", !halves[0].isEmpty { return }
+        let parts = halves[halves.count - 1].split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        let node = NodeID(
+            federation: halves.count == 2 ? halves[0] : nil, site: parts[0], node: parts.count == 2 ? parts[1] : "n")
+        guard parts.count <= 2, node.isValid, halves[0] != "" else {
+            throw BlockRequest.refuse(
+                "subject",
+                "a peer is SITE or SITE/NODE, as meshnode peers lists them; of a linked federation FEDERATION:SITE, or "
+                    + "FEDERATION:* for all of it")
+        }
+        if node.federation != nil { return }
+        if parts.count == 1 ? node.site == router.me.site : node == router.me {
+            throw lockedOut("that is this node\(parts.count == 1 ? "'s own site" : "")")
+        }
+    }
+
+    private func lockedOut(_ why: String) -> APIError {
+        APIError(409, code: "block_of_self", parameter: "subject", "\(why): not blocked")
+    }
+}
+
+extension Schema {
+    fileprivate static let block: Schema = [
+        "id": .text, "kind": .words(BlockKind.self), "subject": .text, "reason": .text, "by": .text, "at": .time,
+        "until": .maybe(.time),
+    ]
+
+    fileprivate static let blockRequest: Schema = [
+        "kind": .word(["peer", "user", "key", "model"]), "subject": .line(Block.subjectBytes),
+        "reason": .line(Block.reasonBytes), "seconds": .optional(.maybe(.seconds(BlockRequest.secondsAllowed))),
+    ]
+
+    fileprivate static let isolation: Schema = [
+        "isolated": .boolean, "reason": .optional(.maybe(.line(Block.reasonBytes))),
+        "seconds": .optional(.maybe(.seconds(BlockRequest.secondsAllowed))),
+    ]
+}

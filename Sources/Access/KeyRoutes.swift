@@ -1,0 +1,184 @@
+import API
+import Base
+import CLinux
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+extension AccessCapability {
+    func registerKeys(in registry: inout Registry) {
+        registry.route(
+            "keys", .get, "/v1/keys", role: .user, handler: listKeys,
+            .init(
+                .keys, "List your keys", query: [.init(name: "all", text: "`true` lists all users' keys; operators only")],
+                answer: ["object": .text, "data": [.key([])]]))
+        registry.route(
+            "keys", .post, "/v1/keys", role: .user, handler: makeKey,
+            .init(
+                .keys, "Create a key", text: "The key is returned in `key`, in this response only.",
+                body: .init(schema: .keyRequest, example: #"{"name":"notebook","expiresInSeconds":604800}"#),
+                answer: .key([("key", .text)]), status: 201))
+        registry.route(
+            "key", .delete, "/v1/keys/{id}", role: .user, handler: revokeKey,
+            .init(
+                .keys, "Revoke a key", text: "Users can revoke their own keys, operators any key.",
+                answer: ["id": .text, "object": .text, "deleted": .boolean]))
+        registry.route(
+            "projects", .get, "/v1/projects", role: .user, handler: listProjects,
+            .init(
+                .keys, "List your projects", text: "Use any of them in a request's `OpenAI-Project` header.",
+                answer: ["object": .text, "data": [["id": .text, "object": .text, "name": .text, "default": .boolean]]]))
+    }
+
+    private func keyStore(_ call: HTTPCall) throws(APIError) -> (keys: KeyStore, caller: Caller) {
+        guard let keys = api.keys, let caller = call.caller else {
+            throw APIError(404, code: "keys_disabled", "this node has no API keys")
+        }
+        guard caller.key == nil else {
+            throw APIError(
+                403, type: "permission_error", code: "key_not_enough",
+                "an API key cannot manage API keys; use a login token")
+        }
+        return (keys, caller)
+    }
+
+    /// `POST /v1/keys`: creates a key for the caller. It is shown only once.
+    private func makeKey(_ call: HTTPCall) async throws(APIError) {
+        let (keys, caller) = try keyStore(call)
+        let body = try await call.body(limit: CreateKeyRequest.bodyBytes)
+        let order = try CreateKeyRequest(json: body)
+        for name in order.limits.models ?? [] where api.routes(of: name) == nil {
+            guard let at = name.lastIndex(of: "@"), let model = api.routes(of: String(name[..<at])) else { continue }
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "models",
+                "a key is for a model wherever it runs: write \(model.id) instead of \(name)")
+        }
+        // A user whom the federation does not admit gets no keys either.
+        var needs = RequestNeeds(model: "")
+        try api.admit(caller, &needs)
+        if let project = order.limits.project, let projects = api.projects {
+            try api.check(project, projects.membership(of: caller.user.identity))
+        }
+        let made = try await keys.make(
+            order, for: caller.user.identity, token: caller.token, nowSeconds: wallSeconds())
+        audit.record(
+            .operator, actor: caller.user.identity.auditName, subject: "key \(made.key.id)",
+            detail: "made, until \(Timestamp.text(seconds: made.key.expiresAt))")
+        log.info("key \(made.key.id) made by \(caller.name)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("key", made.text)
+                describe(made.key, &$0)
+            }, status: 201)
+    }
+
+    /// `GET /v1/keys`: lists the caller's keys. Operators can list all keys with `?all=true`.
+    private func listKeys(_ call: HTTPCall) async throws(APIError) {
+        let (keys, caller) = try keyStore(call)
+        let all = call.exchange.query("all") == "true"
+        if all, caller.role < .operate {
+            throw APIError(
+                403, type: "permission_error", code: "role_too_low", "listing all keys is for operators; leave out `all`")
+        }
+        let found = keys.list(of: all ? nil : caller.user.identity.subject)
+        await call.json(
+            JSONWriter.object { root in
+                root.field("object", "list")
+                root.key("data")
+                root.array { list in
+                    for key in found { list.object { describe(key, &$0) } }
+                }
+            })
+    }
+
+    /// `DELETE /v1/keys/{id}`: users can revoke their own keys, operators any key.
+    func revokeKey(_ call: HTTPCall) async throws(APIError) {
+        let (keys, caller) = try keyStore(call)
+        let id = String(call.path.dropFirst("/v1/keys/".count))
+        let owner = caller.role >= .operate ? nil : caller.user.identity.subject
+        guard let key = try await keys.revoke(id, of: owner) else {
+            throw APIError(404, code: "key_not_found", "you have no key \(id.prefix(64)) here")
+        }
+        audit.record(
+            .operator, actor: caller.user.identity.auditName, subject: "key \(key.id)",
+            detail: "revoked, of \(key.owner.current.user.identity.username)")
+        log.info("key \(key.id) of \(key.owner.current.user.identity.username) revoked by \(caller.name)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("id", key.id)
+                $0.field("object", "key")
+                $0.field("deleted", true)
+            })
+    }
+
+    /// `GET /v1/projects`: lists the caller's projects.
+    func listProjects(_ call: HTTPCall) async throws(APIError) {
+        let own = call.caller.flatMap { api.projects?.membership(of: $0.user.identity) } ?? ProjectList.Membership()
+        await call.json(
+            JSONWriter.object { root in
+                root.field("object", "list")
+                root.key("data")
+                root.array { list in
+                    for name in own.names {
+                        list.object {
+                            $0.field("id", name)
+                            $0.field("object", "project")
+                            $0.field("name", name)
+                            $0.field("default", name == own.usual)
+                        }
+                    }
+                }
+            })
+    }
+
+    private func describe(_ key: APIKey, _ writer: inout JSONWriter) {
+        let used = key.used
+        writer.field("id", key.id)
+        writer.field("object", "key")
+        writer.field("name", key.name)
+        writer.field("owner", key.owner.current.user.identity.username)
+        writer.field("createdAt", Timestamp.text(seconds: key.createdAt))
+        writer.field("expiresAt", Timestamp.text(seconds: key.expiresAt))
+        writer.field("lastUsedAt", used.lastUsedAt == 0 ? nil : Timestamp.text(seconds: used.lastUsedAt))
+        writer.key("models")
+        if let models = key.limits.models {
+            writer.array { for model in models { $0.value(model) } }
+        } else {
+            writer.value(nil as String?)
+        }
+        writer.field("project", key.limits.project)
+        writer.field("tokensPerDay", key.limits.tokensPerDay)
+        let spent = key.limits.tokensPerDay.flatMap {
+            router.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
+        }
+        writer.field("tokensToday", spent ?? 0)
+        writer.key("networks")
+        if let networks = key.limits.networks {
+            writer.array { for network in networks { $0.value(network) } }
+        } else {
+            writer.value(nil as String?)
+        }
+    }
+}
+
+extension Schema {
+    fileprivate static func key(_ more: [(String, Schema)]) -> Schema {
+        .object(
+            more + [
+                ("id", .text), ("object", .text), ("name", .text), ("owner", .text), ("createdAt", .time),
+                ("expiresAt", .time),
+                ("lastUsedAt", .maybe(.time)), ("models", .maybe([.text])), ("project", .maybe(.text)),
+                ("tokensPerDay", .maybe(.integer)), ("tokensToday", .integer), ("networks", .maybe([.text])),
+            ])
+    }
+
+    fileprivate static let keyRequest: Schema = [
+        "name": .line(64), "expiresInSeconds": .optional(.maybe(.seconds(CreateKeyRequest.expiresInSecondsAllowed))),
+        "models": .optional(.maybe([.line(KeyLimits.textBytesAllowed)])),
+        "project": .optional(.maybe(.line(KeyLimits.textBytesAllowed))),
+        "tokensPerDay": .optional(.maybe(.count(KeyLimits.tokensPerDayAllowed))), "networks": .optional(.maybe([.text])),
+    ]
+}

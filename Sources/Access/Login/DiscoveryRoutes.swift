@@ -1,0 +1,198 @@
+import API
+import Base
+import Gossip
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+extension AccessCapability {
+    func registerDiscovery(in registry: inout Registry) {
+        registry.route(
+            "wellKnown", .get, "/.well-known/meshnode", role: nil, handler: showWellKnown,
+            .init(
+                .node, "What a client needs to know before it has a token",
+                query: [
+                    .init(
+                        name: "challenge",
+                        text: "sent by `meshnode connect`; `proof` shows that the node knows a static token")
+                ],
+                answer: .wellKnown))
+        registry.route(
+            "protectedResource", .get, "/.well-known/oauth-protected-resource", role: nil, handler: showProtectedResource,
+            .init(
+                .node, "The authorization servers that issue tokens for this node (RFC 9728)",
+                text: "Returns 404 if no login is configured.",
+                answer: ["resource": .text, "authorization_servers": [.text], "scopes_supported": .optional([.text])]))
+    }
+
+    private func showWellKnown(_ call: HTTPCall) async { await call.json(wellKnown(call)) }
+
+    private func showProtectedResource(_ call: HTTPCall) async throws(APIError) { await call.json(try protectedResource()) }
+
+    /// `GET /.well-known/meshnode`: what a client needs to know before it has a token. Other sites' scopes come from their nodes' signed records.
+    func wellKnown(_ call: HTTPCall) -> String {
+        let mesh = router.view.mesh
+        let scopes = scopesBySite()
+        return JSONWriter.object {
+            $0.field("federation", api.settings.federation)
+            $0.field("site", router.me.site)
+            $0.field("node", router.me.node)
+            $0.field("version", api.settings.software)
+            $0.field("draining", mesh[router.me]?.identity?.draining ?? false)
+            $0.field("cutOff", isCutOff(mesh))
+            $0.field("dataRules", !api.settings.data.residency.isEmpty || !api.settings.data.assumed.isEmpty)
+            $0.field("proof", call.exchange.query("challenge").flatMap { proof(for: $0, call) })
+            $0.key("nodes")
+            $0.array { list in
+                for node in mesh.nodes {
+                    guard let api = node.identity?.api else { continue }
+                    list.object {
+                        $0.field("site", node.id.site)
+                        $0.field("node", node.id.node)
+                        $0.field("api", api)
+                    }
+                }
+            }
+            $0.key("authentication")
+            $0.object {
+                $0.field(
+                    "methods",
+                    (api.login == nil ? ["bearer"] : ["bearer", "globus"]) + (api.issuers.isEmpty ? [] : ["openid"]))
+                $0.key("issuers")
+                $0.array { list in for issuer in api.issuers { describe(issuer, &list) } }
+                $0.field("authorizationServer", api.login?.authorizationServer)
+                $0.field("nativeClientId", api.login?.nativeClientID)
+                $0.field("session_required_policies", api.login?.policies ?? [])
+                $0.key("scopes")
+                $0.array { list in
+                    for entry in scopes {
+                        list.object {
+                            $0.field("site", entry.site)
+                            $0.field("scope", entry.scope)
+                            $0.field("apis", entry.apis)
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether this node knows of other nodes and reaches none of them.
+    private func isCutOff(_ mesh: MeshView) -> Bool {
+        let others = mesh.nodes.filter { $0.id != router.me && $0.state != .left }
+        return others.isEmpty ? api.readiness.awaitsOthers : !others.contains { $0.state == .alive || $0.state == .suspect }
+    }
+
+    /// Returns the proof for a token challenge. A wrong challenge is a token guess and is audited as one.
+    private func proof(for question: String, _ call: HTTPCall) -> String? {
+        let proof = access.authenticator.tokens.current.proof(for: question, api: api.settings.apiURL)
+        if proof == nil {
+            audit.record(
+                .refusal, actor: api.clientAddress(call.exchange)?.host ?? "unknown", subject: "API: invalid_challenge",
+                detail: "a client asked about a token that is not known here")
+        }
+        return proof
+    }
+
+    private func scopesBySite() -> [SiteScope] {
+        var claims: [SiteScope] = []
+        if let scope = api.login?.scope {
+            claims.append(SiteScope(site: router.me.site, scope: scope, apis: [api.settings.apiURL]))
+        }
+        for node in router.view.mesh.nodes where node.id != router.me {
+            guard let identity = node.identity, let scope = identity.scope else { continue }
+            // An offline site still owns its scope.
+            let isAway = node.state == .dead || node.state == .left
+            claims.append(SiteScope(site: node.id.site, scope: scope, apis: isAway ? [] : [identity.api]))
+        }
+        return SiteScope.credible(
+            claims, site: router.me.site, scope: api.login?.scope, isShared: api.login?.isShared ?? false)
+    }
+
+    /// `GET /.well-known/oauth-protected-resource` (RFC 9728 §3.2).
+    func protectedResource() throws(APIError) -> String {
+        let servers = [api.login?.authorizationServer].compactMap(\.self) + api.issuers.map(\.url)
+        guard !servers.isEmpty else {
+            throw APIError(404, code: "no_authorization_server", "this node takes static tokens and API keys only")
+        }
+        return JSONWriter.object {
+            $0.field("resource", api.settings.apiURL)
+            $0.field("authorization_servers", servers)
+            if let scope = api.login?.scope { $0.field("scopes_supported", [scope]) }
+            $0.field("bearer_methods_supported", ["header"])
+            $0.field("resource_name", "MeshNode \(api.settings.federation), site \(router.me.site)")
+        }
+    }
+}
+
+/// A scope, and the nodes of one site that accept tokens with it.
+struct SiteScope: Equatable {
+    let site: String
+    let scope: String
+    var apis: [String]
+
+    /// Merges the nodes' scope claims. A node could claim another site's scope to receive that site's tokens, so a scope claimed by several sites
+    /// is dropped: its owner cannot be determined here. This node's own scope is trusted; other sites may share it only if the configuration says
+    /// that the client is shared.
+    ///
+    /// - Parameters:
+    ///   - claims: one per node, this node's first. An offline node's claim has no API URL.
+    ///   - site: this node's site.
+    ///   - scope: this node's scope, if it has one.
+    static func credible(_ claims: [SiteScope], site: String, scope: String?, isShared: Bool) -> [SiteScope] {
+        var sites: [String: Set<String>] = [:]
+        for claim in claims { sites[claim.scope, default: []].insert(claim.site) }
+        var found: [SiteScope] = []
+        for claim in claims {
+            let isOwn = claim.scope == scope && (isShared || claim.site == site)
+            guard !claim.apis.isEmpty, isOwn || sites[claim.scope]?.count == 1 else { continue }
+            if let index = found.firstIndex(where: { $0.site == claim.site && $0.scope == claim.scope }) {
+                for api in claim.apis where !found[index].apis.contains(api) { found[index].apis.append(api) }
+            } else {
+                found.append(claim)
+            }
+        }
+        return found
+    }
+}
+
+extension AccessCapability {
+    /// One entry of `authentication.issuers` in `/.well-known/meshnode`.
+    func describe(_ issuer: OfferedIssuer, _ writer: inout JSONWriter) {
+        let others = router.view.mesh.nodes.filter { $0.id != router.me }
+        writer.object {
+            $0.field("name", issuer.name)
+            $0.field("title", issuer.title)
+            $0.field("issuer", issuer.url)
+            $0.field("scopes", issuer.scopes)
+            $0.field("nativeClientId", issuer.nativeClientID)
+            $0.field("nativePort", issuer.nativePort)
+            $0.key("sites")
+            $0.array { list in
+                for site in Set([router.me.site] + issuer.sharedWith).sorted() {
+                    let apis = others.filter { $0.id.site == site }.compactMap { $0.identity?.api }
+                    list.object {
+                        $0.field("site", site)
+                        $0.field("scope", "openid")
+                        $0.field("apis", (site == router.me.site ? [api.settings.apiURL] : []) + apis)
+                    }
+                }
+            }
+        }
+    }
+}
+
+extension Schema {
+    fileprivate static let wellKnown: Schema = [
+        "federation": .text, "site": .text, "node": .text, "version": .text, "draining": .boolean, "cutOff": .boolean,
+        "dataRules": .boolean, "proof": .maybe(.text), "nodes": [["site": .text, "node": .text, "api": .text]],
+        "authentication": [
+            "methods": [.text], "authorizationServer": .maybe(.text), "scopes": [.anything],
+            "session_required_policies": [.text],
+            "issuers": [
+                ["name": .text, "title": .text, "issuer": .text, "scopes": [.text], "nativeClientId": .maybe(.text)]
+            ],
+        ],
+    ]
+}

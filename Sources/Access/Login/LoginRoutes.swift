@@ -1,0 +1,191 @@
+import API
+import Base
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+import Trust
+
+extension AccessCapability {
+    func registerLogin(in registry: inout Registry) {
+        registry.route(
+            "login", .get, "/login", role: nil, handler: startLogin,
+            .init(
+                .login, "Redirect to the identity provider, or list the providers if there are several",
+                query: [.init(name: "issuer", text: "the provider's name")],
+                answers: [.init(status: 302, type: "text/plain", schema: .text)] + .pages))
+        registry.route(
+            "loginCallback", .get, "/login/callback", role: nil, handler: finishLogin,
+            .init(
+                .login, "OAuth redirect endpoint",
+                query: ["state", "code", "error", "error_description"].map { .init(name: $0, text: "see RFC 6749") }
+                    + [.init(name: "issuer", text: "the provider's name; none for Globus")],
+                answers: .pages))
+        registry.route(
+            "loginKey", .post, "/login/key", role: nil, handler: makeKeyByForm,
+            .init(
+                .login, "Create a key from the login page's form",
+                body: .init(
+                    type: "application/x-www-form-urlencoded",
+                    schema: ["ticket": .text, "name": .text, "days": .optional(.text)]),
+                answers: .pages))
+    }
+
+    private static let cookie = "meshnode_login"
+    /// Maximum size of the key creation form.
+    private static let formBytes = 8192
+
+    private func webLogins() throws(APIError) -> [(name: String, title: String, flow: any WebLoginFlow)] {
+        var found = api.issuers.compactMap { issuer in issuer.webLogin.map { (issuer.name, issuer.title, $0) } }
+        if let flow = access.webLogin { found.insert((LoginStates.globus, "Globus", flow), at: 0) }
+        guard !found.isEmpty, api.keys != nil else {
+            throw APIError(404, code: "no_login_page", "this node has no login page; use `meshnode login`")
+        }
+        return found
+    }
+
+    /// `GET /login`: sends the browser to the identity provider, or asks which one.
+    func startLogin(_ call: HTTPCall) async throws(APIError) {
+        let offered = try webLogins()
+        let wanted = call.exchange.query("issuer") ?? (offered.count == 1 ? offered[0].name : nil)
+        guard let login = offered.first(where: { $0.name == wanted }) else {
+            let page = LoginPage.choice(offered.map { ($0.name, $0.title) }, site: router.me.site)
+            return await show(call, wanted == nil ? 200 : 400, page)
+        }
+        let begun = logins.begin(issuer: login.name, nowSeconds: wallSeconds())
+        let challenge = Base64.encodeURL(Digest.sha256(Array(begun.verifier.utf8)))
+        let url: String
+        do throws(AuthenticationRefusal) {
+            url = try await login.flow.authorizationURL(state: begun.state, challenge: challenge)
+        } catch { return await show(call, error.status, LoginPage.failed(error.message)) }
+        await call.exchange.respond(status: 302, contentType: "text/plain; charset=utf-8", body: "continue at \(url)\n") {
+            $0.field("Location", url)
+            $0.field("Set-Cookie", self.cookieText(begun.browser, seconds: LoginStates.lifetimeSeconds))
+            $0.field("Cache-Control", "no-store")
+            $0.field("Referrer-Policy", "no-referrer")
+            call.fields($0)
+        }
+    }
+
+    /// `GET /login/callback`: the browser returns with a code or an error.
+    func finishLogin(_ call: HTTPCall) async throws(APIError) {
+        let exchange = call.exchange
+        let issuer = exchange.query("issuer") ?? LoginStates.globus
+        guard let flow = try webLogins().first(where: { $0.name == issuer })?.flow, let browser = cookie(exchange),
+            let name = exchange.query("state"),
+            let verifier = logins.redeem(name, browser: browser, issuer: issuer, nowSeconds: wallSeconds())
+        else {
+            return await show(call, 400, LoginPage.failed("This login was not begun in this browser, or too long ago."))
+        }
+        if let problem = exchange.query("error") {
+            let words = exchange.query("error_description") ?? problem
+            return await show(call, 403, LoginPage.failed("The identity provider said: \(words.prefix(300))"))
+        }
+        guard let code = exchange.query("code"), !code.isEmpty, code.utf8.count <= 4096 else {
+            return await show(call, 400, LoginPage.failed("The identity provider sent no code."))
+        }
+        switch await flow.identify(code: code, verifier: verifier) {
+        case .refused(let refusal):
+            await show(call, refusal.status == 401 ? 403 : refusal.status, LoginPage.failed(refusal.message))
+        case .unavailable(_, let message): await show(call, 503, LoginPage.failed(message))
+        case .active(let identity):
+            let nowSeconds = wallSeconds()
+            api.keys?.saw(identity, nowSeconds: nowSeconds)
+            let ticket = logins.admit(identity, browser: browser, nowSeconds: nowSeconds)
+            await show(
+                call, 200,
+                LoginPage.form(
+                    user: identity.username, site: router.me.site, ticket: ticket,
+                    maximumDays: api.keys?.settings.maximumDays ?? 1))
+        }
+    }
+
+    /// `POST /login/key`: creates the key that the form asks for. The form's ticket must match the browser's cookie, so that no other page can
+    /// submit it.
+    func makeKeyByForm(_ call: HTTPCall) async throws(APIError) {
+        _ = try webLogins()
+        guard let keys = api.keys else { return }
+        let exchange = call.exchange
+        let range: Range<Int>
+        do throws(HTTPSyntaxError) {
+            range = try await exchange.readBody(limit: Self.formBytes)
+        } catch { throw APIError(error) }
+        let form = Self.form(Array(exchange.headBytes[range]))
+        guard let browser = cookie(exchange), let ticket = form["ticket"],
+            let identity = logins.take(ticket, browser: browser, nowSeconds: wallSeconds())
+        else {
+            return await show(call, 400, LoginPage.failed("This form was used already, or is too old."))
+        }
+        do throws(APIError) {
+            var order = CreateKeyRequest(name: form["name"] ?? "")
+            if let days = form["days"].flatMap({ UInt64($0) }), (1...365).contains(days) {
+                order.expiresInSeconds = days * 86_400
+            }
+            try order.check()
+            let caller = Caller(user: RequestUser(identity), role: .user)
+            var needs = RequestNeeds(model: "")
+            try api.admit(caller, &needs)
+            // `make` checks the role rules.
+            let made = try await keys.make(order, for: identity, nowSeconds: wallSeconds())
+            let expires = Timestamp.text(seconds: made.key.expiresAt)
+            audit.record(
+                .operator, actor: identity.auditName, subject: "key \(made.key.id)",
+                detail: "made at the login page, until \(expires)")
+            log.info("key \(made.key.id) made by \(identity.username) at the login page")
+            await show(
+                call, 200, LoginPage.made(key: made.text, apiURL: api.settings.apiURL, expires: expires), endsLogin: true)
+        } catch { await show(call, error.status, LoginPage.failed(error.message), endsLogin: true) }
+    }
+
+    private func show(_ call: HTTPCall, _ status: Int, _ html: String, endsLogin: Bool = false) async {
+        let nonce = Digest.hex(Random.bytes(16))
+        await call.exchange.respond(
+            status: status, contentType: "text/html; charset=utf-8", body: html.replacing("NONCE", with: nonce)
+        ) {
+            $0.field(
+                "Content-Security-Policy",
+                "default-src 'none'; style-src 'nonce-\(nonce)'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+            )
+            $0.field("X-Content-Type-Options", "nosniff")
+            $0.field("Referrer-Policy", "no-referrer")
+            $0.field("Cache-Control", "no-store")
+            if endsLogin { $0.field("Set-Cookie", self.cookieText("", seconds: 0)) }
+            call.fields($0)
+        }
+    }
+
+    /// The login cookie: hidden from scripts and not sent with cross-site POST requests.
+    private func cookieText(_ value: String, seconds: UInt64) -> String {
+        let isSecure = api.settings.apiURL.hasPrefix("https://")
+        return
+            "\(Self.cookie)=\(value); Path=/login; Max-Age=\(seconds); HttpOnly; SameSite=Lax\(isSecure ? "; Secure" : "")"
+    }
+
+    private func cookie(_ exchange: HTTPExchange) -> String? {
+        for part in (exchange.text(.cookie) ?? "").split(separator: ";").prefix(64) {
+            let pair = part.trimmed.split(separator: "=", maxSplits: 1)
+            if pair.count == 2, pair[0] == Self.cookie { return String(pair[1]) }
+        }
+        return nil
+    }
+
+    /// A form's fields (`application/x-www-form-urlencoded`), the first of each name.
+    static func form(_ body: [UInt8]) -> [String: String] {
+        var fields: [String: String] = [:]
+        for pair in body.split(separator: UInt8(ascii: "&")).prefix(32) {
+            let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
+            guard let name = decodePercent(parts[0], plusIsSpace: true), parts.count == 2,
+                let value = decodePercent(parts[1], plusIsSpace: true), fields[name] == nil
+            else { continue }
+            fields[name] = value
+        }
+        return fields
+    }
+}
+
+extension [OperationDescription.Answer] {
+    /// HTML responses. Errors are pages too, since a person reads them.
+    fileprivate static let pages = [200, 400, 403, 503].map { Element(status: $0, type: "text/html", schema: .text) }
+}

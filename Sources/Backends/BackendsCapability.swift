@@ -1,0 +1,220 @@
+import API
+import Base
+import CLinux
+import Configuration
+import Glibc
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Transport
+
+/// The node's own models, which are opened before the router exists.
+package struct LocalBackends: Sendable {
+    /// This site's Globus Compute client; nil if no model runs behind Globus Compute.
+    package let globus: GlobusSite?
+    package let backends: ModelBackends
+    /// The models that this node serves, by id; replaced by a reload.
+    package let served: Snapshot<[String: LocalModel]>
+
+    package init(_ environment: NodeEnvironment, apiURL: String, proxy: HTTPProxy?) throws(CommandFailure) {
+        let (configuration, log) = (environment.configuration, environment.log)
+        globus = try configuration.globusCompute.map { (compute) throws(CommandFailure) in
+            try GlobusSite(configuration, compute, apiURL: apiURL, log: log)
+        }
+        backends = try ModelBackends(configuration, site: globus, proxy: proxy, log: log)
+        served = Snapshot(backends.byID)
+    }
+}
+
+/// Manages the backends of the node's own models: polls servers and endpoints, starts and stops models, and receives function callbacks.
+package final class BackendsCapability: Capability {
+    package let node: NodeContext
+    private let globus: GlobusSite?
+    private let served: Snapshot<[String: LocalModel]>
+    private let inForce: Locked<ActiveConfiguration>
+    private let starts: ModelStartStore
+    private let startsForOthers: RemoteStartLimiter
+    private let callbacks: CallbackRoutes
+    /// Indices of the servers and endpoints that have not been polled yet.
+    private let unheard: Locked<Set<Int>>
+    private let onNodeTime: @Sendable ([ScheduledJob]) -> Void
+
+    /// - Parameter onNodeTime: records the node-hours that a model's jobs have used.
+    package init(_ node: NodeContext, _ local: LocalBackends, onNodeTime: @escaping @Sendable ([ScheduledJob]) -> Void)
+        throws(CommandFailure)
+    {
+        let configuration = node.environment.configuration
+        (self.node, globus, served, self.onNodeTime) = (node, local.globus, local.served, onNodeTime)
+        inForce = Locked(ActiveConfiguration(configuration: configuration, backends: local.backends))
+        starts = ModelStartStore(directory: configuration.stateDirectory, log: node.environment.log)
+        startsForOthers = RemoteStartLimiter(limit: configuration.limits.startsForOthers)
+        unheard = Locked(Set(0..<local.backends.servers.count + local.backends.endpoints.count))
+        callbacks = CallbackRoutes(
+            callbacks: local.globus?.callbacks ?? CallbackTable(), counters: node.api.callbackCounters,
+            timeout: nanoseconds(Self.callbackSeconds(configuration.timeouts)),
+            internalSecret: try configuration.globusCompute?.internalSecret())
+    }
+
+    /// Timeout between two chunks from a function. It exceeds all of the function's own timeouts, so that the function reports which step took
+    /// too long.
+    private static func callbackSeconds(_ timeouts: TimeoutConfiguration) -> Double {
+        max(timeouts.firstByteSeconds, timeouts.stallSeconds) + timeouts.connectSeconds + 10
+    }
+
+    package func register(in registry: inout Registry) {
+        callbacks.register(in: &registry)
+        registerPin(in: &registry)
+        registry.metrics.append(addMetrics)
+        registry.healthReports.append { $0.globusQueueSeconds = self.globus?.longestQueueSeconds }
+        registry.readinessChecks.append {
+            let left = self.unheard.withLock { $0.count }
+            return left > 0 ? "\(left) inference servers have not been probed yet" : nil
+        }
+    }
+
+    private func addMetrics(to page: inout MetricsPage) {
+        addAdmission(router.ownModels, to: &page)
+        globus?.addMetrics(to: &page)
+    }
+
+    /// Whether every server and endpoint has been polled once.
+    package var knowsOwnModels: Bool { unheard.withLock { $0.isEmpty } }
+
+    package func start() { watch(inForce.withLock { $0.backends }) }
+
+    /// False while a server of this node runs a request, so that the node does not exit during other nodes' requests.
+    package var isIdle: Bool {
+        !served.current.values.contains { model in
+            if case .server = model.backend { model.gate.counts.running > 0 } else { false }
+        }
+    }
+
+    package func stop() { globus?.stop() }
+
+    // MARK: Reloading
+
+    package func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void {
+        let old = inForce.withLock { $0 }
+        let backends = try ModelBackends(next, site: globus, proxy: node.links.proxy, log: log, keeping: old)
+        let authorities = try backends.renewedAuthorities(next)
+        return {
+            for (source, context) in authorities { source.replace(with: context) }
+            self.serve(backends, next, after: old)
+        }
+    }
+
+    /// Switches to the new models after their servers have been probed, so that no model is unavailable in between.
+    private func serve(_ backends: ModelBackends, _ next: NodeConfiguration, after old: ActiveConfiguration) {
+        let fresh = backends.models.filter { model in !old.backends.models.contains { $0 === model } }
+        installHooks(to: fresh)
+        // Stop tracking the starts of models that are no longer served.
+        for model in old.backends.models where backends.byID[model.id] !== model { startsForOthers.end(model.id) }
+        for model in next.models { backends.byID[model.id]?.declare(model.variant(of: next)) }
+        var flags: [Flag] = []
+        let pollers = backends.servers.enumerated().map { index, server in
+            let models = backends.models.filter { $0.runs(on: server) }
+            if let known = old.pollers.first(where: { $0.watches(models, at: server) }) { return known }
+            let flag = Flag()
+            flags.append(flag)
+            return poll(server, models, on: workers[index % workers.count]) { flag.raise() }
+        }
+        // The service manager gets no notifications during this wait.
+        let limit = mesh_monotonic_ns() + min(nanoseconds(next.health.timeoutSeconds), Readiness.settlingNanoseconds)
+        while !flags.allSatisfy(\.isRaised), mesh_monotonic_ns() < limit { usleep(5_000) }
+
+        served.replace(with: backends.byID)
+        let (mesh, models) = (mesh, backends.models)
+        Task { await mesh.serve(models) }
+        for poller in old.pollers where !pollers.contains(where: { $0 === poller }) { poller.stop() }
+        inForce.withLock { $0 = ActiveConfiguration(configuration: next, backends: backends, pollers: pollers) }
+    }
+
+    // MARK: Polling
+
+    private func heard(_ server: Int) { unheard.withLock { _ = $0.remove(server) } }
+
+    /// Starts monitoring the backends, and publishes changes.
+    private func watch(_ backends: ModelBackends) {
+        let mesh = mesh
+        installHooks(to: backends.models)
+        let pollers = backends.servers.enumerated().map { index, server in
+            poll(server, backends.models.filter { $0.runs(on: server) }, on: workers[index % workers.count]) {
+                self.heard(index)
+            }
+        }
+        inForce.withLock { $0.pollers = pollers }
+        for (index, entry) in backends.endpoints.enumerated() {
+            let log = log
+            let watch = EndpointMonitor(
+                backend: entry.backend, models: entry.models, status: entry.status,
+                interval: nanoseconds(configuration.health.intervalSeconds),
+                changed: {
+                    Task {
+                        await mesh.publishCatalog()
+                        self.heard(backends.servers.count + index)
+                    }
+                }, took: onNodeTime, log: { log.warnThrottled("endpoint \($0.prefix(60))", $0) })
+            watch.start(on: workers[index % workers.count])
+        }
+        globus?.registerFunctions(
+            for: backends.endpoints.flatMap(\.backends), needsStatus: backends.endpoints.contains { $0.status != nil },
+            on: workers[0])
+        globus?.followCommands(for: backends.endpoints.flatMap(\.backends))
+    }
+
+    /// Connects the models to this node's catalog, log, workers and start records.
+    private func installHooks(to models: [LocalModel]) {
+        let (mesh, worker, starts, startsForOthers) = (mesh, workers[0], starts, startsForOthers)
+        for model in models {
+            let (id, router, log) = (model.id, router, log)
+            model.installHooks(
+                changed: { Task { await mesh.publishCatalog() } }, spawn: { worker.spawn($0) }, tells: { log.info($0) },
+                mayStart: { router.mayStart(id) }, others: startsForOthers, remembered: starts.memory(of: id),
+                keeps: { starts.keep($0, of: id) })
+        }
+    }
+
+    /// Starts polling one server.
+    ///
+    /// - Parameter heard: called after the first probe, and after each probe that changes the catalog.
+    private func poll(
+        _ server: InferenceServer, _ models: [LocalModel], on worker: Worker, heard: @escaping @Sendable () -> Void
+    ) -> HealthPoller {
+        let mesh = mesh
+        let poller = HealthPoller(
+            server: server, models: models, interval: nanoseconds(configuration.health.intervalSeconds),
+            timeout: nanoseconds(configuration.health.timeoutSeconds)
+        ) {
+            Task {
+                await mesh.publishCatalog()
+                // Only after publishing: clients send requests as soon as this node reports ready.
+                heard()
+            }
+        }
+        poller.start(on: worker)
+        return poller
+    }
+}
+
+/// A running node's active configuration, with its backends and health pollers.
+package struct ActiveConfiguration: Sendable {
+    var configuration: NodeConfiguration
+    var backends: ModelBackends
+    var pollers: [HealthPoller] = []
+
+    /// Returns the running model that can be reused for `model`, or nil if a new one must be created.
+    func model(like model: ModelConfiguration) -> LocalModel? {
+        guard let before = configuration.models.first(where: { $0.id == model.id }), before.runs(like: model) else {
+            return nil
+        }
+        return backends.models.first { $0.id == model.id }
+    }
+}
+
+extension ModelConfiguration {
+    /// Whether both run in the same way. A model's other settings can change while it serves requests.
+    package func runs(like other: ModelConfiguration) -> Bool {
+        backend == other.backend && admission == other.admission && start == other.start
+    }
+}

@@ -1,0 +1,130 @@
+import API
+import Base
+import Globus
+import Routing
+import Synchronization
+import Transport
+import Trust
+
+/// The callbacks of FIRST's functions (its `views/streaming.py`). Responses match what they expect byte for byte.
+enum FIRSTCallback {
+    case data, error, done
+
+    /// Maximum body size in bytes; a larger body gets 413.
+    var limit: Int { self == .data ? 150_000 : 15_000 }
+}
+
+extension CallbackRoutes {
+    func registerFIRSTCallbacks(in registry: inout Registry) {
+        let kinds: [(FIRSTCallback, name: String, path: String, what: String)] = [
+            (.data, "firstData", "data", "a piece of an answer"), (.error, "firstError", "error", "a failure"),
+            (.done, "firstDone", "done", "the end of an answer"),
+        ]
+        for (kind, name, path, what) in kinds {
+            registry.route(
+                name, .post, "/resource_server/api/streaming/\(path)/", role: nil,
+                handler: { await takeFIRSTCallback($0, kind) },
+                .init(
+                    .callbacks, "Receive \(what) from FIRST's functions", body: .init(schema: [:]),
+                    answer: ["status": .text]))
+        }
+    }
+
+    /// `POST /resource_server/api/streaming/{data,error,done}/`.
+    func takeFIRSTCallback(_ call: HTTPCall, _ kind: FIRSTCallback) async {
+        let exchange = call.exchange
+        guard let secret = internalSecret else {
+            return await exchange.refuse(404, "unknown_route", "this node runs no functions of FIRST")
+        }
+        guard proves(exchange, "x-internal-secret", secret) else {
+            counters.refused.add(1, ordering: .relaxed)
+            return await exchange.refuse(401, "unauthorized", "the internal secret is missing or wrong")
+        }
+        let body: WireValue
+        do throws(HTTPSyntaxError) {
+            let range = try await exchange.readBody(limit: kind.limit)
+            do throws(WireError) {
+                body = try WireJSON.parse(Array(exchange.headBytes[range]))
+            } catch { throw HTTPSyntaxError(status: 400, reason: "the body is not valid JSON: \(error.message)") }
+        } catch { return await exchange.refuse(error.status, "bad_request", error.reason) }
+        guard let name = body["task_id"]?.text else {
+            return await exchange.refuse(400, "bad_request", "task_id is missing")
+        }
+        guard let callback = callbacks.find(name) else {
+            counters.unknown.add(1, ordering: .relaxed)
+            return await exchange.refuse(404, "unknown_task", "this node has no pending task with this id")
+        }
+        let isAdmitted = exchange.withHead { head, bytes in
+            head.first(named: "x-stream-task-token", in: bytes).map {
+                callback.admits(UnsafeRawBufferPointer(rebasing: bytes[$0]))
+            }
+        }
+        guard isAdmitted == true else {
+            counters.refused.add(1, ordering: .relaxed)
+            return await exchange.refuse(
+                isAdmitted == nil ? 401 : 403, "unauthorized", "the task's token is missing or wrong")
+        }
+        callback.started()
+        switch kind {
+        case .data where callback.isDone:
+            await exchange.refuse(410, "task_ended", "this stream has already been marked done")
+        case .data:
+            guard let text = body["data"]?.text else {
+                return await exchange.refuse(400, "bad_request", "data is missing")
+            }
+            guard await pass(text, to: callback, exchange) else {
+                return await exchange.refuse(410, "task_ended", "the client is no longer waiting for this response")
+            }
+            await exchange.respond(status: 200, contentType: "application/json", body: #"{"status": "received"}"#)
+        case .error:
+            fail(callback, body["error"]?.text ?? "the function reported an error")
+            await exchange.respond(status: 200, contentType: "application/json", body: ok(name))
+        case .done:
+            // The stream ends only with the task's result, which shows whether every part arrived.
+            callback.done(Array("data: [DONE]\n\n".utf8))
+            await exchange.respond(status: 200, contentType: "application/json", body: ok(name))
+        }
+    }
+
+    private func ok(_ name: String) -> String { #"{"status": "ok", "task_id": "\#(jsonEscaped(name))"}"# }
+
+    private func proves(_ exchange: HTTPExchange, _ field: StaticString, _ secret: [UInt8]) -> Bool {
+        exchange.withHead { head, bytes in
+            guard let range = head.first(named: field, in: bytes) else { return false }
+            return constantTimeEqual(Array(bytes[range]), secret)
+        }
+    }
+
+    /// Turns lines back into events and holds back `[DONE]`. Returns false if the client has gone.
+    private func pass(_ text: String, to callback: Callback, _ exchange: HTTPExchange) async -> Bool {
+        let channel = callback.answer
+        if !channel.hasBegun { _ = channel.begin(ResponseChannel.Head(status: 200, contentType: "text/event-stream")) }
+        var events: [UInt8] = []
+        var name = ""
+        for line in text.split(whereSeparator: { $0 == "\n" || $0 == "\r\n" || $0 == "\r" }) {
+            if line.hasPrefix("event:") {
+                name = line + "\n"
+            } else if line == "data: [DONE]" {
+                callback.holdEnd(Array("data: [DONE]\n\n".utf8))
+            } else if line.hasPrefix("data:") {
+                events += Array((name + line + "\n\n").utf8)
+                name = ""
+            }
+        }
+        // Wait for buffer space first, so that accepted data is never reported as rejected.
+        if events.isEmpty { return !channel.isAbandoned }
+        let deadline = exchange.worker.loop.now &+ timeout
+        guard await channel.room(for: exchange.cancellation, deadline: deadline) else { return false }
+        return channel.offer(events)
+    }
+
+    /// Fails the callback, with the upstream's status and message if the text contains them.
+    private func fail(_ callback: Callback, _ text: String) {
+        let failure = RemoteFailure(exceptionText: text)
+        let status = failure.upstreamStatus.flatMap { (400...599).contains($0) ? $0 : nil } ?? 502
+        let body =
+            failure.upstreamBody ?? APIError(status, type: "server_error", code: "upstream_error", failure.summary).body
+        callback.answer.fail(
+            ResponseChannel.Head(status: status, contentType: "application/json"), body: body, else: failure.summary)
+    }
+}

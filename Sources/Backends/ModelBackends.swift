@@ -1,0 +1,213 @@
+import Configuration
+import Gossip
+import Host
+import Routing
+import Transport
+
+/// The backends of a configuration's models. Models on the same server share its connections and health checks.
+package struct ModelBackends: Sendable {
+    package let servers: [InferenceServer]
+    package let models: [LocalModel]
+    /// Globus Compute models, grouped by endpoint. Each group shares one health check.
+    package let endpoints: [WatchedEndpoint]
+
+    /// The servers, by a key that is equal for equivalent configurations.
+    private let known: [String: InferenceServer]
+
+    var byID: [String: LocalModel] { Dictionary(models.map { ($0.id, $0) }) { first, _ in first } }
+
+    package struct WatchedEndpoint: Sendable {
+        /// The member of `backends` whose configuration is used to query the endpoint.
+        var backend: GlobusBackend
+        var models: [LocalModel]
+        var backends: [GlobusBackend]
+        var status: StatusRequest?
+    }
+
+    /// - Parameters:
+    ///   - site: the connection to Globus Compute, or nil if no model needs it.
+    ///   - proxy: the proxy for outbound connections.
+    ///   - running: the active configuration. Models that run unchanged are reused from it, with their requests and queues.
+    package init(
+        _ configuration: NodeConfiguration, site: GlobusSite?, proxy: HTTPProxy?, log: Logger,
+        keeping running: ActiveConfiguration? = nil
+    ) throws(CommandFailure) {
+        var servers = running?.backends.known ?? [:]
+        var order: [InferenceServer] = []
+        var models: [LocalModel] = []
+        var globus: [(model: LocalModel, backend: GlobusBackend, configured: GlobusComputeBackend)] = []
+        for model in configuration.models {
+            if let kept = running?.model(like: model) {
+                models.append(kept)
+                if case .server(let server) = kept.backend, !order.contains(where: { $0 === server }) {
+                    order.append(server)
+                }
+                continue
+            }
+            if case .globusCompute(let compute) = model.backend, let site {
+                let backend = site.backend(model, compute)
+                let made = Self.model(
+                    model, .globus(backend), configuration, direct: site.offer(model, compute))
+                models.append(made)
+                globus.append((made, backend, compute))
+                continue
+            }
+            guard let (key, make) = Self.describe(model.backend, configuration, proxy, log) else { continue }
+            let server: InferenceServer
+            if let known = servers[key] {
+                server = known
+            } else {
+                server = try make()
+                servers[key] = server
+            }
+            if !order.contains(where: { $0 === server }) { order.append(server) }
+            models.append(Self.model(model, .server(server), configuration))
+        }
+        self.servers = order
+        self.models = models
+        known = servers.filter { entry in order.contains { $0 === entry.value } }
+        endpoints = running?.backends.endpoints ?? site.map { Self.endpoints(globus, $0) } ?? []
+    }
+
+    /// Groups models that query the same endpoint in the same way, so that it is queried only once.
+    private static func endpoints(
+        _ models: [(model: LocalModel, backend: GlobusBackend, configured: GlobusComputeBackend)], _ site: GlobusSite
+    ) -> [WatchedEndpoint] {
+        var order: [String] = []
+        var groups: [String: [(model: LocalModel, backend: GlobusBackend, configured: GlobusComputeBackend)]] = [:]
+        for entry in models {
+            let configured = entry.configured
+            let key =
+                "\(configured.endpoint) \(configured.endpointConfig ?? "") \(configured.userRuntime ?? "") \(configured.status)"
+            if groups[key] == nil { order.append(key) }
+            groups[key, default: []].append(entry)
+        }
+        return order.compactMap { key in
+            guard let group = groups[key], let first = group.first else { return nil }
+            return WatchedEndpoint(
+                backend: first.backend, models: group.map(\.model), backends: group.map(\.backend),
+                status: site.status(group.map { ($0.model.id, $0.model.upstreamModel, $0.configured) }))
+        }
+    }
+
+    /// Returns a server's deduplication key and a closure that creates it, or nil if the backend is not a server.
+    private static func describe(
+        _ backend: BackendConfiguration, _ configuration: NodeConfiguration, _ proxy: HTTPProxy?, _ log: Logger
+    ) -> (String, () throws(CommandFailure) -> InferenceServer)? {
+        switch backend {
+        case .openAI(let server):
+            let token = "\(server.tokenFile ?? "") \(server.tokenCommand.map { "\($0)" } ?? "")"
+            let key =
+                "openai \(server.url) \(server.keyFile ?? "") \(server.keyEnvironment ?? "") \(token) \(server.caFile ?? "")"
+            return (
+                key,
+                { () throws(CommandFailure) in
+                    try make(
+                        server.url, kind: "openai", credential: ServerCredential(log, proxy: proxy).of(server),
+                        caFile: server.caFile, proxy: proxy,
+                        configuration, log)
+                }
+            )
+        case .first(let server):
+            var shared = server
+            // These settings belong to the model, not to the gateway.
+            shared.upstreamModel = nil
+            shared.slots = nil
+            return (
+                "first \(shared)",
+                { () throws(CommandFailure) in
+                    try make(
+                        server.url, kind: "first", credential: ServerCredential(log, proxy: proxy).of(server),
+                        caFile: server.caFile, proxy: proxy,
+                        gateway: server, configuration, log)
+                }
+            )
+        case .simulated(let url):
+            return (
+                "simulated \(url)",
+                { () throws(CommandFailure) in
+                    try make(url, kind: "simulated", credential: nil, caFile: nil, proxy: proxy, configuration, log)
+                }
+            )
+        case .globusCompute: return nil
+        }
+    }
+
+    /// Reloads the servers' CA certificates. Returns each TLS source with its replacement context.
+    func renewedAuthorities(_ configuration: NodeConfiguration) throws(CommandFailure) -> [(TLSSource, TLSContext)] {
+        var renewed: [(TLSSource, TLSContext)] = []
+        let models = byID
+        for model in configuration.models {
+            guard case .server(let server) = models[model.id]?.backend, case let source = server.upstream.secured,
+                source.tls != nil,
+                !renewed.contains(where: { $0.0 === source })
+            else { continue }
+            let file: String? =
+                switch model.backend {
+                case .openAI(let server): server.caFile
+                case .first(let gateway): gateway.caFile
+                case .simulated, .globusCompute: nil
+                }
+            renewed.append((source, try TLSContext.client(caFile: file)))
+        }
+        return renewed
+    }
+
+    private static func make(
+        _ url: String, kind: String, credential: Credential?, caFile: String?, proxy: HTTPProxy?,
+        gateway: FirstBackend? = nil,
+        _ configuration: NodeConfiguration, _ log: Logger
+    ) throws(CommandFailure) -> InferenceServer {
+        guard let address = WebAddress(url) else { throw CommandFailure(exitCode: 2, message: "\(url) is not a valid URL") }
+        let tls = address.scheme == "https" ? try TLSContext.client(caFile: caFile) : nil
+        var settings = Upstream.Settings()
+        settings.connectTimeout = nanoseconds(configuration.timeouts.connectSeconds)
+        let way = proxy?.way(to: address.host) ?? .direct
+        // Proxies drop idle connections, and a silent drop would be noticed only by the next request.
+        if case .proxy = way {
+            settings.idleLife = min(settings.idleLife, 2 * nanoseconds(configuration.timeouts.linkKeepAliveSeconds))
+        }
+        let upstream = Upstream(
+            target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings, way: way)
+        // Request paths include their own /v1.
+        var path = address.path
+        while path.hasSuffix("/") { path.removeLast() }
+        let place = gateway.map {
+            FirstGateway(path: path, cluster: $0.cluster, framework: $0.framework, walltimeSeconds: $0.walltimeSeconds)
+        }
+        if place == nil { path = path.withoutRoute }
+        return InferenceServer(
+            upstream: upstream, basePath: place?.basePath ?? path, kind: kind, credential: credential, gateway: place
+        ) { message in
+            log.warnThrottled("server \(url) \(message.prefix(80))", "\(url): \(message)")
+        }
+    }
+
+    private static func model(
+        _ model: ModelConfiguration, _ backend: Backend, _ configuration: NodeConfiguration, direct: DirectOffer? = nil
+    ) -> LocalModel {
+        var upstreamModel = model.id
+        var slots: Int?
+        var measures = false
+        switch model.backend {
+        case .openAI(let server):
+            upstreamModel = server.upstreamModel ?? model.id
+            slots = server.slots
+            measures = true
+        case .globusCompute(let globus):
+            upstreamModel = globus.upstreamModel ?? model.id
+            slots = globus.slots
+        case .first(let gateway):
+            upstreamModel = gateway.upstreamModel ?? model.id
+            slots = gateway.slots
+        case .simulated: break
+        }
+        var variant = model.variant(of: configuration)
+        variant.direct = direct
+        return LocalModel(
+            declared: variant, upstreamModel: upstreamModel, backend: backend,
+            gate: Gate(slots: slots, settings: Gate.Settings(model.admission, configuration.limits, measures: measures)),
+            declaredSlots: slots,
+            starter: model.starter)
+    }
+}

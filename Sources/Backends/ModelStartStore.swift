@@ -1,0 +1,59 @@
+import Base
+import FoundationEssentials
+import Host
+import Routing
+import Trust
+
+/// Persists the state of model starts in `starts.json`. It is written before a start begins, so that a crash does not submit a job twice or spend
+/// a day's node-hours twice.
+final class ModelStartStore: Sendable {
+    static let name = "starts.json"
+    private static let maximumFileBytes = 1 << 20
+    /// Tolerance for comparing timestamps, in seconds. They are derived from two clocks, so the same moment can vary.
+    private static let slack: UInt64 = 2
+
+    private let path: String
+    private let log: Logger
+    private let memories: Locked<[String: PersistedStartState]>
+
+    /// Loads the file. If it is unreadable, logs a warning and starts empty.
+    init(directory: String, log: Logger) {
+        path = "\(directory)/\(Self.name)"
+        self.log = log
+        var known: [String: PersistedStartState] = [:]
+        if StateDirectory.isFile(path) {
+            if let bytes = try? PublicFile.read(path, maximumBytes: Self.maximumFileBytes),
+                let found = try? JSONDecoder().decode([String: PersistedStartState].self, from: Data(bytes))
+            {
+                known = found
+            } else {
+                log.warning("\(path) is damaged: the node-hours that model starts have spent today are no longer known")
+            }
+        }
+        memories = Locked(known)
+    }
+
+    func memory(of model: String) -> PersistedStartState? { memories.withLock { $0[model] } }
+
+    func keep(_ memory: PersistedStartState, of model: String) {
+        memories.withLock { memories in
+            if let known = memories[model], Self.isSame(known, memory) { return }
+            if memories[model] == nil, memory == PersistedStartState() { return }
+            memories[model] = memory
+            do {
+                try SecretFile.write(path, Array(JSONEncoder().encode(memories)))
+            } catch {
+                log.warnThrottled("starts", "cannot save model starts, a restart will lose them: \(error)")
+            }
+        }
+    }
+
+    private static func isSame(_ one: PersistedStartState, _ other: PersistedStartState) -> Bool {
+        func near(_ one: UInt64?, _ other: UInt64?) -> Bool {
+            guard let one, let other else { return one == other }
+            return max(one, other) - min(one, other) <= slack
+        }
+        return near(one.startedAt, other.startedAt) && near(one.runsSince, other.runsSince) && one.day == other.day
+            && one.spent == other.spent && one.pinned == other.pinned
+    }
+}

@@ -1,0 +1,287 @@
+import API
+import Base
+import FoundationEssentials
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+import Trust
+
+extension BatchesCapability {
+    func registerBatches(in registry: inout Registry) {
+        registry.route(
+            "batches", .get, "/v1/batches", role: .user, handler: batches,
+            .init(.kept, "List your batches at this node", query: .page(100), answer: .page(.batch)))
+        registry.route(
+            "batches", .post, "/v1/batches", role: .user, handler: batches,
+            .init(
+                .kept, "Create a batch: run a file's requests on spare capacity, behind interactive requests",
+                body: .init(
+                    schema: .batchRequest,
+                    example: #"{"input_file_id":"file-…","endpoint":"/v1/chat/completions","completion_window":"24h"}"#),
+                answer: .batch))
+        registry.route(
+            "batch", .post, "/v1/batches/{id}/cancel", role: .user, handler: batch,
+            .init(.kept, "Cancel a batch", answer: .batch))
+        registry.route(
+            "batch", .get, "/v1/batches/{id}", role: .user, handler: batch,
+            .init(
+                .kept, "Get a batch and its progress",
+                text: "Any node forwards to the node that runs it. A 503 names that node if it is offline.", answer: .batch))
+    }
+
+    /// `/v1/batches`: lists the caller's batches on this node, or creates one.
+    package func batches(_ call: HTTPCall) async throws(APIError) {
+        let desk = try batchDesk()
+        guard call.exchange.request.head.method == .post else {
+            let asker = api.asker(call)
+            let page = try ListPage(call, usual: 20, most: 100)
+            let own = desk.all.filter { asker.owns($0.manifest.owner) }
+                .sorted { ($0.manifest.createdAt, $0.id) < ($1.manifest.createdAt, $1.id) }
+            return await call.json(try page.json(own, id: \.id) { $0.write(to: &$1) })
+        }
+        let body = try await call.body(limit: CreateBatchRequest.bytesAllowed)
+        let order = try CreateBatchRequest(body)
+        let job = try await begin(try manifest(of: order, call), call, desk) { (manifest) throws(APIError) in
+            try await self.make(manifest, of: order, call, desk)
+        }
+        var writer = JSONWriter()
+        job.write(to: &writer)
+        await call.json(writer.text)
+    }
+
+    /// Creates a batch and starts it.
+    ///
+    /// - Parameter make: writes the batch and its input to disk.
+    func begin(
+        _ manifest: BatchManifest, _ call: HTTPCall, _ desk: BatchManager,
+        make: (BatchManifest) async throws(APIError) -> Void
+    ) async throws(APIError) -> BatchJob {
+        let job = BatchJob(manifest, BatchState(), api.keys)
+        if let oldest = try desk.reserve(job.manifest) { await desk.remove(oldest) }
+        do throws(APIError) {
+            try await stored { () async throws(StorageError) in try await desk.files.checkRoom(1, of: job.manifest.owner) }
+            try await make(job.manifest)
+        } catch {
+            desk.release(job.manifest)
+            throw error
+        }
+        desk.add(job)
+        desk.work(on: job, api)
+        return job
+    }
+
+    func batchDesk() throws(APIError) -> BatchManager {
+        guard let desk = self.desk else {
+            throw APIError(404, code: "no_batches", "this site keeps no files and runs no batches")
+        }
+        return desk
+    }
+
+    func manifest(of order: CreateBatchRequest, _ call: HTTPCall) throws(APIError) -> BatchManifest {
+        guard let caller = call.caller, let identity = try? JSONEncoder().encode(caller.user.identity) else {
+            throw APIError(401, code: "missing_token", "this route needs a token")
+        }
+        // Reject now what would otherwise fail every line.
+        _ = try api.project(of: call)
+        _ = try api.demands(of: caller.user.identity, try api.dataClasses(call.client))
+        let (id, output, errors) = (
+            StoredObjectID(.batch, at: router.me), StoredObjectID(.file, at: router.me), StoredObjectID(.file, at: router.me)
+        )
+        let owner = ResourceOwner(
+            subject: caller.user.identity.subject, username: caller.user.identity.username, proof: api.proof(call, id))
+        var manifest = BatchManifest(
+            id: "\(id)", owner: owner, identity: String(decoding: identity, as: UTF8.self), endpoint: "\(order.route.path)",
+            inputFile: order.file, window: order.window, windowSeconds: order.windowSeconds, createdAt: wallSeconds(),
+            output: BatchManifest.Product(id: "\(output)", proof: api.proof(call, output)),
+            errors: BatchManifest.Product(id: "\(errors)", proof: api.proof(call, errors)))
+        manifest.key = caller.key?.id
+        manifest.token = caller.token?.hex
+        manifest.metadata = order.metadata
+        manifest.outputSeconds = order.outputSeconds
+        let held: [(String, HTTPFieldName)] = [
+            ("OpenAI-Project", .openAIProject), ("Mesh-Site", .meshSite), ("Mesh-Require", .meshRequire),
+            ("Mesh-Data-Class", .meshDataClass),
+        ]
+        for (name, field) in held {
+            let values = call.exchange.texts(field)
+            if !values.isEmpty { manifest.fields[name] = values.joined(separator: ", ") }
+        }
+        return manifest
+    }
+
+    // MARK: Single batch
+
+    /// `/v1/batches/{id}` and `/v1/batches/{id}/cancel`.
+    package func batch(_ call: HTTPCall) async throws(APIError) {
+        let parts = call.path.dropFirst("/v1/batches/".count)
+            .split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        let verb: StoredObjectQuery.Verb
+        switch (call.exchange.request.head.method, parts.count > 1 ? parts[1] : nil) {
+        case (.get, nil), (.head, nil): verb = .read
+        case (.post, "cancel"): verb = .cancel
+        case (_, nil), (_, "cancel"):
+            throw APIError(405, code: "method_not_allowed", "a batch takes GET, or POST on /v1/batches/ID/cancel")
+        default: throw APIError(404, code: "unknown_route", "only /cancel may follow a batch id")
+        }
+        guard let id = StoredObjectID(parts[0]), id.kind == .batch else {
+            throw APIError(404, code: "batch_not_found", "no batch has the id \(parts[0].prefix(200))")
+        }
+        await api.pass(try await api.ask(verb, id, call), call)
+    }
+
+    /// Handles a query about a batch stored on this node.
+    func answerOnBatch(_ question: StoredObjectQuery, _: StoredObjectID, _ asker: StoredObjectRequester) async
+        -> MeshResponse
+    {
+        guard let job = self.desk?.find(question.id), asker.owns(job.manifest.owner) else {
+            if self.desk?.isLoaded == false {
+                return .refusal(503, "batches_not_read_yet", "this node has just started: ask again in a moment")
+            }
+            return .refusal(404, "batch_not_found", "you have no batch \(question.id): it does not exist or has expired")
+        }
+        switch question.verb {
+        case .read: break
+        case .cancel:
+            guard job.cancel(now: wallSeconds()) else {
+                return .refusal(
+                    400, "batch_has_ended", "cannot cancel a batch with the status '\(job.state.status.rawValue)'")
+            }
+            // Persist now, so that a crash cannot undo the cancellation. If this fails, the batch's worker writes it shortly after.
+            try? await self.desk?.shelf.write(question.id, job.state)
+        case .delete:
+            guard job.state.status.isFinal else {
+                return .refusal(400, "batch_has_not_ended", "only a batch that has ended can be deleted: cancel it first")
+            }
+            await self.desk?.remove(job)
+            return MeshResponse(
+                200, "application/json", Array(#"{"id":"\#(question.id)","object":"batch","deleted":true}"#.utf8))
+        default: return .refusal(400, "bad_question", "a batch can be read, cancelled and deleted")
+        }
+        var writer = JSONWriter()
+        job.write(to: &writer)
+        return MeshResponse(200, "application/json", Array(writer.text.utf8))
+    }
+
+}
+
+extension BatchesCapability {
+    /// Lifetime of a temporary copy, in case a crash leaves it behind.
+    private static let copySeconds: UInt64 = 86_400
+
+    /// Creates a batch on disk from its input file.
+    func make(
+        _ manifest: BatchManifest, of order: CreateBatchRequest, _ call: HTTPCall, _ desk: BatchManager
+    ) async throws(APIError) {
+        let (input, isCopy) = try await input(of: order, for: manifest.owner, call, desk)
+        do throws(StorageError) { try await desk.shelf.make(manifest, of: input) } catch {
+            if isCopy { await desk.files.delete(input) }
+            throw APIError(error)
+        }
+        if isCopy { await desk.files.delete(input) }
+    }
+
+    /// The batch's input file on this node. A file stored on another node is copied, so that the batch does not depend on that node.
+    ///
+    /// - Parameter owner: the user whose storage a copy counts against.
+    private func input(
+        of order: CreateBatchRequest, for owner: ResourceOwner, _ call: HTTPCall, _ desk: BatchManager
+    ) async throws(APIError) -> (id: String, isCopy: Bool) {
+        let id = try fileID(order.file)
+        let told = try await told(of: id, call)
+        guard told["purpose"]?.text == "batch", case .integer(let bytes)? = told["bytes"] else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "input_file_id",
+                "\(id) was not uploaded with the purpose `batch`, so its lines were not validated")
+        }
+        if id.keeper == router.me { return ("\(id)", false) }
+        let copy = StoredObjectID(.file, at: router.me)
+        try await keep(copy, for: owner, desk) { (file) throws(APIError) in
+            try await self.fetch(id, bytes: Int(bytes), to: file, desk, call)
+        }
+        return ("\(copy)", true)
+    }
+
+    /// Creates a batch from inline input.
+    func make(
+        _ manifest: BatchManifest, ofLines lines: [UInt8], in id: StoredObjectID, _ call: HTTPCall, _ desk: BatchManager
+    ) async throws(APIError) {
+        try await keep(id, for: manifest.owner, desk) { (file) throws(APIError) in
+            for start in stride(from: 0, to: lines.count, by: Self.pieceBytes) {
+                try await self.write(Array(lines[start..<min(start + Self.pieceBytes, lines.count)]), to: file, desk, call)
+            }
+        }
+        do throws(APIError) {
+            try await stored { () async throws(StorageError) in try await desk.shelf.make(manifest, of: "\(id)") }
+        } catch {
+            await desk.files.delete("\(id)")
+            throw error
+        }
+        await desk.files.delete("\(id)")
+    }
+
+    /// Stores a temporary file to create a batch from.
+    private func keep(
+        _ id: StoredObjectID, for owner: ResourceOwner, _ desk: BatchManager,
+        fill: (StoredFile) async throws(APIError) -> Void
+    ) async throws(APIError) {
+        let copy = StoredFile(
+            id: "\(id)", owner: owner, name: "", purpose: StoredFile.copyPurpose, createdAt: wallSeconds(),
+            expiresAt: wallSeconds() + Self.copySeconds, bytes: 0)
+        try await stored { () async throws(StorageError) in
+            try await desk.files.begin(copy.id, of: copy.owner, isCopy: true)
+        }
+        do throws(APIError) {
+            try await fill(copy)
+            _ = try await stored { () async throws(StorageError) in try await desk.files.finish(copy) }
+        } catch {
+            await desk.files.giveUp(copy.id, of: copy.owner)
+            throw error
+        }
+    }
+
+    private func fetch(
+        _ id: StoredObjectID, bytes: Int, to copy: StoredFile, _ desk: BatchManager, _ call: HTTPCall
+    ) async throws(APIError) {
+        var at = 0
+        while at < bytes {
+            let piece = try await content(of: id, at..<min(at + Self.pieceBytes, bytes), call)
+            guard !piece.isEmpty else {
+                throw APIError(502, type: "server_error", code: "keeper_failed", "\(id) is shorter than its recorded size")
+            }
+            try await write(piece, to: copy, desk, call)
+            at += piece.count
+        }
+    }
+
+    /// Runs a storage operation and converts its failure to an API error.
+    package func stored<Value: Sendable>(
+        _ body: () async throws(StorageError) -> Value
+    ) async throws(APIError) -> Value {
+        do throws(StorageError) { return try await body() } catch { throw APIError(error) }
+    }
+}
+
+extension Schema {
+    fileprivate static let batchRequest: Schema = [
+        "input_file_id": .text, "endpoint": .word(BatchLine.routes.map(\.path.description)),
+        "completion_window": .pattern("^[0-9]{1,7}[smhd]$"), "metadata": .optional(.maybe(.object([]))),
+    ]
+
+    fileprivate static let batch: Schema = [
+        "id": .text, "object": .text, "endpoint": .text, "model": .maybe(.text), "input_file_id": .text,
+        "completion_window": .text, "status": .words(BatchStatus.self), "output_file_id": .maybe(.text),
+        "error_file_id": .maybe(.text), "created_at": .integer, "expires_at": .integer,
+        "request_counts": ["total": .integer, "completed": .integer, "failed": .integer],
+        "usage": ["input_tokens": .integer, "output_tokens": .integer, "total_tokens": .integer],
+        "errors": .maybe(["object": .text, "data": [.anything]]),
+        "mesh": [
+            "lines": .integer, "done": .integer, "failed": .integer, "unanswered": .maybe(.integer),
+            "tokens": ["input": .integer, "output": .integer],
+            "linesPerSecond": .number, "etaSeconds": .maybe(.number),
+            "sites": [["site": .text, "lines": .integer, "tokensPerSecond": .number]],
+        ],
+    ]
+}

@@ -1,0 +1,77 @@
+import API
+import Configuration
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+/// Users' files and the batches that run them, in OpenAI's and Anthropic's dialects.
+package struct BatchesCapability: Capability {
+    package let node: NodeContext
+    /// The file and batch service; nil if file storage is disabled or its directory is unusable.
+    package let desk: BatchManager?
+
+    package init(_ node: NodeContext) {
+        self.node = node
+        desk = Self.batchDesk(node.environment.configuration, workers: node.environment.workers, log: node.environment.log)
+    }
+
+    package func register(in registry: inout Registry) {
+        registerFiles(in: &registry)
+        registerBatches(in: &registry)
+        registerMessageBatches(in: &registry)
+        registry.resources[.file] = answerOnFile
+        registry.resources[.batch] = answerOnBatch
+        registry.metrics.append(addBatches)
+        // Batches first: their results are files too.
+        if let desk { registry.personalData += [desk, desk.files] }
+    }
+
+    package func start() { desk?.start(api) }
+
+    /// Stops sending lines: they would only have to run again. The batches resume at the next start.
+    package func beginShutdown() { desk?.end() }
+
+    package var isIdle: Bool { desk?.isQuiet ?? true }
+
+    /// Adds the batch backlog metrics.
+    private func addBatches(to page: inout MetricsPage) {
+        guard let jobs = desk?.all else { return }
+        var counts: [BatchStatus: Int] = [:]
+        var left = 0
+        for job in jobs {
+            let state = job.state
+            counts[state.status, default: 0] += 1
+            if !state.status.isFinal { left += max(0, (state.lines ?? 0) - job.tally.done) }
+        }
+        page.family(.gauge, "meshnode_batches", "Batches stored on this node, by status.") { series in
+            for status in BatchStatus.allCases { series.add(["status": status.rawValue], counts[status] ?? 0) }
+        }
+        page.gauge("meshnode_batch_lines_left", "Batch lines that have no result yet.", left)
+    }
+
+    /// The directory of a node's files and batches. Several nodes may share the configured parent directory.
+    package static func folder(of configuration: NodeConfiguration) -> String {
+        configuration.batches.directory.map { "\($0)/\(configuration.site)_\(configuration.node)" }
+            ?? "\(configuration.stateDirectory)/batches"
+    }
+
+    /// Opens the file and batch storage of this node's users, on its own thread so that uploads cannot delay the audit log. Returns nil if it is
+    /// disabled or cannot be opened.
+    private static func batchDesk(_ configuration: NodeConfiguration, workers: [Worker], log: Logger) -> BatchManager? {
+        let settings = configuration.batches
+        guard settings.store else { return nil }
+        let directory = folder(of: configuration)
+        let thread = StorageThread()
+        do throws(StorageError) {
+            try thread.start()
+            let files = try FileStore(directory: "\(directory)/files", thread: thread, limits: settings.files)
+            let batches = try BatchStore(directory: "\(directory)/batches", files: files)
+            return BatchManager(settings.settings, batches, files: files, workers: workers)
+        } catch {
+            log.warning("files and batches are unavailable: \(error.message)")
+            return nil
+        }
+    }
+}

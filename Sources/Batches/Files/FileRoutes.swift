@@ -1,0 +1,304 @@
+import API
+import Base
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+extension BatchesCapability {
+    func registerFiles(in registry: inout Registry) {
+        registry.route(
+            "files", .get, "/v1/files", role: .user, handler: files,
+            .init(
+                .kept, "List your files at this node",
+                query: .page(10_000) + [.init(name: "purpose", text: "only this purpose")],
+                answer: .page(.file)))
+        registry.route(
+            "files", .post, "/v1/files", role: .user, handler: files,
+            .init(
+                .kept, "Upload a file, for a batch or for storage",
+                text:
+                    "With the purpose `batch`, each line is validated during upload; errors include the line number.",
+                body: .init(type: "multipart/form-data", schema: .upload), answer: .file))
+        registry.route(
+            "file", .get, "/v1/files/{id}/content", role: .user, handler: file,
+            .init(
+                .kept, "Download a file, or a `Range` of it",
+                answers: ["application/jsonl", "application/octet-stream"].map { .init(type: $0, schema: .text) }))
+        registry.route(
+            "file", .get, "/v1/files/{id}", role: .user, handler: file,
+            .init(
+                .kept, "Get a file's metadata",
+                text: "Any node forwards to the node that stores it. A 503 names that node if it is offline.", answer: .file)
+        )
+        registry.route(
+            "file", .delete, "/v1/files/{id}", role: .user, handler: file,
+            .init(
+                .kept, "Delete a file", answer: ["id": .text, "object": .text, "deleted": .boolean]))
+    }
+
+    /// Chunk size for reading a file and for transferring it between nodes.
+    static let pieceBytes = 1 << 20
+
+    /// `/v1/files`: lists the caller's files on this node, or uploads one.
+    package func files(_ call: HTTPCall) async throws(APIError) {
+        let desk = try batchDesk()
+        if call.exchange.request.head.method == .post { return try await upload(call, desk) }
+        let asker = api.asker(call)
+        let purpose = call.exchange.query("purpose")
+        let page = try ListPage(call, usual: 10_000, most: 10_000)
+        let own = await desk.files.list(now: wallSeconds()) {
+            asker.owns($0.owner) && (purpose == nil || purpose == $0.purpose)
+        }
+        await call.json(try page.json(own, id: \.id) { $0.write(to: &$1) })
+    }
+
+    /// `/v1/files/{id}` and `/v1/files/{id}/content`.
+    package func file(_ call: HTTPCall) async throws(APIError) {
+        let parts = call.path.dropFirst("/v1/files/".count)
+            .split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        let id = try fileID(parts[0])
+        switch (call.exchange.request.head.method, parts.count > 1 ? parts[1] : nil) {
+        case (.get, nil), (.head, nil): await api.pass(try await api.ask(.read, id, call), call)
+        case (.delete, nil): await api.pass(try await api.ask(.delete, id, call), call)
+        case (.get, "content"), (.head, "content"): try await sendContent(of: id, call)
+        case (_, nil), (_, "content"):
+            throw APIError(405, code: "method_not_allowed", "a file takes GET and DELETE, its content GET")
+        default: throw APIError(404, code: "unknown_route", "only /content may follow a file id")
+        }
+    }
+
+    func fileID(_ name: String) throws(APIError) -> StoredObjectID {
+        guard let id = StoredObjectID(name), id.kind == .file else {
+            throw APIError(404, code: "file_not_found", "no file has the id \(name.prefix(200))")
+        }
+        return id
+    }
+
+    /// Handles a query about a file stored on this node.
+    func answerOnFile(_ question: StoredObjectQuery, _: StoredObjectID, _ asker: StoredObjectRequester) async -> MeshResponse
+    {
+        let id = question.id
+        guard let files = self.desk?.files, let file = await files.find(id, now: wallSeconds()), asker.owns(file.owner)
+        else { return .refusal(404, "file_not_found", "you have no file \(id): it was deleted, or has expired") }
+        switch question.verb {
+        case .read:
+            var writer = JSONWriter()
+            file.write(to: &writer)
+            return MeshResponse(200, "application/json", Array(writer.text.utf8))
+        case .delete:
+            await files.delete(id)
+            return MeshResponse(200, "application/json", Array(#"{"id":"\#(id)","object":"file","deleted":true}"#.utf8))
+        case .content:
+            guard let from = Int(question.arguments["from"] ?? ""), let to = Int(question.arguments["to"] ?? ""), from >= 0,
+                from <= to, to - from <= Self.pieceBytes
+            else { return .refusal(400, "bad_question", "invalid byte range in `from` and `to`") }
+            do throws(StorageError) {
+                return MeshResponse(200, "application/octet-stream", try await files.read(id, from..<to))
+            } catch {
+                log.warning("a file cannot be read: \(error.message)")
+                return .refusal(503, "storage_unavailable", "this file cannot be read just now")
+            }
+        default: return .refusal(400, "bad_question", "a file can be read and deleted")
+        }
+    }
+
+    /// The file object, from the node that stores the file.
+    func told(of id: StoredObjectID, _ call: HTTPCall) async throws(APIError) -> WireValue {
+        try told(by: try await api.ask(.read, id, call))
+    }
+
+    /// Parses the storing node's response, or throws the error that it holds.
+    func told(by answer: MeshResponse) throws(APIError) -> WireValue {
+        let told = try? WireJSON.parse(answer.body)
+        guard answer.status == 200, let told else { throw Self.refused(answer, told) }
+        return told
+    }
+
+    /// A chunk of a file, from the node that stores it.
+    package func content(of id: StoredObjectID, _ range: Range<Int>, _ call: HTTPCall) async throws(APIError) -> [UInt8] {
+        let answer = try await api.ask(
+            .content, id, arguments: ["from": "\(range.lowerBound)", "to": "\(range.upperBound)"], call)
+        guard answer.status == 200 else { throw Self.refused(answer, try? WireJSON.parse(answer.body)) }
+        return answer.body
+    }
+
+    private static func refused(_ answer: MeshResponse, _ told: WireValue?) -> APIError {
+        APIError(
+            answer.status == 200 ? 502 : answer.status, code: told?["error"]?["code"]?.text ?? "keeper_failed",
+            told?["error"]?["message"]?.text ?? "the node that stores it returned an invalid response")
+    }
+
+    /// Sends a file, or the part of it that `Range` asks for (RFC 9110 §14).
+    private func sendContent(of id: StoredObjectID, _ call: HTTPCall) async throws(APIError) {
+        let told = try await told(of: id, call)
+        guard case .integer(let count)? = told["bytes"] else {
+            throw APIError(502, code: "keeper_failed", "the file has no length")
+        }
+        let bytes = Int(count)
+        let exchange = call.exchange
+        let wanted = ByteRange.read(exchange.text(named: "range"), of: bytes)
+        if case .beyond = wanted {
+            return await exchange.respond(status: 416, contentType: "application/json", body: Self.beyond) {
+                $0.field("Content-Range", "bytes */\(bytes)")
+                call.fields($0)
+            }
+        }
+        let range = wanted.range ?? 0..<bytes
+        // Fetch the first chunk before sending the head, so that a failure still gets an error status.
+        var piece = try await content(of: id, range.prefix(Self.pieceBytes), call)
+        exchange.startResponse(wanted.range == nil ? 200 : 206)
+        exchange.field("Content-Type", "application/octet-stream")
+        exchange.field("Accept-Ranges", "bytes")
+        exchange.field("Cache-Control", "no-store")
+        if wanted.range != nil {
+            exchange.field("Content-Range", "bytes \(range.lowerBound)-\(range.upperBound - 1)/\(bytes)")
+        }
+        call.fields(exchange)
+        exchange.endFields(.length(range.count))
+        do throws(TransportError) {
+            var at = range.lowerBound
+            while exchange.request.head.method != .head {
+                try await exchange.write(array: piece)
+                at += piece.count
+                guard at < range.upperBound, !piece.isEmpty else { break }
+                do throws(APIError) {
+                    piece = try await content(of: id, (at..<range.upperBound).prefix(Self.pieceBytes), call)
+                } catch {
+                    // Leave the response unfinished: closing the connection signals the truncation.
+                    log.warning("the download of \(id) was interrupted: \(error.message)")
+                    return
+                }
+            }
+            try await exchange.finishResponse()
+        } catch {}
+    }
+
+    private static let beyond =
+        #"{"error":{"message":"the range starts past the end of the file","type":"invalid_request_error","param":"Range","code":"range_not_satisfiable"}}"#
+}
+
+extension Range<Int> {
+    fileprivate func prefix(_ count: Int) -> Range<Int> { lowerBound..<Swift.min(upperBound, lowerBound + count) }
+}
+
+extension StoredFile {
+    /// Writes OpenAI's file object (platform.openai.com/docs/api-reference/files/object).
+    func write(to writer: inout JSONWriter) {
+        writer.object {
+            $0.field("id", id)
+            $0.field("object", "file")
+            $0.field("bytes", bytes)
+            $0.field("created_at", createdAt)
+            $0.field("expires_at", expiresAt)
+            $0.field("filename", name)
+            $0.field("purpose", purpose)
+            $0.field("status", "processed")
+            $0.field("status_details", nil as String?)
+        }
+    }
+}
+
+extension BatchesCapability {
+    /// Maximum size of a form, not counting its file.
+    private static let formBytes = 65_536
+    /// Bytes buffered per disk write.
+    private static let writeChunkBytes = 1 << 18
+    /// How long to wait for space on a full disk.
+    private static let diskFullWaitNanoseconds: UInt64 = 300_000_000_000
+
+    /// `POST /v1/files`: streams a form's file to disk. With the purpose `batch`, each line is validated as it arrives.
+    func upload(_ call: HTTPCall, _ desk: BatchManager) async throws(APIError) {
+        let exchange = call.exchange
+        let types = exchange.texts(.contentType)
+        guard types.count == 1, let boundary = InferenceBody.boundary(of: types[0]) else {
+            throw APIError(400, code: "invalid_form", "upload the file as multipart/form-data with a boundary")
+        }
+        guard let identity = call.caller?.user.identity else {
+            throw APIError(401, code: "missing_token", "this route needs a token")
+        }
+        let limit = desk.files.fileBytes
+        // Reject early, before the client uploads the whole file.
+        if let length = exchange.announcedLength, length > limit + Self.formBytes { throw Self.tooLarge(limit) }
+        // Read the token now: the body overwrites the head in the buffer.
+        let id = StoredObjectID(.file, at: router.me)
+        let owner = ResourceOwner(subject: identity.subject, username: identity.username, proof: api.proof(call, id))
+        var form = UploadForm(desk.settings.input)
+        var file = StoredFile(id: "\(id)", owner: owner, name: "", purpose: "", createdAt: wallSeconds(), bytes: 0)
+        do throws(StorageError) { try await desk.files.begin(file.id, of: owner) } catch { throw APIError(error) }
+        do throws(APIError) {
+            try await read(boundary, &form, file, limit: limit, desk, call)
+            try form.check()
+            file.name = form.name
+            file.purpose = form.purpose
+            file.expiresAt = file.createdAt + min(form.expirySeconds ?? .max, desk.settings.keptSeconds)
+            do throws(StorageError) { file = try await desk.files.finish(file) } catch { throw APIError(error) }
+        } catch {
+            await desk.files.giveUp(file.id, of: owner)
+            throw error
+        }
+        var writer = JSONWriter()
+        file.write(to: &writer)
+        await call.json(writer.text)
+    }
+
+    private static func tooLarge(_ limit: Int) -> APIError {
+        APIError(413, code: "file_too_large", parameter: "file", "a file has at most \(limit) bytes here")
+    }
+
+    private func read(
+        _ boundary: String, _ form: inout UploadForm, _ file: StoredFile, limit: Int, _ desk: BatchManager, _ call: HTTPCall
+    ) async throws(APIError) {
+        var reader = FormReader(boundary: boundary)
+        var waiting: [UInt8] = []
+        while try await next(&reader, call, limit: limit) {
+            do throws(HTTPSyntaxError) {
+                while let event = try reader.next() {
+                    if let piece = try form.take(event) { waiting += piece }
+                }
+            } catch { throw APIError(error) }
+            guard form.fileBytes <= limit else { throw Self.tooLarge(limit) }
+            if waiting.count >= Self.writeChunkBytes {
+                try await write(waiting, to: file, desk, call)
+                waiting.removeAll(keepingCapacity: true)
+            }
+        }
+        guard form.isWhole else { throw APIError(400, code: "invalid_form", "the form is truncated") }
+        try await write(waiting, to: file, desk, call)
+    }
+
+    /// Feeds the next part of the body to the reader. Returns false at the end.
+    private func next(_ reader: inout FormReader, _ call: HTTPCall, limit: Int) async throws(APIError) -> Bool {
+        do throws(HTTPSyntaxError) {
+            guard let part = try await call.exchange.nextBodyPart(limit: limit + Self.formBytes) else { return false }
+            reader.add(part)
+            return true
+        } catch { throw error.status == 413 ? Self.tooLarge(limit) : APIError(error) }
+    }
+
+    /// Writes a chunk of a file. While the disk is full, the upload pauses, up to a time limit.
+    package func write(_ piece: [UInt8], to file: StoredFile, _ desk: BatchManager, _ call: HTTPCall) async throws(APIError)
+    {
+        let loop = call.exchange.worker.loop
+        let alarm = Alarm(loop: loop)
+        let limit = loop.now &+ Self.diskFullWaitNanoseconds
+        for seconds in 0... {
+            do throws(StorageError) { return try await desk.files.append(file.id, of: file.owner, piece) } catch {
+                guard error.isTransient, loop.now < limit, !call.exchange.clientIsGone else { throw APIError(error) }
+                if seconds % 60 == 0 { log.warning("an upload waits: \(error.message)") }
+                await alarm.sleep(nanoseconds: 1_000_000_000)
+            }
+        }
+    }
+}
+
+extension Schema {
+    fileprivate static let upload: Schema = ["purpose": .word(UploadForm.purposes), "file": .text]
+
+    fileprivate static let file: Schema = [
+        "id": .text, "object": .text, "bytes": .integer, "created_at": .integer, "expires_at": .maybe(.integer),
+        "filename": .text, "purpose": .text, "status": .text,
+    ]
+}

@@ -1,0 +1,249 @@
+import FoundationEssentials
+import Glibc
+import Storage
+import Trust
+
+/// Stores uploaded files, each in its own directory, and indexes batch result files, which stay in their batch's directory. The index is rebuilt
+/// from disk at startup. Runs on the storage thread.
+package actor FileStore {
+    nonisolated let thread: StorageThread
+    package nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
+    let directory: String
+    nonisolated let limits: Limits
+    var entries: [String: Entry] = [:]
+    var uploads: [String: Upload] = [:]
+    /// Bytes used by each user, including uploads in progress, keyed by subject.
+    var usedBytes: [String: Int] = [:]
+
+    package struct Limits: Sendable, Equatable {
+        /// Maximum size of one file, in bytes.
+        package var fileBytes: Int
+        /// Maximum total size and number of one user's files.
+        var bytesPerUser: Int
+        var countPerUser: Int
+
+        init(fileBytes: Int, bytesPerUser: Int, countPerUser: Int) {
+            self.fileBytes = fileBytes
+            self.bytesPerUser = bytesPerUser
+            self.countPerUser = countPerUser
+        }
+    }
+
+    struct Entry {
+        let file: StoredFile
+        let parts: [FilePart]
+        /// The file's own directory; nil for a batch result.
+        let folder: String?
+    }
+
+    struct Upload {
+        let file: AppendFile
+        /// The subject whose file limit this upload counts toward; nil if it is not counted.
+        let counted: String?
+    }
+
+    static let metadataFileName = "about.json"
+    static let contentName = "content"
+    static let partialSuffix = ".part"
+    private static let maxMetadataBytes = 65_536
+
+    /// - Throws: if the directory is unusable.
+    init(directory: String, thread: StorageThread, limits: Limits) throws(StorageError) {
+        do throws(TrustError) { try SecretFile.makeDirectory(directory) } catch { throw StorageError(.file, error.message) }
+        self.directory = directory
+        self.thread = thread
+        self.limits = limits
+        // Interrupted uploads cannot be resumed.
+        for name in DirectoryNames.all(in: directory) where name.hasSuffix(Self.partialSuffix) {
+            removeFolder("\(directory)/\(name)")
+        }
+        for name in DirectoryNames.all(in: directory) {
+            guard let entry = Self.entry("\(directory)/\(name)", name) else { continue }
+            entries[name] = entry
+            usedBytes[entry.file.owner.subject, default: 0] += entry.file.bytes
+        }
+    }
+
+    private static func entry(_ folder: String, _ name: String) -> Entry? {
+        guard let bytes = try? PublicFile.read("\(folder)/\(metadataFileName)", maximumBytes: maxMetadataBytes),
+            let file = try? JSONDecoder().decode(StoredFile.self, from: Data(bytes)), file.id == name
+        else { return nil }
+        return Entry(file: file, parts: [FilePart(path: "\(folder)/\(contentName)", bytes: file.bytes)], folder: folder)
+    }
+
+    /// Indexes files that were transferred from another node.
+    func takeNews() {
+        for name in DirectoryNames.all(in: directory) where entries[name] == nil && !name.hasSuffix(Self.partialSuffix) {
+            guard let entry = Self.entry("\(directory)/\(name)", name) else { continue }
+            entries[name] = entry
+            usedBytes[entry.file.owner.subject, default: 0] += entry.file.bytes
+        }
+    }
+
+    /// Maximum size of one file, in bytes.
+    package nonisolated var fileBytes: Int { limits.fileBytes }
+
+    // MARK: Lookup
+
+    /// Finds an unexpired file. The caller must check ownership.
+    func find(_ id: String, now: UInt64) -> StoredFile? {
+        entries[id].flatMap { $0.file.isOver(now: now) ? nil : $0.file }
+    }
+
+    /// The unexpired files that satisfy `isWanted`, oldest first.
+    func list(now: UInt64, where isWanted: @Sendable (StoredFile) -> Bool) -> [StoredFile] {
+        entries.values.map(\.file).filter { !$0.isOver(now: now) && $0.purpose != StoredFile.copyPurpose && isWanted($0) }
+            .sorted { ($0.createdAt, $0.id) < ($1.createdAt, $1.id) }
+    }
+
+    /// Reads a byte range of a file, clamped to its length.
+    func read(_ id: String, _ range: Range<Int>) throws(StorageError) -> [UInt8] {
+        guard let entry = entries[id] else { throw StorageError(.file, "\(id) is gone") }
+        return try entry.parts.read(range.clamped(to: 0..<entry.file.bytes))
+    }
+
+    /// The location of an uploaded file.
+    func part(of id: String) -> FilePart? { entries[id]?.parts.first }
+
+    // MARK: Deletion
+
+    /// - Returns: false if the file does not exist.
+    @discardableResult
+    func delete(_ id: String) -> Bool {
+        guard let entry = entries.removeValue(forKey: id) else { return false }
+        for part in entry.parts { unlink(part.path) }
+        if let folder = entry.folder { removeFolder(folder) }
+        give(entry.file.bytes, to: entry.file.owner)
+        return true
+    }
+
+    /// Deletes expired files.
+    ///
+    /// - Parameter now: seconds since 1970.
+    func expire(now: UInt64) {
+        for (id, entry) in entries where entry.file.isOver(now: now) { delete(id) }
+    }
+
+    /// Deletes all files of the user with the given subject or name.
+    package func purge(user: String) -> Int {
+        let ids = entries.values.map(\.file).filter { $0.owner.isOf(user) }.map(\.id)
+        for id in ids { delete(id) }
+        return ids.count
+    }
+
+    // MARK: Batch results
+
+    /// Adds a batch result file to the index.
+    func add(_ file: StoredFile, _ parts: [FilePart]) {
+        guard entries[file.id] == nil else { return }
+        entries[file.id] = Entry(file: file, parts: parts, folder: nil)
+        usedBytes[file.owner.subject, default: 0] += file.bytes
+    }
+
+    func give(_ bytes: Int, to owner: ResourceOwner) {
+        let left = (usedBytes[owner.subject] ?? 0) - bytes
+        usedBytes[owner.subject] = left > 0 ? left : nil
+    }
+}
+
+extension ResourceOwner {
+    /// Whether `user` is this owner's subject or user name.
+    func isOf(_ user: String) -> Bool { subject == user || username == user }
+}
+
+/// The upload life cycle: begin, append, then finish or abort.
+extension FileStore {
+    /// - Parameter isCopy: whether the file is a temporary copy that does not count toward the user's file limit.
+    /// - Throws: `.limit` if the user has reached the file limit, counting uploads in progress; `.file`.
+    func begin(_ id: String, of owner: ResourceOwner, isCopy: Bool = false) throws(StorageError) {
+        let count =
+            entries.values.count { $0.file.owner.subject == owner.subject && $0.file.purpose != StoredFile.copyPurpose }
+            + uploads.values.count { $0.counted == owner.subject }
+        guard isCopy || count < limits.countPerUser else {
+            throw StorageError(.limit, "you have \(count) files here, which is the limit: delete some first")
+        }
+        let folder = partial(id)
+        guard mkdir(folder, 0o700) == 0 else { throw .ofFile("make", folder) }
+        uploads[id] = Upload(file: try AppendFile("\(folder)/\(Self.contentName)"), counted: isCopy ? nil : owner.subject)
+    }
+
+    /// - Throws: `.limit` if the file or the user's total would become too large; `.file` if the write failed and can be retried.
+    func append(_ id: String, of owner: ResourceOwner, _ piece: [UInt8]) throws(StorageError) {
+        guard let upload = uploads[id]?.file else { throw StorageError(.file, "the upload \(id) was aborted") }
+        guard upload.bytes + piece.count <= limits.fileBytes else {
+            throw StorageError(.limit, "a file has at most \(limits.fileBytes) bytes here")
+        }
+        try checkRoom(piece.count, of: owner)
+        try upload.append(piece)
+        usedBytes[owner.subject, default: 0] += piece.count
+    }
+
+    /// - Throws: `.limit` if the user's files, including batch results, would exceed the size limit.
+    func checkRoom(_ bytes: Int, of owner: ResourceOwner) throws(StorageError) {
+        guard (usedBytes[owner.subject] ?? 0) + bytes <= limits.bytesPerUser else {
+            throw StorageError(
+                .limit, "all your files together may have \(limits.bytesPerUser) bytes here: delete some first")
+        }
+    }
+
+    /// Commits the upload atomically.
+    func finish(_ file: StoredFile) throws(StorageError) -> StoredFile {
+        guard let upload = uploads[file.id]?.file else { throw StorageError(.file, "the upload \(file.id) was aborted") }
+        var file = file
+        file.bytes = upload.bytes
+        let folder = "\(directory)/\(file.id)"
+        try upload.sync()
+        guard let about = try? JSONEncoder().encode(file) else {
+            throw StorageError(.library, "cannot encode the file's metadata")
+        }
+        do throws(TrustError) { try SecretFile.write("\(partial(file.id))/\(Self.metadataFileName)", Array(about)) } catch {
+            throw StorageError(.file, error.message)
+        }
+        guard rename(partial(file.id), folder) == 0 else { throw .ofFile("make", folder) }
+        uploads[file.id] = nil
+        let part = FilePart(path: "\(folder)/\(Self.contentName)", bytes: file.bytes)
+        entries[file.id] = Entry(file: file, parts: [part], folder: folder)
+        return file
+    }
+
+    /// Aborts the upload and deletes its data.
+    func giveUp(_ id: String, of owner: ResourceOwner) {
+        guard let upload = uploads.removeValue(forKey: id)?.file else { return }
+        give(upload.bytes, to: owner)
+        removeFolder(partial(id))
+    }
+
+    private func partial(_ id: String) -> String { "\(directory)/\(id)\(Self.partialSuffix)" }
+}
+
+/// Metadata of an uploaded file or a batch result file.
+package struct StoredFile: Codable, Sendable, Equatable {
+    var id: String
+    var owner: ResourceOwner
+    /// The file name that the user sees.
+    var name: String
+    /// `batch`, `batch_output`, …
+    var purpose: String
+    /// Seconds since 1970.
+    var createdAt: UInt64
+    package var expiresAt: UInt64?
+    var bytes: Int
+
+    /// The purpose of a temporary copy of another node's file, which exists until its batch is created. Hidden from users.
+    static let copyPurpose = "batch_input_copy"
+
+    init(
+        id: String, owner: ResourceOwner, name: String, purpose: String, createdAt: UInt64, expiresAt: UInt64? = nil,
+        bytes: Int
+    ) {
+        self.id = id
+        self.owner = owner
+        self.name = name
+        self.purpose = purpose
+        self.createdAt = createdAt
+        self.expiresAt = expiresAt
+        self.bytes = bytes
+    }
+
+    func isOver(now: UInt64) -> Bool { expiresAt.map { $0 <= now } ?? false }
+}

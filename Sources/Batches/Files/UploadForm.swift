@@ -1,0 +1,100 @@
+import API
+import Transport
+
+/// Collects the fields of a file upload form, in any order.
+struct UploadForm {
+    /// OpenAI's purposes. Files that are not for batches are only stored.
+    static let purposes = ["batch", "user_data", "assistants", "fine-tune", "vision", "evals"]
+    private static let fieldBytes = 4096
+    static let nameBytes = 255
+
+    private var input: BatchInput
+    private var fields: [String: [UInt8]] = [:]
+    private var field: String?
+    private(set) var name = ""
+    private(set) var fileBytes = 0
+    private var hasFile = false
+    private(set) var isWhole = false
+
+    init(_ limits: BatchInput.Limits) { input = BatchInput(limits) }
+
+    private func text(_ name: String) -> String? { fields[name].map { String(decoding: $0, as: UTF8.self) } }
+    var purpose: String { text("purpose") ?? "" }
+    private var mayBeForBatches: Bool { fields["purpose"] == nil || purpose == "batch" }
+
+    /// The requested retention; nil for the site's.
+    var expirySeconds: UInt64? { text("expires_after[seconds]").flatMap { UInt64($0) } }
+
+    /// - Returns: the file bytes to write, if any.
+    /// - Throws: 400 for a malformed form.
+    mutating func take(_ event: FormReader.Event) throws(HTTPSyntaxError) -> [UInt8]? {
+        switch event {
+        case .part(let name, let fileName):
+            guard name != "file" || !hasFile, fields[name] == nil else {
+                throw HTTPSyntaxError(status: 400, reason: "the form has two fields with the same name")
+            }
+            field = name
+            if name == "file" {
+                hasFile = true
+                self.name = Self.sanitized(fileName ?? "file")
+            } else {
+                fields[name] = []
+            }
+        case .content(let piece):
+            guard let field else { return nil }
+            if field == "file" {
+                fileBytes += piece.count
+                if mayBeForBatches { piece.withUnsafeBytes { input.take($0) } }
+                return piece
+            }
+            fields[field]? += piece
+            guard fields[field]?.count ?? 0 <= Self.fieldBytes else {
+                throw HTTPSyntaxError(status: 400, reason: "a field of the form is too long")
+            }
+        case .partEnd: field = nil
+        case .end: isWhole = true
+        }
+        return nil
+    }
+
+    /// Removes control characters from a file name and limits its length.
+    private static func sanitized(_ name: String) -> String {
+        var sanitized = String(
+            String.UnicodeScalarView(name.unicodeScalars.filter { $0.properties.generalCategory != .control }))
+        while sanitized.utf8.count > nameBytes { sanitized.removeLast() }
+        return sanitized.isEmpty ? "file" : sanitized
+    }
+
+    /// Validates the completed form.
+    ///
+    /// - Throws: 400; for a batch's input, the message has the line numbers.
+    mutating func check() throws(APIError) {
+        guard hasFile else { throw Self.wrong("file", "the form has no field `file`") }
+        guard Self.purposes.contains(purpose) else {
+            throw Self.wrong("purpose", "`purpose` is one of \(Self.purposes.joined(separator: ", "))")
+        }
+        if text("expires_after[anchor]") != nil || text("expires_after[seconds]") != nil {
+            guard text("expires_after[anchor]") == "created_at", let seconds = expirySeconds,
+                CreateBatchRequest.expiryAllowed.contains(Int64(clamping: seconds))
+            else {
+                throw Self.wrong("expires_after", "`expires_after` has the anchor created_at and 3600 to 2592000 seconds")
+            }
+        }
+        guard purpose == "batch" else { return }
+        input.finish()
+        guard let first = input.faults.first else { return }
+        let told = input.faults.prefix(Self.maxReportedFaults).map { fault in
+            (fault.line.map { "line \($0): " } ?? "") + fault.message
+        }
+        let more = input.faults.count - told.count
+        throw APIError(
+            400, code: first.code, parameter: first.parameter ?? "file",
+            told.joined(separator: "; ") + (more > 0 ? "; and \(more) lines more" : ""))
+    }
+
+    private static let maxReportedFaults = 10
+
+    private static func wrong(_ name: String, _ message: String) -> APIError {
+        APIError(400, code: "invalid_parameter", parameter: name, message)
+    }
+}

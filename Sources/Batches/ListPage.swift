@@ -1,0 +1,74 @@
+import API
+import Base
+import Transport
+
+/// Pagination in OpenAI's style: `after` (the ID of the last item seen), `limit` and `order`.
+struct ListPage {
+    private let after: String?
+    private let limit: Int
+    private let isDescending: Bool
+
+    /// - Throws: 400 for an invalid parameter.
+    init(_ call: HTTPCall, usual: Int, most: Int) throws(APIError) {
+        let exchange = call.exchange
+        after = exchange.query("after").flatMap { $0.isEmpty ? nil : $0 }
+        let order = exchange.query("order") ?? "desc"
+        guard let limit = Int(exchange.query("limit") ?? "\(usual)"), (1...most).contains(limit) else {
+            throw APIError(400, code: "invalid_parameter", parameter: "limit", "`limit` is a number from 1 to \(most)")
+        }
+        guard order == "asc" || order == "desc" else {
+            throw APIError(400, code: "invalid_parameter", parameter: "order", "`order` is asc or desc")
+        }
+        self.limit = limit
+        isDescending = order == "desc"
+    }
+
+    /// The response body for the page.
+    ///
+    /// - Parameters:
+    ///   - things: all items, oldest first.
+    ///   - write: writes one item.
+    func json<Thing>(_ things: [Thing], id: (Thing) -> String, _ write: (Thing, inout JSONWriter) -> Void) throws(APIError)
+        -> String
+    {
+        var rest = (isDescending ? things.reversed() : things)[...]
+        if let after {
+            guard let index = rest.firstIndex(where: { id($0) == after }) else {
+                throw APIError(
+                    400, code: "invalid_parameter", parameter: "after", "`after` does not match any id in the list")
+            }
+            rest = rest[(index + 1)...]
+        }
+        let page = rest.prefix(limit)
+        return JSONWriter.object { root in
+            root.field("object", "list")
+            root.key("data")
+            root.array { list in for thing in page { write(thing, &list) } }
+            root.field("first_id", page.first.map(id))
+            root.field("last_id", page.last.map(id))
+            root.field("has_more", rest.count > page.count)
+        }
+    }
+}
+
+/// Schemas of files and batches: OpenAI's fields plus `mesh`.
+extension Schema {
+
+    /// A page of a list.
+    static func page(_ item: Schema) -> Schema {
+        [
+            "object": .text, "data": .list(item), "first_id": .maybe(.text), "last_id": .maybe(.text), "has_more": .boolean,
+        ]
+    }
+}
+
+extension [OperationDescription.Parameter] {
+    /// Pagination parameters.
+    static func page(_ most: Int) -> Self {
+        [
+            .init(name: "after", text: "the id of the last one seen"),
+            .init(name: "limit", text: "maximum number of items", schema: .count(1...most)),
+            .init(name: "order", text: "by creation time; default `desc`", schema: .word(["asc", "desc"])),
+        ]
+    }
+}

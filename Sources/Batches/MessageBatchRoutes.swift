@@ -1,0 +1,205 @@
+import API
+import Base
+import Gossip
+import NodeCore
+import Routing
+import Transport
+
+/// Anthropic's Message Batches API, a second interface to the OpenAI-style batches.
+extension BatchesCapability {
+    func registerMessageBatches(in registry: inout Registry) {
+        registry.route(
+            "messageBatches", .get, "/v1/messages/batches", role: .user, dialect: .anthropic, handler: messageBatches,
+            .init(
+                .kept, "List your message batches at this node, newest first (Anthropic)",
+                query: [
+                    .init(name: "after_id", text: "the id of the last one seen"),
+                    .init(name: "before_id", text: "the id of the first one seen"),
+                    .init(
+                        name: "limit", text: "maximum number of batches; default 20",
+                        schema: .count(1...MessageBatchPage.most)),
+                ],
+                answer: [
+                    "data": [.messageBatch], "has_more": .boolean, "first_id": .maybe(.text), "last_id": .maybe(.text),
+                ]))
+        registry.route(
+            "messageBatches", .post, "/v1/messages/batches", role: .user, dialect: .anthropic, handler: messageBatches,
+            .init(
+                .kept, "Create a message batch, run on spare capacity behind interactive requests (Anthropic)",
+                body: .init(
+                    schema: ["requests": [["custom_id": .text, "params": [:]]]],
+                    example:
+                        #"{"requests":[{"custom_id":"1","params":{"model":"llama-8b","max_tokens":64,"messages":[{"role":"user","content":"Hello."}]}}]}"#
+                ),
+                answer: .messageBatch))
+        registry.route(
+            "messageBatch", .post, "/v1/messages/batches/{id}/cancel", role: .user, dialect: .anthropic,
+            handler: messageBatch,
+            .init(.kept, "Cancel a message batch (Anthropic)", answer: .messageBatch))
+        registry.route(
+            "messageBatch", .get, "/v1/messages/batches/{id}/results", role: .user, dialect: .anthropic,
+            handler: messageBatch,
+            .init(
+                .kept, "Get the results of a message batch (Anthropic)",
+                answers: [.init(type: "application/x-jsonl", schema: .text)]))
+        registry.route(
+            "messageBatch", .get, "/v1/messages/batches/{id}", role: .user, dialect: .anthropic, handler: messageBatch,
+            .init(.kept, "Get a message batch (Anthropic)", answer: .messageBatch))
+        registry.route(
+            "messageBatch", .delete, "/v1/messages/batches/{id}", role: .user, dialect: .anthropic, handler: messageBatch,
+            .init(
+                .kept, "Delete a finished message batch (Anthropic)", answer: ["id": .text, "type": .text]))
+    }
+
+    /// `/v1/messages/batches`: lists the caller's batches on this node, or creates one.
+    func messageBatches(_ call: HTTPCall) async throws(APIError) {
+        let desk = try batchDesk()
+        guard call.exchange.request.head.method == .post else {
+            let asker = api.asker(call)
+            let own = desk.all.filter { asker.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint }
+                .sorted { ($0.manifest.createdAt, $0.id) > ($1.manifest.createdAt, $1.id) }
+            return await call.json(try MessageBatchPage(call).json(own))
+        }
+        let body: Range<Int>
+        do throws(HTTPSyntaxError) { body = try await call.readBody(limit: api.settings.bodyLimit) } catch {
+            throw APIError(error)
+        }
+        let lines = try MessageBatch.Lines(
+            UnsafeRawBufferPointer(rebasing: call.exchange.headBytes[body]), desk.settings.input)
+        let file = StoredObjectID(.file, at: router.me)
+        var manifest = try manifest(of: CreateBatchRequest(messagesIn: file), call)
+        manifest.requests = lines.count
+        // This API has no state for a batch that failed as a whole.
+        let planned = BatchJob(manifest, BatchState(), api.keys)
+        if let fault = lines.models.compactMap({ api.fault(of: $0, for: planned) }).first {
+            throw APIError(400, code: fault.code, parameter: "model", fault.message)
+        }
+        let job = try await begin(manifest, call, desk) { (manifest) throws(APIError) in
+            try await self.make(manifest, ofLines: lines.text, in: file, call, desk)
+        }
+        await call.json(MessageBatch(job).json)
+    }
+
+    /// `/v1/messages/batches/{id}`, and its `/cancel` and `/results`.
+    func messageBatch(_ call: HTTPCall) async throws(APIError) {
+        let parts = call.path.dropFirst("\(MessageBatch.endpoint)/batches/".count).split(separator: "/").map(String.init)
+        guard let name = parts.first, let id = StoredObjectID(name), id.kind == .batch else {
+            throw APIError(404, code: "batch_not_found", "no batch has the id \(parts.first?.prefix(200) ?? "")")
+        }
+        // Read first, so that these routes cannot modify an OpenAI batch.
+        let batch = try await messageBatch(.read, id, call)
+        switch (call.exchange.request.head.method, parts.count > 1 ? parts[1] : nil) {
+        case (.delete, _):
+            _ = try told(by: try await api.ask(.delete, id, call))
+            await call.json(
+                JSONWriter.object {
+                    $0.field("id", "\(id)")
+                    $0.field("type", "message_batch_deleted")
+                })
+        case (.post, _): await call.json(try await messageBatch(.cancel, id, call).json)
+        case (_, "results"): try await sendResults(of: batch, call)
+        default: await call.json(batch.json)
+        }
+    }
+
+    private func messageBatch(_ verb: StoredObjectQuery.Verb, _ id: StoredObjectID, _ call: HTTPCall) async throws(APIError)
+        -> MessageBatch
+    {
+        guard let batch = MessageBatch(try told(by: try await api.ask(verb, id, call))) else {
+            throw APIError(404, code: "batch_not_found", "\(id) is not a message batch: see /v1/batches/\(id)")
+        }
+        return batch
+    }
+
+    /// Streams one result line per request from the node that stores the results.
+    private func sendResults(of batch: MessageBatch, _ call: HTTPCall) async throws(APIError) {
+        guard batch.hasEnded else {
+            throw APIError(
+                400, code: "batch_has_not_ended", "the results of \(batch.id) are not available until it has ended")
+        }
+        let exchange = call.exchange
+        var rest: [UInt8] = []
+        for name in batch.files {
+            let id = try fileID(name)
+            guard let bytes = try await told(of: id, call)["bytes"]?.integer else {
+                throw APIError(502, type: "server_error", code: "keeper_failed", "the file \(id) has no length")
+            }
+            for start in stride(from: 0, to: bytes, by: Self.pieceBytes) {
+                let piece = try await content(of: id, start..<min(start + Self.pieceBytes, bytes), call)
+                var results: [UInt8] = []
+                var lineStart = 0
+                rest += piece
+                while let end = rest[lineStart...].firstIndex(of: 10) {
+                    results += MessageBatch.result(Array(rest[lineStart..<end]))
+                    lineStart = end + 1
+                }
+                rest.removeFirst(lineStart)
+                // Send the head only after reading the first chunk, so that a read failure still gets an error status.
+                if !exchange.isHeadCommitted { beginResults(call) }
+                guard (try? await exchange.write(array: results)) != nil else { return }
+            }
+        }
+        if !exchange.isHeadCommitted { beginResults(call) }
+        try? await exchange.finishResponse()
+    }
+
+    private func beginResults(_ call: HTTPCall) {
+        call.exchange.startResponse(200)
+        call.exchange.field("Content-Type", "application/x-jsonl")
+        call.exchange.field("Cache-Control", "no-store")
+        call.fields(call.exchange)
+        call.exchange.endFields(.streamed)
+    }
+}
+
+/// Pagination in Anthropic's style: newest first, with `after_id` or `before_id`, and `limit`.
+struct MessageBatchPage {
+    static let most = 1000
+    private let after: String?
+    private let before: String?
+    private let limit: Int
+
+    init(_ call: HTTPCall) throws(APIError) {
+        after = call.exchange.query("after_id")
+        before = call.exchange.query("before_id")
+        guard let limit = Int(call.exchange.query("limit") ?? "20"), (1...Self.most).contains(limit) else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "limit", "`limit` is a number from 1 to \(Self.most)")
+        }
+        self.limit = limit
+    }
+
+    /// - Parameter jobs: sorted newest first.
+    func json(_ jobs: [BatchJob]) throws(APIError) -> String {
+        func place(_ name: String, _ id: String) throws(APIError) -> Int {
+            guard let index = jobs.firstIndex(where: { $0.id == id }) else {
+                throw APIError(
+                    400, code: "invalid_parameter", parameter: name,
+                    "`\(name)`: no batch of yours has the id \(id.prefix(200))")
+            }
+            return index
+        }
+        var rest = jobs[...]
+        if let after { rest = rest[(try place("after_id", after) + 1)...] }
+        if let before { rest = rest.prefix(upTo: max(rest.startIndex, try place("before_id", before))) }
+        let page = before == nil ? rest.prefix(limit) : rest.suffix(limit)
+        return JSONWriter.object { root in
+            root.key("data")
+            root.array { list in for job in page { list.value(json: MessageBatch(job).json) } }
+            root.field("has_more", rest.count > page.count)
+            root.field("first_id", page.first?.id)
+            root.field("last_id", page.last?.id)
+        }
+    }
+}
+
+extension Schema {
+    fileprivate static let messageBatch: Schema = [
+        "id": .text, "type": .text, "processing_status": .word(["in_progress", "canceling", "ended"]),
+        "request_counts": [
+            "processing": .integer, "succeeded": .integer, "errored": .integer, "canceled": .integer, "expired": .integer,
+        ],
+        "created_at": .time, "expires_at": .time, "ended_at": .maybe(.time), "cancel_initiated_at": .maybe(.time),
+        "archived_at": .maybe(.time), "results_url": .maybe(.text),
+    ]
+}

@@ -1,0 +1,221 @@
+import API
+import Host
+import Routing
+import Storage
+import Transport
+
+/// Drives one batch from its current state to completion on the loop that started it. Its lines run on all loops.
+struct BatchDriver: Sendable {
+    let job: BatchJob
+    let desk: BatchManager
+    let api: NodeAPI
+
+    /// Interval between progress checks, in nanoseconds.
+    private static let tick: UInt64 = 20_000_000
+    /// Interval between progress events of a running batch.
+    private static let eventIntervalNanoseconds: UInt64 = 5_000_000_000
+    /// Bytes of input per read.
+    private static let pieceBytes = 1 << 18
+
+    func run(_ context: WorkerContext) async {
+        do throws(StorageError) {
+            let taken = try await retrying(context) { () async throws(StorageError) in try await desk.shelf.take(job.id) }
+            job.change { state in
+                // The user may have cancelled the batch while it was being loaded.
+                let isUnwanted = state.status == .cancelling
+                state = taken.state
+                if isUnwanted { state.take(.cancelled, now: wallSeconds()) }
+                return true
+            }
+            job.set(taken.tally)
+            try await live(taken.done, context)
+        } catch {
+            if !job.isLeft {
+                if error.code == .taken { desk.handOver(job) }
+                let what = error.code == .taken ? "is no longer this node's" : "is suspended until the node restarts"
+                api.log.error("\(job.id) \(what): \(error.message)")
+            }
+        }
+        await desk.shelf.releaseOwnership(job.id, isOver: job.state.status.isFinal)
+    }
+
+    private func live(_ done: LineSet, _ context: WorkerContext) async throws(StorageError) {
+        var places = try await read(context).filter { !done.contains($0.line) }
+        if job.state.status == .inProgress {
+            let routes = job.state.model.flatMap { api.currentRoutes(of: $0) }
+            let slots = routes?.candidates.reduce(0) { $0 + $1.load.sample().slots } ?? 0
+            let run = BatchRun(places, job.tally, slots: slots, now: context.loop.now)
+            job.set(run)
+            await send(run, context)
+            job.set(nil)
+            if run.isTaken { throw StorageError(.taken, "another node has taken it over") }
+            if job.isLeft { return }
+            places.removeAll { run.isDone($0) }
+            let unanswered = places.count
+            job.change { state in
+                state.unanswered = unanswered
+                return state.take(.ended, now: wallSeconds())
+            }
+            try await write(context)
+        }
+        switch job.state.status {
+        case .finalizing:
+            try await report(
+                places, "batch_expired", "This request could not be executed before the completion window expired.", context)
+        // If the input was never counted, there are no lines to report.
+        case .cancelling where job.state.lines != nil:
+            try await report(places, "batch_cancelled", "This request was not executed: the batch was cancelled.", context)
+        default: break
+        }
+        guard !job.isLeft, !job.state.status.isFinal else { return }
+        // Nobody else changes it from here on.
+        var state = job.state
+        state.last = try await desk.shelf.segment(job.id)
+        state.tally = job.tally
+        state.take(state.unanswered ?? 1 == 0 ? .settledWhole : .settledInPart, now: wallSeconds())
+        try await write(state, context)
+        await desk.publish(job.manifest, state)
+        job.change {
+            $0 = state
+            return true
+        }
+        report()
+    }
+
+    /// Publishes the batch's progress to the node's event stream.
+    private func report() { api.events.add([(.batch, job.event(at: api.router.me))]) }
+
+    // MARK: Input
+
+    /// Reads the input and, the first time, validates it.
+    private func read(_ context: WorkerContext) async throws(StorageError) -> [BatchInput.Place] {
+        let route = BatchLine.routes.first { $0.path.description == job.manifest.endpoint }
+        // Validated input stays valid even if the limits have changed.
+        let known = job.state.lines
+        var input = known == nil ? BatchInput(desk.settings.input, route: route) : BatchInput(route: route)
+        var plan = BatchPlan()
+        let length = try await retrying(context) { () async throws(StorageError) in
+            try await desk.shelf.inputBytes(job.id)
+        }
+        var at = 0
+        while at < length {
+            guard !job.isLeft, known != nil || job.state.status != .cancelling else { return [] }
+            let range = at..<min(at + Self.pieceBytes, length)
+            let piece = try await retrying(context) { () async throws(StorageError) in
+                try await desk.shelf.input(job.id, range)
+            }
+            piece.withUnsafeBytes { input.take($0) { plan.add($0, $1, $2) } }
+            at = range.upperBound
+        }
+        input.finish { plan.add($0, $1, $2) }
+        if let known {
+            guard input.count == known else {
+                throw StorageError(.damaged, "its input has \(input.count) requests, and had \(known)")
+            }
+            return plan.ordered()
+        }
+        guard job.state.status == .validating else { return [] }
+        var faults = input.faults
+        if faults.isEmpty { faults = input.models.compactMap { api.fault(of: $0, for: job) } }
+        job.change { state in
+            state.faults = faults
+            state.model = input.models.first
+            state.lines = input.count
+            return state.take(faults.isEmpty ? .validated : .refused, now: wallSeconds())
+        }
+        try await write(context)
+        return plan.ordered()
+    }
+
+    // MARK: Lines
+
+    /// Runs the lines until all are done, the window expires or the batch is stopped.
+    private func send(_ run: BatchRun, _ context: WorkerContext) async {
+        let lane = BatchLane(job: job, run: run, desk: desk, api: api, caller: BatchCaller(job, api))
+        let alarm = Alarm(loop: context.loop)
+        // Use a monotonic deadline, so that a clock jump cannot end the batch.
+        let (now, end) = (wallSeconds(), job.manifest.expiresAt)
+        let deadline = context.loop.now &+ (end > now ? end - now : 0) * 1_000_000_000
+        var reportedAt = context.loop.now
+        while !(run.isWhole && run.isQuiet) {
+            if context.loop.now > reportedAt &+ Self.eventIntervalNanoseconds {
+                reportedAt = context.loop.now
+                report()
+            }
+            if context.loop.now >= deadline { run.stop() }
+            if job.refreshCreator() { try? await write(context) }
+            if run.isStopped {
+                if job.state.status != job.writtenStatus { try? await write(context) }
+                if run.isQuiet { return }
+            }
+            while run.begin(now: context.loop.now) { desk.nextWorker().spawn { await lane.run($0) } }
+            job.note(now: context.loop.now)
+            await alarm.sleep(nanoseconds: Self.tick)
+        }
+    }
+
+    /// Maximum number of unanswered lines, and of bytes, read and reported at once.
+    private static let reportChunkLines = 2048
+    private static let reportChunkBytes = 1 << 20
+
+    /// Writes an error result for each unanswered line.
+    private func report(
+        _ places: [BatchInput.Place], _ code: String, _ message: String, _ context: WorkerContext
+    ) async throws(StorageError) {
+        var rest = places[...]
+        while !rest.isEmpty, !job.isLeft {
+            var bytes = 0
+            let chunk = Array(
+                rest.prefix(Self.reportChunkLines).prefix {
+                    bytes += $0.bytes.count
+                    return bytes <= Self.reportChunkBytes || bytes == $0.bytes.count
+                })
+            rest = rest.dropFirst(chunk.count)
+            let texts = try await retrying(context) { () async throws(StorageError) in
+                try await desk.shelf.input(job.id, chunk.map(\.bytes))
+            }
+            var errors: [UInt8] = []
+            var tally = job.tally
+            for (place, text) in zip(chunk, texts) {
+                guard let line = try? BatchLine(text) else { continue }
+                let (record, bytes) = LineResponse.result(
+                    line: place.line, customID: text[line.customID], tag: job.tag, code: code, message)
+                errors += bytes
+                tally.add(record, isError: true)
+            }
+            try await retrying(context) { [errors] () async throws(StorageError) in
+                try await desk.shelf.commit(job.id, output: [], errors: errors)
+            }
+            job.set(tally)
+        }
+    }
+
+    // MARK: State
+
+    /// Persists the current state, including changes made by others.
+    private func write(_ context: WorkerContext) async throws(StorageError) {
+        try await write(job.state, context)
+        report()
+    }
+
+    private func write(_ state: BatchState, _ context: WorkerContext) async throws(StorageError) {
+        try await retrying(context) { () async throws(StorageError) in try await desk.shelf.write(job.id, state) }
+        job.written(state.status)
+    }
+
+    /// Runs a disk operation and retries it after transient errors such as a full disk.
+    private func retrying<Value: Sendable>(
+        _ context: WorkerContext, _ body: () async throws(StorageError) -> Value
+    ) async throws(StorageError) -> Value {
+        let alarm = Alarm(loop: context.loop)
+        var hasLogged = false
+        while true {
+            do throws(StorageError) { return try await body() } catch {
+                guard error.isTransient, !job.isLeft else { throw error }
+                if !hasLogged { api.log.warning("\(job.id) waits: \(error.message)") }
+                hasLogged = true
+                await alarm.sleep(nanoseconds: 1_000_000_000)
+            }
+        }
+    }
+}

@@ -1,0 +1,311 @@
+import API
+import Routing
+import Transport
+import Trust
+
+/// Validates a batch's input line by line as it streams in. Holds one line in memory, plus a few bytes per line seen.
+///
+/// Accepts a byte order mark, `\r` before a line feed, empty lines and an unterminated last line.
+struct BatchInput {
+    struct Limits: Sendable, Equatable {
+        var lines: Int
+        var lineBytes: Int
+    }
+
+    /// The position of a request in the file. Compact, because there may be millions.
+    struct Place: Sendable, Equatable {
+        private let start: Int
+        private let count: Int32
+        private let number: Int32
+
+        init(line: Int, bytes: Range<Int>) {
+            start = bytes.lowerBound
+            count = Int32(clamping: bytes.count)
+            number = Int32(clamping: line)
+        }
+
+        /// The 1-based line number.
+        var line: Int { Int(number) }
+        var bytes: Range<Int> { start..<start + Int(count) }
+    }
+
+    static let modelsAllowed = 16
+    /// Maximum number of errors reported.
+    static let maxReportedFaults = 100
+    /// How many bytes of an overlong line are retained to diagnose it.
+    private static let beginningBytes = 64
+
+    private let limits: Limits
+    /// Whether the input has been validated before.
+    private let isPrevalidated: Bool
+    private(set) var faults: [BatchFault] = []
+    /// The number of valid requests.
+    private(set) var count = 0
+    /// The route of the first request; all others must match it.
+    private(set) var route: InferenceRoute?
+    /// The requested models. Only Anthropic batches may have more than one.
+    private(set) var models: [String] = []
+    private var customIDs: Set<UInt64> = []
+    /// The buffered part of the current, unterminated line. `pending` is its length so far.
+    private var rest: [UInt8] = []
+    private var pending = 0
+    private var isTooLong = false
+    private var line = 1
+    private var start = 0
+
+    /// Eight bytes of the text's digest: small enough to store millions, large enough to avoid chance collisions.
+    private static func fingerprint(of text: String) -> UInt64 {
+        var text = text
+        return text.withUTF8 { Digest.sha256(UnsafeRawBufferPointer($0)) }.bytes.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+    }
+
+    /// - Parameter route: the batch's route; nil to take it from the first line.
+    init(_ limits: Limits, route: InferenceRoute? = nil) {
+        self.limits = limits
+        self.route = route
+        isPrevalidated = false
+    }
+
+    /// Creates a reader for input that has already been validated, under whatever limits applied then.
+    init(route: InferenceRoute?) {
+        limits = Limits(lines: .max, lineBytes: Int(Int32.max))
+        self.route = route
+        isPrevalidated = true
+    }
+
+    /// Whether validation has given up. Further input is ignored.
+    private(set) var hasGivenUp = false
+
+    /// - Parameter sees: called for each valid request.
+    mutating func take(
+        _ bytes: UnsafeRawBufferPointer, sees: (Place, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }
+    ) {
+        var at = 0
+        while at < bytes.count, !hasGivenUp {
+            let end = bytes[at...].firstIndex(of: 10)
+            let piece = UnsafeRawBufferPointer(rebasing: bytes[at..<(end ?? bytes.count)])
+            if !isTooLong, rest.count + piece.count > limits.lineBytes + 4 {
+                isTooLong = true
+                rest = Array((rest + piece.prefix(Self.beginningBytes)).prefix(Self.beginningBytes))
+            }
+            if let end {
+                if rest.isEmpty {
+                    validateLine(piece, sees)
+                } else {
+                    if !isTooLong { rest.append(contentsOf: piece) }
+                    rest.withUnsafeBytes { validateLine($0, sees) }
+                }
+                rest.removeAll(keepingCapacity: true)
+                isTooLong = false
+                line += 1
+                start += end + 1 - at + pending
+                pending = 0
+                at = end + 1
+            } else {
+                if !isTooLong { rest.append(contentsOf: piece) }
+                pending += piece.count
+                at = bytes.count
+            }
+        }
+    }
+
+    /// Ends the input and validates an unterminated last line.
+    mutating func finish(sees: (Place, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }) {
+        if pending > 0, !hasGivenUp { rest.withUnsafeBytes { validateLine($0, sees) } }
+        rest = []
+        if count == 0, faults.isEmpty { faults.append(BatchFault("empty_file", "there is no request in the file")) }
+    }
+
+    private mutating func validateLine(
+        _ whole: UnsafeRawBufferPointer, _ sees: (Place, UnsafeRawBufferPointer, BatchLine) -> Void
+    ) {
+        var bytes = whole
+        var from = start
+        if line == 1, bytes.starts(with: [0xEF, 0xBB, 0xBF]) {
+            bytes = UnsafeRawBufferPointer(rebasing: bytes[3...])
+            from += 3
+        }
+        if bytes.last == 13 { bytes = UnsafeRawBufferPointer(rebasing: bytes.dropLast()) }
+        let first = bytes.first { $0 != 32 && $0 != 9 }
+        if count == 0, faults.isEmpty, first == UInt8(ascii: "[") {
+            // Every further line would repeat this error.
+            hasGivenUp = true
+            return add(
+                BatchFault(
+                    "json_array",
+                    "the file is a JSON array: write one request a line, without the brackets around them and the commas between them"
+                ))
+        }
+        guard !isTooLong, bytes.count <= limits.lineBytes else {
+            return add(BatchFault("line_too_long", "a line has at most \(limits.lineBytes) bytes"))
+        }
+        guard first != nil else { return }
+        guard count < limits.lines else {
+            // Every further line would repeat this error.
+            hasGivenUp = true
+            return add(BatchFault("too_many_requests", "a batch has at most \(limits.lines) requests"))
+        }
+        do throws(BatchFault) {
+            let request = try BatchLine(bytes)
+            try check(request, bytes)
+            count += 1
+            sees(Place(line: line, bytes: from..<from + bytes.count), bytes, request)
+        } catch { add(error) }
+    }
+
+    private mutating func add(_ fault: BatchFault) {
+        var fault = fault
+        fault.line = line
+        faults.append(fault)
+        if faults.count >= Self.maxReportedFaults { hasGivenUp = true }
+    }
+
+    /// Checks a request for consistency with the earlier ones.
+    private mutating func check(_ request: BatchLine, _ bytes: UnsafeRawBufferPointer) throws(BatchFault) {
+        let quoted = request.customID
+        let id = JSONScanner.text(bytes, in: quoted.lowerBound + 1..<quoted.upperBound - 1)
+        guard isPrevalidated || customIDs.insert(Self.fingerprint(of: id)).inserted else {
+            throw BatchFault(
+                "duplicate_custom_id", parameter: "custom_id", "an earlier line has the custom_id \"\(id.prefix(100))\" too")
+        }
+        if let route, route != request.route {
+            throw BatchFault(
+                "mismatched_url", parameter: "url",
+                "this line's `url` is \(request.route.path), and the batch is for \(route.path): all lines must use the same endpoint"
+            )
+        }
+        if let model = models.first, !models.contains(request.model) {
+            guard request.route == .messages else {
+                throw BatchFault(
+                    "mismatched_model", parameter: "model",
+                    "all lines of a batch are for one model, which is \(model.prefix(200))")
+            }
+            guard models.count < Self.modelsAllowed else {
+                throw BatchFault(
+                    "too_many_models", parameter: "model", "a batch is for at most \(Self.modelsAllowed) models")
+            }
+        }
+        route = request.route
+        if !models.contains(request.model) { models.append(request.model) }
+    }
+}
+
+/// One request of a batch's input: `{"custom_id":"…","method":"POST","url":"/v1/…","body":{…}}`. Ranges are into its line.
+struct BatchLine {
+    /// Includes the quotes.
+    let customID: Range<Int>
+    let body: Range<Int>
+    let route: InferenceRoute
+    /// The body fields needed for routing. Its ranges are relative to the body.
+    let scan: InferenceBody
+    /// The model name as given in the body.
+    let model: String
+
+    /// The routes that batches support.
+    static let routes: [InferenceRoute] = [.chat, .completions, .embeddings, .responses, .rerank, .score, .messages]
+    static let allowed = routes.map(\.path.description).joined(separator: ", ")
+    static let maxCustomIDBytes = 512
+
+    /// The route for a URL; nil if batches do not support it.
+    static func route(_ url: String) -> InferenceRoute? {
+        if let route = routes.first(where: { $0.path.description == url }) { return route }
+        // Files written for another service may include its host.
+        let path = url.hasPrefix("https://") ? String(url.dropFirst(8).drop { $0 != "/" }) : url
+        return InferenceRoute(meantBy: path).flatMap { routes.contains($0) ? $0 : nil }
+    }
+
+    /// - Throws: the validation error. The caller adds the line number.
+    init(_ line: UnsafeRawBufferPointer) throws(BatchFault) {
+        var members = Members(line: line)
+        do throws(JSONSyntaxError) { try JSONScanner.object(line, visitor: &members) } catch {
+            // A byte order mark, or the zero byte that ASCII has in UTF-16.
+            if line.starts(with: [0xFF, 0xFE]) || line.starts(with: [0xFE, 0xFF]) || line.prefix(2).contains(0) {
+                throw BatchFault("invalid_json_line", parameter: nil, "this line seems to be UTF-16: save the file as UTF-8")
+            }
+            throw BatchFault(
+                error.field == nil ? "invalid_json_line" : "duplicate_field", parameter: error.field,
+                error.field == nil
+                    ? "this line is no JSON object: \(error.reason) (at byte \(error.offset))"
+                        // Typical of pretty-printed JSON that spans several lines.
+                        + (error.offset == line.count ? "; each request must be on a single line" : "") : error.reason)
+        }
+        guard let customID = members.customID else {
+            throw .missing("custom_id", "a string that identifies the request's result")
+        }
+        guard members.method == "POST" else {
+            throw BatchFault("invalid_method", parameter: "method", "`method` must be POST")
+        }
+        guard let route = Self.route(members.url ?? "") else {
+            throw BatchFault(
+                "invalid_url", parameter: "url",
+                members.url.map { "`url` is \($0.prefix(200)), and must be one of \(Self.allowed)" }
+                    ?? "`url` is missing: one of \(Self.allowed)")
+        }
+        guard let body = members.body else { throw .missing("body", "the request, an object") }
+        let bytes = UnsafeRawBufferPointer(rebasing: line[body])
+        do throws(JSONSyntaxError) { scan = try InferenceBody.scan(bytes) } catch {
+            throw BatchFault("invalid_value", parameter: error.field ?? "body", "invalid request body: \(error.reason)")
+        }
+        guard let model = scan.model, !model.isEmpty else { throw .missing("model", "in the body") }
+        do throws(UnmetRequirement) { try route.check(scan) } catch {
+            throw BatchFault(
+                error.isMissing ? "missing_required_parameter" : "invalid_value", parameter: error.field, error.message)
+        }
+        if route == .messages {
+            do throws(MessagesFault) { try MessagesFault.check(bytes, requiresMaxTokens: true) } catch {
+                throw BatchFault("invalid_value", parameter: error.place, "\(error.place): \(error.reason)")
+            }
+        }
+        guard !scan.stream else {
+            throw BatchFault("invalid_value", parameter: "stream", "batches do not support streaming: leave `stream` out")
+        }
+        self.customID = customID
+        self.body = body
+        self.route = route
+        self.model = JSONScanner.text(bytes, in: model)
+    }
+
+    /// Parses a line held in an array.
+    init(_ line: [UInt8]) throws(BatchFault) {
+        self = try line.withUnsafeBytes { bytes in Result { () throws(BatchFault) in try BatchLine(bytes) } }.get()
+    }
+
+    private struct Members: JSONFieldVisitor {
+        let line: UnsafeRawBufferPointer
+        var customID: Range<Int>?
+        var method: String?
+        var url: String?
+        var body: Range<Int>?
+        private var seen: Set<String> = []
+
+        init(line: UnsafeRawBufferPointer) { self.line = line }
+
+        mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
+            let name = JSONScanner.text(line, in: key)
+            // A duplicate key would be ambiguous.
+            guard seen.insert(name).inserted else {
+                throw JSONSyntaxError(offset: key.lowerBound, reason: "`\(name.prefix(100))` appears twice", field: name)
+            }
+            let text = kind == .string ? value.lowerBound + 1..<value.upperBound - 1 : nil
+            switch name {
+            case "custom_id":
+                guard let text, (1...BatchLine.maxCustomIDBytes).contains(text.count) else {
+                    throw JSONSyntaxError(
+                        offset: value.lowerBound,
+                        reason: "`custom_id` must be a string of 1 to \(BatchLine.maxCustomIDBytes) bytes", field: name)
+                }
+                customID = value
+            case "method": method = text.map { JSONScanner.text(line, in: $0) }
+            case "url": url = text.map { JSONScanner.text(line, in: $0) }
+            case "body": if kind == .object { body = value }
+            default: break
+            }
+        }
+    }
+}
+
+extension BatchFault: Error {
+    fileprivate static func missing(_ field: String, _ what: String) -> BatchFault {
+        BatchFault("missing_required_parameter", parameter: field, "`\(field)` is missing: \(what)")
+    }
+}

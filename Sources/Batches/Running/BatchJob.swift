@@ -1,0 +1,267 @@
+import API
+import Base
+import FoundationEssentials
+import Gossip
+import Host
+import Routing
+import Transport
+import Trust
+
+/// One batch on this node: its manifest, its progress and, while it is active, its run.
+package final class BatchJob: Sendable {
+    let manifest: BatchManifest
+    /// The batch's creator as last seen; nil if the manifest names none.
+    let maker: KeyOwner?
+    /// SHA-256 of the static token that created the batch; nil for other kinds of token.
+    let token: SHA256Digest?
+
+    private struct Content {
+        var state: BatchState
+        var run: BatchRun?
+        /// The tally as loaded, or as of the end of the last run.
+        var tally = BatchTally()
+        var speed = BatchSpeed()
+        var written: BatchStatus
+        var isLeft = false
+    }
+
+    private let content: Locked<Content>
+
+    /// - Parameter keys: the store that records when each user was last seen.
+    init(_ manifest: BatchManifest, _ state: BatchState, _ keys: KeyStore?) {
+        self.manifest = manifest
+        let text = state.maker?.identity ?? manifest.identity
+        let seenAt = state.maker?.seenAt ?? manifest.createdAt
+        let identity = try? JSONDecoder().decode(UserIdentity.self, from: Data(text.utf8))
+        maker = identity.map { keys?.follow($0, seenAt: seenAt) ?? KeyOwner($0, seenAt: seenAt) }
+        // If no token is stored, use the one currently configured under that name.
+        token =
+            (state.maker?.token ?? manifest.token).map { SHA256Digest(hex: $0) }
+            ?? identity.flatMap { $0.isStatic ? keys?.staticToken($0.staticName) : nil }
+        content = Locked(Content(state: state, tally: state.tally ?? BatchTally(), written: state.status))
+    }
+
+    var id: String { manifest.id }
+    /// The part that the IDs of all its lines share.
+    var tag: String { String(manifest.id.suffix(12)) }
+
+    var state: BatchState { content.withLock { $0.state } }
+    var tally: BatchTally { content.withLock { $0.run?.tally ?? $0.tally } }
+    var speed: BatchSpeed { content.withLock { $0.speed } }
+
+    /// Mutates the state under the lock.
+    ///
+    /// - Returns: the result of `body`. If true, the batch's worker must persist the state.
+    @discardableResult
+    func change(_ body: (inout BatchState) -> Bool) -> Bool { content.withLock { body(&$0.state) } }
+
+    /// Updates the creator in the state if they have been seen since the last update.
+    ///
+    /// - Returns: whether the state changed and must be persisted.
+    func refreshCreator() -> Bool {
+        guard let maker = maker?.current, manifest.key == nil else { return false }
+        return content.withLock {
+            let known = $0.state.maker
+            guard maker.seenAt != known?.seenAt ?? manifest.createdAt || known?.token ?? manifest.token != token?.hex,
+                let identity = try? JSONEncoder().encode(maker.user.identity)
+            else { return false }
+            $0.state.maker = BatchCreator(
+                identity: String(decoding: identity, as: UTF8.self), seenAt: maker.seenAt, token: token?.hex)
+            return true
+        }
+    }
+
+    /// Records that this status has been persisted.
+    func written(_ status: BatchStatus) { content.withLock { $0.written = status } }
+
+    /// The persisted status, which survives a crash.
+    var writtenStatus: BatchStatus { content.withLock { $0.written } }
+
+    func set(_ tally: BatchTally) { content.withLock { $0.tally = tally } }
+
+    func set(_ run: BatchRun?) {
+        content.withLock {
+            if run == nil, let ended = $0.run { $0.tally = ended.tally }
+            $0.run = run
+            $0.speed = BatchSpeed()
+            if $0.isLeft || $0.state.status == .cancelling { run?.stop() }
+        }
+    }
+
+    /// Cancels the batch at the user's request. It ends shortly after.
+    ///
+    /// - Parameter now: Unix time in seconds.
+    /// - Returns: false if it has already ended or is about to.
+    func cancel(now: UInt64) -> Bool {
+        content.withLock {
+            guard $0.state.status == .cancelling || $0.state.take(.cancelled, now: now) else { return false }
+            $0.run?.stop()
+            return true
+        }
+    }
+
+    /// Stops all work on the batch, because it is being removed or the node is shutting down.
+    func leave() {
+        content.withLock {
+            $0.isLeft = true
+            $0.run?.stop()
+        }
+    }
+
+    var isLeft: Bool { content.withLock { $0.isLeft } }
+
+    /// Samples the progress for the throughput estimate.
+    func note(now: UInt64) {
+        content.withLock { if let run = $0.run { $0.speed.note(run.tally, now: now) } }
+    }
+}
+
+/// A batch's throughput over the last 30 seconds.
+struct BatchSpeed: Sendable {
+    private static let samples = 30
+    private static let interval: UInt64 = 1_000_000_000
+    private var seen: [(at: UInt64, tally: BatchTally)] = []
+
+    /// - Parameter now: monotonic nanoseconds.
+    mutating func note(_ tally: BatchTally, now: UInt64) {
+        if let last = seen.last, now &- last.at < Self.interval { return }
+        seen.append((now, tally))
+        if seen.count > Self.samples { seen.removeFirst() }
+    }
+
+    /// The rate of `count` per second; nil until there are enough samples.
+    func perSecond(_ count: (BatchTally) -> Int) -> Double? {
+        guard let first = seen.first, let last = seen.last, last.at > first.at else { return nil }
+        return Double(count(last.tally) - count(first.tally)) / (Double(last.at - first.at) / 1e9)
+    }
+}
+
+extension NodeAPI {
+    /// Why the batch cannot run with this model; nil if it can.
+    package func fault(of model: String, for job: BatchJob) -> BatchFault? {
+        do throws(APIError) {
+            let caller = try job.caller(keys, at: router.me, nowSeconds: wallSeconds())
+            var needs = RequestNeeds(model: "")
+            try admit(caller, &needs)
+            try checkKey(caller, model: try resolve(model, &needs, caller).id)
+            return nil
+        } catch {
+            // Not a failure: the lines will wait for the creator too.
+            if error.code == LineVerdict.waitingForCreatorCode { return nil }
+            return BatchFault(error.code ?? "invalid_model", parameter: "model", error.message)
+        }
+    }
+}
+
+extension BatchJob {
+    /// Writes OpenAI's batch object (platform.openai.com/docs/api-reference/batch/object), with extra details under `mesh`.
+    func write(to writer: inout JSONWriter) {
+        let (state, tally, speed) = (state, tally, speed)
+        let hasResults = state.status.isFinal
+        writer.object { root in
+            root.field("id", id)
+            root.field("object", "batch")
+            root.field("endpoint", manifest.endpoint)
+            root.field("model", state.model)
+            root.key("errors")
+            if state.faults.isEmpty { root.value(json: "null") } else { Self.write(state.faults, to: &root) }
+            root.field("input_file_id", manifest.inputFile)
+            root.field("completion_window", manifest.window)
+            root.field("status", state.status.rawValue)
+            root.field("output_file_id", hasResults && tally.completed > 0 ? manifest.output.id : nil)
+            root.field("error_file_id", hasResults && tally.failed > 0 ? manifest.errors.id : nil)
+            root.field("created_at", manifest.createdAt)
+            root.field("expires_at", manifest.expiresAt)
+            for status in BatchStatus.allCases where status != .validating {
+                root.field("\(status.rawValue)_at", state.time(of: status))
+            }
+            root.key("request_counts")
+            root.object {
+                $0.field("total", state.lines ?? manifest.requests ?? 0)
+                $0.field("completed", tally.completed)
+                $0.field("failed", tally.failed)
+            }
+            root.key("usage")
+            root.object {
+                $0.field("input_tokens", tally.inputTokens)
+                // Batches do not count cached or reasoning tokens.
+                $0.key("input_tokens_details")
+                $0.object { $0.field("cached_tokens", 0) }
+                $0.field("output_tokens", tally.outputTokens)
+                $0.key("output_tokens_details")
+                $0.object { $0.field("reasoning_tokens", 0) }
+                $0.field("total_tokens", tally.inputTokens + tally.outputTokens)
+            }
+            root.key("metadata")
+            if let metadata = manifest.metadata {
+                root.object { for (name, value) in metadata.sorted(by: { $0.key < $1.key }) { $0.field(name, value) } }
+            } else {
+                root.value(json: "null")
+            }
+            root.key("mesh")
+            root.object { Self.write(progress: state, tally, speed, to: &$0) }
+        }
+    }
+
+    private static func write(_ faults: [BatchFault], to writer: inout JSONWriter) {
+        writer.object { errors in
+            errors.field("object", "list")
+            errors.key("data")
+            errors.array { list in
+                for fault in faults {
+                    list.object {
+                        $0.field("code", fault.code)
+                        $0.field("line", fault.line)
+                        $0.field("message", fault.message)
+                        $0.field("param", fault.parameter)
+                    }
+                }
+            }
+        }
+    }
+
+    private static func write(
+        progress state: BatchState, _ tally: BatchTally, _ speed: BatchSpeed, to writer: inout JSONWriter
+    ) {
+        let lines = state.lines ?? 0
+        let pace = state.status == .inProgress ? speed.perSecond(\.done) : nil
+        writer.field("lines", lines)
+        writer.field("done", tally.done)
+        writer.field("failed", tally.failed)
+        writer.field("unanswered", state.unanswered)
+        writer.key("tokens")
+        writer.object {
+            $0.field("input", tally.inputTokens)
+            $0.field("output", tally.outputTokens)
+        }
+        writer.field("linesPerSecond", pace ?? 0)
+        writer.field("etaSeconds", pace.flatMap { $0 > 0 ? Double(lines - tally.done) / $0 : nil })
+        writer.key("sites")
+        writer.array { list in
+            for (name, site) in tally.sites.sorted(by: { $0.key < $1.key }) {
+                list.object {
+                    $0.field("site", name)
+                    $0.field("lines", site.lines)
+                    $0.field(
+                        "tokensPerSecond",
+                        state.status == .inProgress ? speed.perSecond { $0.sites[name]?.output ?? 0 } ?? 0 : 0)
+                }
+            }
+        }
+    }
+
+    /// The batch's progress event. It omits the owner and the content, which are private.
+    func event(at keeper: NodeID) -> String {
+        let (state, tally) = (state, tally)
+        return JSONWriter.object {
+            $0.field("at", Timestamp.now)
+            $0.field("site", keeper.siteName)
+            $0.field("node", keeper.node)
+            $0.field("batch", id)
+            $0.field("model", state.model)
+            $0.field("state", state.status.rawValue)
+            $0.field("lines", state.lines)
+            $0.field("done", tally.completed + tally.failed)
+        }
+    }
+}

@@ -1,0 +1,266 @@
+import API
+import Gossip
+import Host
+import Routing
+import Storage
+import Synchronization
+import Transport
+
+/// Sends a batch's lines one at a time while sites accept them. As many lanes run concurrently as capacity allows.
+struct BatchLane: Sendable {
+    let job: BatchJob
+    let run: BatchRun
+    let desk: BatchManager
+    let api: NodeAPI
+    let caller: BatchCaller
+
+    /// How long results accumulate before they are written to disk together.
+    private static let writeDelayNanoseconds: UInt64 = 20_000_000
+
+    func run(_ context: WorkerContext) async {
+        while true {
+            switch run.next(now: context.loop.now) {
+            case .end: return run.end()
+            case .read(let places):
+                await read(places, context)
+                // Restart the lanes that exited for lack of input.
+                while run.begin(now: context.loop.now) { desk.nextWorker().spawn { await self.run($0) } }
+            case .send(let work, let queuesWhenFull):
+                await send(work, queuesWhenFull: queuesWhenFull, context)
+                if run.begin(now: context.loop.now) { desk.nextWorker().spawn { await self.run($0) } }
+            }
+        }
+    }
+
+    private func read(_ places: [BatchInput.Place], _ context: WorkerContext) async {
+        do throws(StorageError) {
+            let texts = try await desk.shelf.input(job.id, places.map(\.bytes))
+            run.ready(places, texts, now: context.loop.now)
+        } catch {
+            api.log.warning("lines of \(job.id) cannot be read just now: \(error.message)")
+            run.ready(places, nil, now: context.loop.now)
+        }
+    }
+
+    private func send(_ work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async {
+        var verdict = LineVerdict.broken
+        var result: (BatchRecord, [UInt8])?
+        do throws(BatchFault) {
+            let line = try BatchLine(work.text)
+            let customID = work.text[line.customID]
+            do throws(TransportError) {
+                let answer = try await caller.answer(
+                    line, work.text, queuesWhenFull: queuesWhenFull, isLastTry: !run.canRetry(work), on: context
+                ) {
+                    [run] in run.isWanted(work)
+                }
+                verdict = answer.verdict
+                if verdict == .broken, !run.canRetry(work) { verdict = .failed }
+                if verdict == .answered || verdict == .failed {
+                    result = answer.result(line: work.place.line, customID: customID, tag: job.tag)
+                }
+            } catch {
+                if !run.isStopped, !run.canRetry(work) {
+                    verdict = .failed
+                    result = LineResponse.result(
+                        line: work.place.line, customID: customID, tag: job.tag, code: "request_failed", error.message)
+                }
+            }
+        } catch {
+            // The line was valid earlier, so the file has been modified since.
+            verdict = .failed
+            result = LineResponse.result(
+                line: work.place.line, customID: Array("null".utf8), tag: job.tag, code: error.code, error.message)
+        }
+        if run.settle(work, verdict, wasQueued: queuesWhenFull, result, now: context.loop.now) {
+            desk.nextWorker().spawn { await write($0) }
+        }
+    }
+
+    /// Writes results to disk until none are pending.
+    private func write(_ context: WorkerContext) async {
+        let alarm = Alarm(loop: context.loop)
+        await alarm.sleep(nanoseconds: Self.writeDelayNanoseconds)
+        while let results = run.results() {
+            var hasLogged = false
+            while true {
+                do throws(StorageError) {
+                    try await desk.shelf.commit(job.id, output: results.output, errors: results.errors)
+                    run.written(results)
+                    break
+                } catch {
+                    // The batch is no longer ours, or the lines will run again after the next start.
+                    guard error.code != .taken, !job.isLeft else {
+                        run.stop(isTaken: true)
+                        break
+                    }
+                    if !hasLogged { api.log.warning("cannot write the results of \(job.id), retrying: \(error.message)") }
+                    hasLogged = true
+                    await alarm.sleep(nanoseconds: 1_000_000_000)
+                }
+            }
+            await alarm.sleep(nanoseconds: Self.writeDelayNanoseconds)
+        }
+    }
+}
+
+/// Runs the lines of one batch, each as a request of the user who created the batch.
+final class BatchCaller: Sendable {
+    private let api: NodeAPI
+    private let job: BatchJob
+    private let hasLogged = Atomic<Bool>(false)
+
+    /// Interval between checks that the batch is still running, in nanoseconds.
+    private static let pollIntervalNanoseconds: UInt64 = 250_000_000
+
+    init(_ job: BatchJob, _ api: NodeAPI) {
+        self.api = api
+        self.job = job
+    }
+
+    /// - Parameters:
+    ///   - text: the text that contains `line`.
+    ///   - isWanted: called four times a second. When it returns false, the request is cancelled.
+    /// - Throws: the error that kept the request from a complete response.
+    func answer(
+        _ line: BatchLine, _ text: [UInt8], queuesWhenFull: Bool, isLastTry: Bool, on worker: WorkerContext,
+        isWanted: @escaping () -> Bool
+    ) async throws(TransportError) -> LineResponse {
+        let cancellation = RequestCancellation(loop: worker.loop)
+        let sink = LineSink(cancellation)
+        let call = Call(
+            try client(line, text), to: sink, cancellation, on: worker, requestID: RequestID.make(worker), entry: api.entry,
+            startedAt: worker.loop.now)
+        call.kind = RouteKind(line.route)
+        call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull
+        call.isLastTry = isLastTry
+        let ticker = Ticker(loop: worker.loop, every: Self.pollIntervalNanoseconds) {
+            if isWanted() { return true }
+            cancellation.receiverLeft()
+            return false
+        }
+        defer { ticker.stop() }
+        do throws(APIError) {
+            let caller = try job.caller(api.keys, at: api.router.me, nowSeconds: wallSeconds())
+            try api.checkBlocks(caller)
+            call.caller = caller
+        } catch {
+            if error.code == LineVerdict.waitingForCreatorCode, !hasLogged.exchange(true, ordering: .relaxed) {
+                api.log.warning("\(job.id) waits: \(error.message)")
+            }
+            await error.send(sink, .openAI) { call.fields($0) }
+            return try sink.answer()
+        }
+        await api.answer(call, InferenceWork(route: line.route))
+        return try sink.answer()
+    }
+
+    private func client(_ line: BatchLine, _ text: [UInt8]) throws(TransportError) -> RequestBytes {
+        let path = line.route.path
+        var request = RequestText(UnsafeBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount))
+        request.field("Content-Type".utf8, "application/json".utf8)
+        for (name, value) in job.manifest.fields { request.field(name.utf8, value.utf8) }
+        text.withUnsafeBytes { request.end(body: UnsafeRawBufferPointer(rebasing: $0[line.body])) }
+        do throws(HTTPSyntaxError) { return try RequestBytes(request) } catch {
+            throw TransportError(.protocolViolation, error.reason)
+        }
+    }
+}
+
+/// Collects the response to one line of a batch.
+private final class LineSink: ResponseSink {
+    private(set) var status = 0
+    private(set) var isHeadCommitted = false
+    var respondsWithEvents = false
+    private let cancellation: RequestCancellation
+    private var fields: [(name: String, value: String)] = []
+    private var body: [UInt8] = []
+    private var isComplete = false
+    private var fault: TransportError?
+
+    init(_ cancellation: RequestCancellation) { self.cancellation = cancellation }
+
+    /// The complete response.
+    ///
+    /// - Throws: the error that interrupted it.
+    func answer() throws(TransportError) -> LineResponse {
+        guard isComplete else {
+            throw fault ?? cancellation.reason ?? TransportError(.connectionLost, "the response was interrupted")
+        }
+        func header(_ name: String) -> String? { fields.first { $0.name == name }?.value }
+        return LineResponse(
+            status: status, requestID: header("x-request-id") ?? "", site: header("x-mesh-site") ?? "",
+            retryAfterSeconds: header("retry-after").flatMap { Int($0) }, isFinal: header("x-should-retry") == "false",
+            body: body)
+    }
+
+    func startResponse(_ status: Int) { self.status = status }
+
+    func field(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+        fields.append((String(decoding: name, as: UTF8.self).lowercased(), String(decoding: value, as: UTF8.self)))
+    }
+
+    func retractResponse() {
+        status = 0
+        fields = []
+    }
+
+    func endFields(_ framing: ResponseFraming) { isHeadCommitted = true }
+    func flush() async throws(TransportError) {}
+
+    func write(_ bytes: UnsafeRawBufferPointer) async throws(TransportError) {
+        if let reason = cancellation.reason { throw reason }
+        guard body.count + bytes.count <= LineResponse.bytesAllowed else {
+            let error = TransportError(.limitExceeded, "the response is larger than \(LineResponse.bytesAllowed) bytes")
+            fault = error
+            throw error
+        }
+        body.append(contentsOf: bytes)
+    }
+
+    func finishResponse() async throws(TransportError) { isComplete = true }
+    func abort(_ error: TransportError) { cancellation.receiverLeft() }
+    func startKeepAlives(every interval: UInt64) {}
+}
+
+extension BatchJob {
+    /// The caller that the batch's lines run as. Checked before every line, because the creator's API key, static token, group memberships or
+    /// role can be revoked at any time.
+    ///
+    /// - Parameter me: the node that runs the batch.
+    func caller(_ keys: KeyStore?, at me: NodeID, nowSeconds: UInt64) throws(APIError) -> Caller {
+        guard let maker else {
+            throw APIError(403, type: "permission_error", code: "access_denied", "the creator of the batch is unknown")
+        }
+        let identity = maker.current.user.identity
+        guard let keys else { return Caller(user: maker.current.user, role: .user) }
+        var token = token
+        if identity.isStatic, manifest.key == nil, StoredObjectID(id)?.keeper != me {
+            // The batch was taken over from another node, whose static tokens this node may not have yet.
+            guard let known = keys.staticToken(identity.staticName) else {
+                throw waitingError(
+                    "the static token \(identity.staticName) that made it is not in this node's configuration")
+            }
+            token = token ?? known
+        }
+        do throws(AccessRefusal) { try keys.checkRole(of: identity, nowSeconds: nowSeconds) } catch {
+            if error.part == .authenticationAge { throw waitingError(error.description) }
+        }
+        let found =
+            manifest.key.map { keys.identify(id: $0, nowSeconds: nowSeconds) }
+            ?? keys.identify(maker, token: token, nowSeconds: nowSeconds)
+        switch found {
+        case .caller(let caller): return caller
+        case .refused(let refusal):
+            if refusal.code == "key_sleeps" { throw waitingError(refusal.message) }
+            throw APIError(refusal.status, type: "permission_error", code: refusal.code, refusal.message)
+        default:
+            throw APIError(
+                403, type: "permission_error", code: "key_revoked", "the API key that created the batch is no longer valid")
+        }
+    }
+
+    private func waitingError(_ message: String) -> APIError {
+        APIError(503, type: "server_error", code: LineVerdict.waitingForCreatorCode, message)
+    }
+}

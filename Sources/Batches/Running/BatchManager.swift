@@ -1,0 +1,211 @@
+import API
+import Base
+import Configuration
+import Host
+import Storage
+import Synchronization
+import Transport
+
+/// Tracks and runs all batches of this node.
+package final class BatchManager: Sendable {
+    package struct Settings: Sendable, Equatable {
+        /// Maximum number of requests in a batch. `lineBytes` is the maximum size of each.
+        var lines: Int
+        var lineBytes: Int
+        /// Maximum number of unfinished batches per user.
+        package var perUser: Int
+        /// Retention in days: for a batch after it ends, for a file after its upload.
+        var keptDays: Int
+
+        package init(lines: Int, lineBytes: Int, perUser: Int, keptDays: Int) {
+            self.lines = lines
+            self.lineBytes = lineBytes
+            self.perUser = perUser
+            self.keptDays = keptDays
+        }
+
+        var input: BatchInput.Limits { BatchInput.Limits(lines: lines, lineBytes: lineBytes) }
+        package var keptSeconds: UInt64 { UInt64(keptDays) * 86_400 }
+    }
+
+    /// Maximum number of finished batches stored per user.
+    static let maxFinishedPerUser = 1000
+
+    let shelf: BatchStore
+    let files: FileStore
+    let settings: Settings
+    let workers: [Worker]
+    private struct Jobs {
+        var known: [String: BatchJob] = [:]
+        /// The owner's subject of each batch being created, by batch ID.
+        var reserved: [String: String] = [:]
+    }
+
+    private let jobs = Locked(Jobs())
+    private let turn = Atomic<Int>(0)
+    let isEnding = Atomic<Bool>(false)
+    private let hasLoaded = Atomic<Bool>(false)
+    /// The number of batches being processed.
+    private let working = Atomic<Int>(0)
+
+    init(_ settings: Settings, _ shelf: BatchStore, files: FileStore, workers: [Worker]) {
+        self.settings = settings
+        self.shelf = shelf
+        self.files = files
+        self.workers = workers
+    }
+
+    private static let tickNanoseconds: UInt64 = 5_000_000_000
+
+    /// Resumes all unfinished batches in the background.
+    func start(_ api: NodeAPI) {
+        workers[0].spawn { context in
+            let alarm = Alarm(loop: context.loop)
+            await self.shelf.clean()
+            while !self.isEnding.load(ordering: .relaxed) {
+                await self.takeNews(api)
+                self.hasLoaded.store(true, ordering: .relaxed)
+                await self.expire(now: wallSeconds())
+                await alarm.sleep(nanoseconds: Self.tickNanoseconds)
+            }
+        }
+    }
+
+    /// Loads new batches from the directory: all at startup, later those that another node hands over.
+    private func takeNews(_ api: NodeAPI) async {
+        await files.takeNews()
+        let (found, unreadable) = await shelf.news()
+        for message in unreadable { api.log.error("skipping a batch that cannot be read: \(message)") }
+        for batch in found {
+            let job = BatchJob(batch.manifest, batch.state, api.keys)
+            add(job)
+            if batch.state.status.isFinal {
+                await publish(batch.manifest, batch.state)
+            } else {
+                work(on: job, api)
+            }
+        }
+    }
+
+    /// Runs a batch from its current state to completion.
+    func work(on job: BatchJob, _ api: NodeAPI) {
+        working.add(1, ordering: .relaxed)
+        nextWorker().spawn { context in
+            await BatchDriver(job: job, desk: self, api: api).run(context)
+            self.working.subtract(1, ordering: .relaxed)
+        }
+    }
+
+    func nextWorker() -> Worker {
+        let number = turn.add(1, ordering: .relaxed).oldValue
+        return workers[Int(UInt(bitPattern: number) % UInt(workers.count))]
+    }
+
+    /// Makes the result files of a finished batch available.
+    func publish(_ manifest: BatchManifest, _ state: BatchState) async {
+        let end = state.time(of: state.status) ?? manifest.createdAt
+        await shelf.publish(
+            manifest, state, expiresAt: end + min(manifest.outputSeconds ?? .max, settings.keptSeconds))
+    }
+
+    /// Cancels all in-flight lines. Completed results are still written, and the next start resumes from there.
+    func end() {
+        isEnding.store(true, ordering: .relaxed)
+        for job in all { job.leave() }
+    }
+
+    /// Whether the batches stored before startup have been loaded.
+    var isLoaded: Bool { hasLoaded.load(ordering: .relaxed) }
+
+    /// Whether no batch is being processed.
+    var isQuiet: Bool { working.load(ordering: .relaxed) == 0 }
+
+    // MARK: Batch list
+
+    func add(_ job: BatchJob) {
+        jobs.withLock {
+            $0.reserved[job.id] = nil
+            $0.known[job.id] = job
+        }
+    }
+
+    func find(_ id: String) -> BatchJob? { jobs.withLock { $0.known[id] } }
+
+    var all: [BatchJob] { jobs.withLock { Array($0.known.values) } }
+
+    private func forget(_ id: String) -> Bool { jobs.withLock { $0.known.removeValue(forKey: id) != nil } }
+
+    /// Reserves one of the user's batch slots before any work is done. Must be followed by `add` or `release`.
+    ///
+    /// - Returns: a finished batch to evict, or nil if there is room.
+    /// - Throws: 429 if the user is at the limit.
+    func reserve(_ manifest: BatchManifest) throws(APIError) -> BatchJob? {
+        let subject = manifest.owner.subject
+        let (count, oldest) = jobs.withLock { jobs in
+            let own = jobs.known.values.filter { $0.manifest.owner.subject == subject }
+            let ended = own.filter { $0.state.status.isFinal }
+            let count = own.count - ended.count + jobs.reserved.values.count { $0 == subject }
+            guard count < settings.perUser else { return (count, BatchJob?.none) }
+            jobs.reserved[manifest.id] = subject
+            return (count, ended.count < Self.maxFinishedPerUser ? nil : ended.min { $0.id < $1.id })
+        }
+        guard count >= settings.perUser else { return oldest }
+        var error = APIError(
+            429, type: "rate_limit_error", code: "too_many_batches",
+            "you have \(count) unfinished batches on this node, which is the limit: wait for one to finish, or cancel one")
+        error.isFinal = true
+        throw error
+    }
+
+    /// Releases the slot of a batch that was not created.
+    func release(_ manifest: BatchManifest) { jobs.withLock { $0.reserved[manifest.id] = nil } }
+
+    // MARK: Removal
+
+    /// Drops a batch that another node has taken over.
+    package func handOver(_ job: BatchJob) { _ = forget(job.id) }
+
+    func remove(_ job: BatchJob) async {
+        guard forget(job.id) else { return }
+        job.leave()
+        await shelf.remove(job.manifest)
+    }
+
+    /// Removes files and batches whose retention has expired.
+    ///
+    /// - Parameter now: Unix time in seconds.
+    func expire(now: UInt64) async {
+        await files.expire(now: now)
+        for job in all {
+            let state = job.state
+            guard state.status.isFinal, let end = state.time(of: state.status), end + settings.keptSeconds <= now else {
+                continue
+            }
+            await remove(job)
+        }
+    }
+}
+
+extension BatchManager: PersonalStore {
+    package var holds: String { "batches" }
+
+    package func purge(user: String) async -> Int {
+        let theirs = all.filter { $0.manifest.owner.isOf(user) }
+        for job in theirs { await remove(job) }
+        return theirs.count
+    }
+}
+
+extension FileStore: PersonalStore {
+    package nonisolated var holds: String { "files" }
+}
+
+extension BatchConfiguration {
+    package var files: FileStore.Limits {
+        FileStore.Limits(fileBytes: fileBytes, bytesPerUser: bytesPerUser, countPerUser: filesPerUser)
+    }
+
+    package var settings: BatchManager.Settings {
+        BatchManager.Settings(lines: lines, lineBytes: lineBytes, perUser: batchesPerUser, keptDays: keptDays)
+    }
+}

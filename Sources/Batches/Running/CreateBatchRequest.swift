@@ -1,0 +1,92 @@
+import API
+import Base
+import Routing
+
+/// The parsed body of `POST /v1/batches`.
+struct CreateBatchRequest {
+    let file: String
+    let route: InferenceRoute
+    let window: String
+    let windowSeconds: UInt64
+    let metadata: [String: String]?
+    /// How long the results are retained; nil for the site's retention.
+    let outputSeconds: UInt64?
+
+    static let bytesAllowed = 65_536
+    /// The maximum completion window.
+    static let longestSeconds: UInt64 = 30 * 86_400
+    static let maxMetadataEntries = 16
+    static let expiryAllowed: ClosedRange<Int64> = 3600...2_592_000
+
+    /// Creates a request for an Anthropic Messages batch, with its 24-hour window.
+    ///
+    /// - Parameter file: the file that holds the requests.
+    init(messagesIn file: StoredObjectID) {
+        self.file = "\(file)"
+        route = .messages
+        window = "24h"
+        windowSeconds = 86_400
+        metadata = nil
+        outputSeconds = nil
+    }
+
+    /// - Throws: 400 naming the field.
+    init(_ body: [UInt8]) throws(APIError) {
+        guard let order = try? WireJSON.parse(body), case .dictionary = order else {
+            throw APIError(400, code: "invalid_json", "the body is not a JSON object")
+        }
+        guard let file = order["input_file_id"]?.text else {
+            throw Self.invalidParameter("input_file_id", "the id of a file that was uploaded with the purpose `batch`")
+        }
+        guard let route = order["endpoint"]?.text.flatMap({ BatchLine.route($0) }) else {
+            throw Self.invalidParameter("endpoint", "one of \(BatchLine.allowed)")
+        }
+        guard let window = order["completion_window"]?.text, let seconds = Self.seconds(window) else {
+            throw Self.invalidParameter("completion_window", "`24h`, or another time in s, m, h or d, up to 30d")
+        }
+        self.file = file
+        self.route = route
+        self.window = window
+        windowSeconds = seconds
+        metadata = try Self.metadata(order["metadata"])
+        outputSeconds = try Self.expiry(order["output_expires_after"], "output_expires_after")
+    }
+
+    /// Parses a duration: `24h` → 86400. Returns nil if it is invalid or too long.
+    static func seconds(_ text: String) -> UInt64? {
+        let units: [Character: UInt64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
+        guard let unit = text.last.flatMap({ units[$0] }), text.utf8.count <= 9,
+            text.dropLast().utf8.allSatisfy({ (48...57).contains($0) }), let count = UInt64(text.dropLast()),
+            count > 0, count * unit <= longestSeconds
+        else { return nil }
+        return count * unit
+    }
+
+    private static func metadata(_ value: WireValue?) throws(APIError) -> [String: String]? {
+        guard let value, !value.isNull else { return nil }
+        guard case .dictionary(let pairs) = value, pairs.count <= maxMetadataEntries else {
+            throw invalidParameter("metadata", "an object of at most \(maxMetadataEntries) strings")
+        }
+        var metadata: [String: String] = [:]
+        for pair in pairs {
+            guard let name = pair.key.text, let text = pair.value.text, name.count <= 64, text.count <= 512 else {
+                throw invalidParameter("metadata", "strings of up to 512 characters, with keys of up to 64")
+            }
+            metadata[name] = text
+        }
+        return metadata
+    }
+
+    /// `{"anchor":"created_at","seconds":N}`.
+    private static func expiry(_ value: WireValue?, _ name: String) throws(APIError) -> UInt64? {
+        guard let value, !value.isNull else { return nil }
+        guard value["anchor"]?.text == "created_at", case .integer(let seconds)? = value["seconds"],
+            expiryAllowed.contains(seconds)
+        else { throw invalidParameter(name, #"{"anchor":"created_at","seconds":N}, from 3600 to 2592000"#) }
+        return UInt64(seconds)
+    }
+
+    private static func invalidParameter(_ name: String, _ allowed: String) -> APIError {
+        APIError(400, code: "invalid_parameter", parameter: name, "`\(name)` takes \(allowed)")
+    }
+}

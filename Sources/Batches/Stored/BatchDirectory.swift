@@ -1,0 +1,307 @@
+import FoundationEssentials
+import Glibc
+import Storage
+import Trust
+
+/// The on-disk form of a batch. See docs/internals/consistency.md for the format and its invariants.
+///
+/// ```
+/// BATCH/manifest.json        the batch's parameters; written once
+/// BATCH/input.jsonl          the requests
+/// BATCH/epoch-1/state.json   progress; replaced atomically
+/// BATCH/epoch-1/output.jsonl, errors.jsonl
+/// ```
+///
+/// The creator of the highest epoch owns the batch and is the only writer in that epoch.
+struct BatchDirectory: Sendable, Equatable {
+    let path: String
+
+    private static let manifestName = "manifest.json"
+    private static let stateName = "state.json"
+    private static let epochPrefix = "epoch-"
+    /// Maximum size of a manifest or state file. Faults and metadata are small.
+    private static let fileBytes = 1 << 20
+    /// Maximum number of owners of a batch. More indicates a takeover loop.
+    static let maxEpochs = 100_000
+
+    init(path: String) { self.path = path }
+
+    var inputPath: String { "\(path)/input.jsonl" }
+    private func folder(_ epoch: Int) -> String { "\(path)/\(Self.epochPrefix)\(epoch)" }
+    func outputPath(_ epoch: Int) -> String { "\(folder(epoch))/output.jsonl" }
+    func errorsPath(_ epoch: Int) -> String { "\(folder(epoch))/errors.jsonl" }
+
+    // MARK: Immutable files
+
+    func manifest() throws(StorageError) -> BatchManifest { try Self.read("\(path)/\(Self.manifestName)") }
+
+    /// Creates the directory atomically.
+    ///
+    /// - Parameter input: a file on the same file system, which others may continue to use.
+    static func make(_ path: String, _ manifest: BatchManifest, input: FilePart) throws(StorageError) -> BatchDirectory {
+        let staging = BatchDirectory(path: "\(path).new")
+        removeFolder(staging.path)
+        do throws(StorageError) {
+            guard mkdir(staging.path, 0o700) == 0 else { throw .ofFile("make", staging.path) }
+            try staging.take(input)
+            try write("\(staging.path)/\(manifestName)", manifest)
+            guard rename(staging.path, path) == 0 else { throw .ofFile("make", path) }
+        } catch {
+            removeFolder(staging.path)
+            throw error
+        }
+        return BatchDirectory(path: path)
+    }
+
+    /// Hard-links the input file, or copies it if the file system does not support hard links.
+    private func take(_ input: FilePart) throws(StorageError) {
+        if link(input.path, inputPath) == 0 { return }
+        try input.copy(to: inputPath)
+    }
+
+    // MARK: Epochs
+
+    /// The existing epochs, in ascending order.
+    var epochs: [Int] {
+        DirectoryNames.all(in: path).compactMap { name in
+            name.hasPrefix(Self.epochPrefix) ? Int(name.dropFirst(Self.epochPrefix.utf8.count)) : nil
+        }.sorted()
+    }
+
+    /// Creates the next epoch. Results that earlier owners write from now on do not count.
+    func claim() throws(StorageError) -> Int {
+        while true {
+            let next = (epochs.last ?? 0) + 1
+            guard next <= Self.maxEpochs else { throw StorageError(.file, "\(path) has changed owner too many times") }
+            if mkdir(folder(next), 0o700) == 0 { return next }
+            // Another owner claimed this epoch first; take over from it.
+            guard errno == EEXIST else { throw .ofFile("make", folder(next)) }
+        }
+    }
+
+    /// - Throws: `.taken` if a later owner has claimed the batch.
+    func check(_ epoch: Int) throws(StorageError) {
+        guard access(folder(epoch + 1), F_OK) != 0 else {
+            throw StorageError(.taken, "\(path) has another owner now: this one stops")
+        }
+        if errno == ENOENT, access(folder(epoch), F_OK) == 0 { return }
+        // If the file system is briefly unavailable, the parent directory is missing too.
+        let parent = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
+        guard errno == ENOENT, access(parent, F_OK) == 0 else { throw .ofFile("use", folder(epoch)) }
+        throw StorageError(.taken, "\(path) is gone: it was deleted, or another node has it now")
+    }
+
+    /// The most recently written state and its epoch; the epoch is 0 if no state was written.
+    func state() throws(StorageError) -> (state: BatchState, epoch: Int) {
+        for epoch in epochs.reversed() where access("\(folder(epoch))/\(Self.stateName)", F_OK) == 0 {
+            return (try Self.read("\(folder(epoch))/\(Self.stateName)"), epoch)
+        }
+        return (BatchState(), 0)
+    }
+
+    func write(_ state: BatchState, epoch: Int) throws(StorageError) {
+        try check(epoch)
+        try Self.write("\(folder(epoch))/\(Self.stateName)", state)
+    }
+
+    /// The valid parts of the result files; empty if they were deleted.
+    func results(_ segments: [BatchSegment]) -> (output: [FilePart], errors: [FilePart]) {
+        func parts(_ path: (Int) -> String, _ bytes: (BatchSegment) -> Int) -> [FilePart] {
+            segments.filter { bytes($0) > 0 }.map { FilePart(path: path($0.epoch), bytes: bytes($0)) }
+        }
+        return (parts(outputPath) { $0.output }, parts(errorsPath) { $0.errors })
+    }
+
+    // MARK: Files
+
+    private static func read<Value: Decodable>(_ path: String) throws(StorageError) -> Value {
+        let bytes: [UInt8]
+        do throws(TrustError) { bytes = try PublicFile.read(path, maximumBytes: fileBytes) } catch {
+            throw StorageError(.file, error.message)
+        }
+        do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {
+            throw StorageError(.damaged, "\(path) has invalid content: \(error)")
+        }
+    }
+
+    private static func write(_ path: String, _ value: some Encodable) throws(StorageError) {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        guard let bytes = try? encoder.encode(value) else {
+            throw StorageError(.library, "\(path) cannot be written as JSON")
+        }
+        do throws(TrustError) { try SecretFile.write(path, Array(bytes)) } catch { throw StorageError(.file, error.message) }
+    }
+}
+
+/// Removes a directory recursively.
+func removeFolder(_ path: String) {
+    for name in DirectoryNames.all(in: path) {
+        let inner = "\(path)/\(name)"
+        // A symbolic link is removed, not followed.
+        if unlink(inner) != 0 { removeFolder(inner) }
+    }
+    rmdir(path)
+}
+
+/// The parameters of a batch: `manifest.json`, written once.
+struct BatchManifest: Codable, Sendable, Equatable {
+    var id: String
+    var owner: ResourceOwner
+    /// The user's identity when the batch was created, as JSON in a format defined by the batch runner.
+    var identity: String
+    /// ID of the API key that created the batch; nil for other tokens.
+    var key: String?
+    /// Hex SHA-256 of the static token that created the batch; nil for other tokens or if an earlier version wrote the manifest.
+    var token: String?
+    /// Header fields of the creating request that apply to every line, by name.
+    var fields: [String: String] = [:]
+    /// The endpoint of every line, such as `/v1/chat/completions`.
+    var endpoint: String
+    var inputFile: String
+    /// Number of requests in the input; if nil, they are counted when the batch starts.
+    var requests: Int?
+    /// The completion window as requested (`24h`), and in seconds.
+    var window: String
+    var windowSeconds: UInt64
+    var metadata: [String: String]?
+    /// Seconds since 1970.
+    var createdAt: UInt64
+    /// The result files, available once the batch has ended.
+    var output: Product
+    var errors: Product
+    /// How long the result files are retained after creation; if nil, as long as the batch.
+    var outputSeconds: UInt64?
+
+    /// A file that the batch will produce.
+    struct Product: Codable, Sendable, Equatable {
+        var id: String
+        /// Like `ResourceOwner.proof`, but for this file.
+        var proof: [UInt8]?
+
+        init(id: String, proof: [UInt8]? = nil) {
+            self.id = id
+            self.proof = proof
+        }
+    }
+
+    init(
+        id: String, owner: ResourceOwner, identity: String, endpoint: String, inputFile: String, window: String,
+        windowSeconds: UInt64, createdAt: UInt64, output: Product, errors: Product
+    ) {
+        self.id = id
+        self.owner = owner
+        self.identity = identity
+        self.endpoint = endpoint
+        self.inputFile = inputFile
+        self.window = window
+        self.windowSeconds = windowSeconds
+        self.createdAt = createdAt
+        self.output = output
+        self.errors = errors
+    }
+
+    /// When the completion window ends, in seconds since 1970.
+    var expiresAt: UInt64 { createdAt + windowSeconds }
+}
+
+/// The current owner's handle to a batch, used to write results. Use it from one thread at a time.
+final class BatchOwnership {
+    let directory: BatchDirectory
+    let epoch: Int
+    private let output: AppendFile
+    private let errors: AppendFile
+
+    /// The progress of a batch at the time of takeover.
+    struct Found {
+        var state: BatchState
+        var done = LineSet()
+        var tally = BatchTally()
+    }
+
+    /// Takes over a batch from its previous owner.
+    ///
+    /// Complete lines that earlier owners have on disk now count. Anything else, such as a line truncated by a crash, never will: the state
+    /// written here records each earlier owner's valid length.
+    static func take(_ directory: BatchDirectory) throws(StorageError) -> (BatchOwnership, Found) {
+        let epoch = try directory.claim()
+        let (before, writer) = try directory.state()
+        var found = Found(state: before)
+        let known = Dictionary(before.sealed.map { ($0.epoch, $0) }, uniquingKeysWith: { $1 })
+        found.state.sealed = []
+        for earlier in directory.epochs where earlier < epoch {
+            // Epochs before the last state writer use the lengths that it sealed; later ones use what is on disk.
+            let limit = earlier < writer ? known[earlier] ?? BatchSegment(epoch: earlier) : nil
+            let segment = BatchSegment(
+                epoch: earlier,
+                output: try scan(directory.outputPath(earlier), limit: limit?.output, isError: false, &found),
+                errors: try scan(directory.errorsPath(earlier), limit: limit?.errors, isError: true, &found))
+            if segment.output + segment.errors > 0 { found.state.sealed.append(segment) }
+        }
+        try directory.write(found.state, epoch: epoch)
+        return (try BatchOwnership(directory, epoch: epoch), found)
+    }
+
+    private init(_ directory: BatchDirectory, epoch: Int) throws(StorageError) {
+        self.directory = directory
+        self.epoch = epoch
+        output = try AppendFile(directory.outputPath(epoch))
+        errors = try AppendFile(directory.errorsPath(epoch))
+    }
+
+    /// - Parameter limit: the length sealed by a later owner, if any.
+    /// - Returns: the number of valid bytes.
+    private static func scan(
+        _ path: String, limit: Int?, isError: Bool, _ found: inout Found
+    ) throws(StorageError) -> Int {
+        guard limit != 0, access(path, F_OK) == 0 else { return 0 }
+        let file = try AppendFile(path)
+        let part = FilePart(path: path, bytes: min(limit ?? .max, file.bytes))
+        var rest: [UInt8] = []
+        var (at, whole) = (0, 0)
+        while at < part.bytes {
+            let end = min(at + 1 << 20, part.bytes)
+            rest += try part.read(at..<end)
+            at = end
+            var start = 0
+            while let newline = rest[start...].firstIndex(of: 10) {
+                guard
+                    let record = rest.withUnsafeBytes({ BatchRecord(UnsafeRawBufferPointer(rebasing: $0[start..<newline])) })
+                else { return whole }
+                found.done.insert(record.line)
+                found.tally.add(record, isError: isError)
+                whole += newline + 1 - start
+                start = newline + 1
+            }
+            rest.removeFirst(start)
+        }
+        // The writer may not have synced the file.
+        try file.sync(evenIfClean: true)
+        return whole
+    }
+
+    /// Durably writes results. They count once this returns.
+    ///
+    /// - Throws: `.file` if nothing was committed and a retry is possible; `.taken` if the batch has a new owner and the results will never
+    ///   count.
+    func commit(output: [UInt8], errors: [UInt8]) throws(StorageError) {
+        try directory.check(epoch)
+        let before = segment
+        do throws(StorageError) {
+            try self.output.append(output)
+            try self.errors.append(errors)
+            try self.output.sync()
+            try self.errors.sync()
+        } catch {
+            self.output.cut(to: before.output)
+            self.errors.cut(to: before.errors)
+            throw error
+        }
+        try directory.check(epoch)
+    }
+
+    func write(_ state: BatchState) throws(StorageError) { try directory.write(state, epoch: epoch) }
+
+    /// What this owner has written so far.
+    var segment: BatchSegment { BatchSegment(epoch: epoch, output: output.bytes, errors: errors.bytes) }
+}

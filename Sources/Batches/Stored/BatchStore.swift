@@ -1,0 +1,145 @@
+import Glibc
+import Storage
+import Trust
+
+/// Manages the directories of a node's batches. Runs on the storage thread, like the file store.
+actor BatchStore {
+    nonisolated let thread: StorageThread
+    nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
+    private let directory: String
+    private let files: FileStore
+    private var owned: [String: BatchOwnership] = [:]
+    /// Names of the batch directories already found or created.
+    private var known: Set<String> = []
+
+    /// A batch as found on disk.
+    struct Found: Sendable {
+        let manifest: BatchManifest
+        let state: BatchState
+    }
+
+    /// The progress of a batch at the time of takeover.
+    struct Taken: Sendable {
+        let state: BatchState
+        /// Lines that already have a result.
+        let done: LineSet
+        let tally: BatchTally
+    }
+
+    /// - Throws: if the directory is unusable.
+    init(directory: String, files: FileStore) throws(StorageError) {
+        do throws(TrustError) { try SecretFile.makeDirectory(directory) } catch { throw StorageError(.file, error.message) }
+        self.directory = directory
+        self.files = files
+        thread = files.thread
+    }
+
+    /// Removes directories that an earlier run only partly created or partly removed.
+    func clean() {
+        for name in DirectoryNames.all(in: directory) where Self.isUnfinished(name) { removeFolder(path(name)) }
+    }
+
+    private static func isUnfinished(_ name: String) -> Bool { name.hasSuffix(".new") || name.hasSuffix(".old") }
+
+    /// The batches that appeared since the last call. Unreadable ones are left in place and reported.
+    func news() -> (found: [Found], unreadable: [String]) {
+        var found: [Found] = []
+        var unreadable: [String] = []
+        for name in DirectoryNames.all(in: directory) where !Self.isUnfinished(name) {
+            guard known.insert(name).inserted else { continue }
+            let batch = BatchDirectory(path: path(name))
+            do throws(StorageError) {
+                found.append(Found(manifest: try batch.manifest(), state: try batch.state().state))
+            } catch { unreadable.append(error.message) }
+        }
+        return (found, unreadable)
+    }
+
+    /// Creates a batch from an uploaded file, which may be deleted afterwards.
+    func make(_ manifest: BatchManifest, of file: String) async throws(StorageError) {
+        guard let input = await files.part(of: file) else { throw StorageError(.file, "\(file) is gone") }
+        known.insert(manifest.id)
+        _ = try BatchDirectory.make(path(manifest.id), manifest, input: input)
+    }
+
+    /// Takes over a batch. Results that earlier owners write from now on do not count.
+    func take(_ id: String) throws(StorageError) -> Taken {
+        let (ownership, found) = try BatchOwnership.take(BatchDirectory(path: path(id)))
+        owned[id] = ownership
+        return Taken(state: found.state, done: found.done, tally: found.tally)
+    }
+
+    /// Reads a range of a batch's input, whose total length is `inputBytes`.
+    func input(_ id: String, _ range: Range<Int>) throws(StorageError) -> [UInt8] {
+        try FilePart(path: BatchDirectory(path: path(id)).inputPath, bytes: range.upperBound).read(range)
+    }
+
+    /// Reads several ranges of a batch's input.
+    func input(_ id: String, _ ranges: [Range<Int>]) throws(StorageError) -> [[UInt8]] {
+        try FilePart(path: BatchDirectory(path: path(id)).inputPath, bytes: .max).read(ranges)
+    }
+
+    func inputBytes(_ id: String) throws(StorageError) -> Int {
+        let path = BatchDirectory(path: path(id)).inputPath
+        var status = stat()
+        guard stat(path, &status) == 0 else { throw .ofFile("read", path) }
+        return Int(status.st_size)
+    }
+
+    /// Durably writes results; see `BatchOwnership.commit`.
+    func commit(_ id: String, output: [UInt8], errors: [UInt8]) throws(StorageError) {
+        try owner(id).commit(output: output, errors: errors)
+    }
+
+    func write(_ id: String, _ state: BatchState) throws(StorageError) { try owner(id).write(state) }
+
+    /// What this node has written since it took over the batch.
+    func segment(_ id: String) throws(StorageError) -> BatchSegment { try owner(id).segment }
+
+    private func owner(_ id: String) throws(StorageError) -> BatchOwnership {
+        guard let ownership = owned[id] else { throw StorageError(.taken, "\(id) is not owned here") }
+        return ownership
+    }
+
+    /// Releases a batch that has ended or has a new owner.
+    ///
+    /// - Parameter isOver: whether the batch has ended, so that its input can be deleted.
+    func releaseOwnership(_ id: String, isOver: Bool) {
+        owned[id] = nil
+        if isOver { unlink(BatchDirectory(path: path(id)).inputPath) }
+    }
+
+    /// Adds the result files of an ended batch to the file store.
+    ///
+    /// - Parameter expiresAt: seconds since 1970.
+    func publish(_ manifest: BatchManifest, _ state: BatchState, expiresAt: UInt64) async {
+        let results = BatchDirectory(path: path(manifest.id)).results(state.segments)
+        let products = [
+            (manifest.output, results.output, "output"), (manifest.errors, results.errors, "errors"),
+        ]
+        for (product, parts, kind) in products where !parts.isEmpty {
+            // Do not restore a file that the user deleted.
+            guard parts.allSatisfy({ access($0.path, F_OK) == 0 }) else { continue }
+            var owner = manifest.owner
+            owner.proof = product.proof
+            let file = StoredFile(
+                id: product.id, owner: owner, name: "\(manifest.id)_\(kind).jsonl", purpose: "batch_output",
+                createdAt: state.time(of: .finalizing) ?? state.time(of: state.status) ?? manifest.createdAt,
+                expiresAt: expiresAt, bytes: parts.bytes)
+            await files.add(file, parts)
+        }
+    }
+
+    /// Removes a batch with its results.
+    func remove(_ manifest: BatchManifest) async {
+        owned[manifest.id] = nil
+        await files.delete(manifest.output.id)
+        await files.delete(manifest.errors.id)
+        // Rename first, so that the next start completes an interrupted removal.
+        let old = "\(path(manifest.id)).old"
+        rename(path(manifest.id), old)
+        removeFolder(old)
+    }
+
+    private func path(_ id: String) -> String { "\(directory)/\(id)" }
+}

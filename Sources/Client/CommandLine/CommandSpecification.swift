@@ -1,0 +1,438 @@
+/// The commands of the program; the raw value is what is typed.
+package enum CommandName: String, CaseIterable, Sendable {
+    case demo, up, simulate, serve, status, top, events, history, models, route, why, receipts, usage
+    case usageReport = "usage report"
+    case usageDisputes = "usage disputes"
+    case usageStatements = "usage statements"
+    case batchSubmit = "batch submit"
+    case batchStatus = "batch status"
+    case batchList = "batch list"
+    case batchWatch = "batch watch"
+    case batchCancel = "batch cancel"
+    case batchFetch = "batch fetch"
+    case batchExport = "batch export"
+    case batchImport = "batch import"
+    case provenance, verify, peers, check, doctor
+    case login, token, logout, connect
+    case connectStatus = "connect status"
+    case connectStop = "connect stop"
+    case setup
+    case keysCreate = "keys create"
+    case keysList = "keys list"
+    case keysRevoke = "keys revoke"
+    case federationCreate = "federation create"
+    case federationInvite = "federation invite"
+    case federationInvites = "federation invites"
+    case federationJoin = "federation join"
+    case federationSign = "federation sign"
+    case drain, undrain, block, unblock, blocks, isolate, pin, purge
+    case logLevel = "log-level"
+    case backup, restore
+    case auditList = "audit list"
+    case auditVerify = "audit verify"
+    case federationMembers = "federation members"
+    case federationRenew = "federation renew"
+    case federationRevoke = "federation revoke"
+    case federationRollover = "federation rollover"
+    case federationSiteRoot = "federation site-root"
+    case globusSetup = "globus setup"
+    case globusRegister = "globus register"
+    case globusCheck = "globus check"
+    case completions, manual
+    case emulateInference = "emulate inference"
+    case emulateGlobus = "emulate globus"
+
+    var words: [String] { rawValue.split(separator: " ").map(String.init) }
+}
+
+/// A positional argument.
+package struct PositionalSpecification: Hashable, Sendable {
+    /// The name shown in help, such as `TOPOLOGY`.
+    var name: String
+    package var summary: String
+    /// The allowed values. Empty means any value.
+    var choices: [String] = []
+}
+
+/// The declaration of a command, from which both help and parsing are derived.
+package struct CommandSpecification: Sendable {
+    package var name: CommandName
+    package var summary: String
+    var discussion = ""
+    /// Positional arguments. All are required, except the last if `lastIsOptional` is set.
+    var positionals: [PositionalSpecification] = []
+    var lastIsOptional = false
+    /// Whether the last positional argument may be repeated.
+    var lastRepeats = false
+    package var options: [OptionSpecification] = []
+    /// Whether this is an emulator for tests and demos, which help lists separately.
+    var isEmulator = false
+}
+
+extension CommandSpecification {
+    package static let topology = PositionalSpecification(
+        name: "TOPOLOGY", summary: "a topology file, such as topology/demo.json5")
+    package static let scenario = PositionalSpecification(
+        name: "SCENARIO", summary: "a scenario such as topology/scenarios/ghost.json5, or a study of topology/routing")
+    package static let model = PositionalSpecification(
+        name: "MODEL", summary: "a model's id or alias, as the models command lists it")
+    static let receipt = PositionalSpecification(
+        name: "ID", summary: "a receipt's id, or its request's id (X-Request-Id)")
+    package static let requestID = PositionalSpecification(
+        name: "ID", summary: "the request's id, from the response header X-Request-Id")
+    static let recordFile = PositionalSpecification(
+        name: "FILE", summary: "the output of provenance; - for standard input")
+    package static let file = PositionalSpecification(
+        name: "FILE", summary: "a node's configuration, a topology, a scenario or a study")
+
+    static let batchInput = PositionalSpecification(name: "FILE", summary: "the requests (JSONL); - for standard input")
+    package static let batch = PositionalSpecification(name: "ID", summary: "the batch's id, as batch submit printed it")
+    static let keyName = PositionalSpecification(name: "NAME", summary: "a name that describes what the key is for")
+    package static let client = PositionalSpecification(
+        name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
+    static let keyID = PositionalSpecification(name: "ID", summary: "the key's id, as keys list shows it")
+
+    package static let federationName = PositionalSpecification(
+        name: "NAME", summary: "the federation's name; permanent, as it appears in every certificate")
+    package static let invitedSite = PositionalSpecification(name: "SITE", summary: "the name that the site will have")
+    package static let invitation = PositionalSpecification(
+        name: "TOKEN", summary: "the invitation; - reads it from standard input, where ps does not show it")
+    package static let request = PositionalSpecification(
+        name: "FILE", summary: "the request written by join --csr-out; - for standard input")
+    static let blockKind = PositionalSpecification(
+        name: "KIND", summary: "peer, user, key or model", choices: ["peer", "user", "key", "model"])
+    static let blockSubject = PositionalSpecification(
+        name: "SUBJECT", summary: "SITE or SITE/NODE, a user's name or subject, a key's id or a token's name, a model's id")
+    static let blockOrKind = PositionalSpecification(name: "ID", summary: "a block's id, as blocks lists it, or its kind")
+    static let unblockSubject = PositionalSpecification(name: "SUBJECT", summary: "after KIND: the blocked subject")
+    package static let logLevel = PositionalSpecification(
+        name: "LEVEL", summary: "debug, info, warning or error; omit it to show the current level")
+    package static let backupTarget = PositionalSpecification(
+        name: "DIR", summary: "the directory to write; must not exist yet")
+    package static let exportedBatches = PositionalSpecification(
+        name: "DIR", summary: "the directory to export the batches to")
+    package static let importedBatches = PositionalSpecification(
+        name: "DIR", summary: "the output of batch export, or the lost node's directory SITE_NODE in its batches.directory")
+    package static let backupSource = PositionalSpecification(
+        name: "BACKUP", summary: "the output of backup, or a copy left by an upgrade, such as keys.db.version1-1766083678")
+    package static let member = PositionalSpecification(name: "MEMBER", summary: "SITE, or one of its nodes: SITE/NODE")
+    package static let ownedSite = PositionalSpecification(
+        name: "SITE", summary: "a site that has its own certificate authority")
+    package static let rolloverPhase = PositionalSpecification(
+        name: "PHASE", summary: "start, status, switch or finish, in this order",
+        choices: ["start", "status", "switch", "finish"])
+    static let shell = PositionalSpecification(
+        name: "SHELL", summary: "bash, zsh or fish", choices: Shell.allCases.map(\.rawValue))
+    static let manualCommand = PositionalSpecification(
+        name: "COMMAND", summary: "a command, such as status or \"usage report\" (default: the program)")
+
+    private static let clientOptions: [OptionSpecification] = [.node, .tokenFile, .json, .wide]
+    private static let needsToken = "Needs the role viewer: use meshnode login, MESHNODE_TOKEN or a token file."
+    private static let needsOperator = "Needs the role operator."
+    private static let needsLogin = "Acts as the logged-in user; MESHNODE_TOKEN or a token file also works."
+
+    /// All commands, in the order that help lists them.
+    package static let all: [CommandSpecification] = [
+        CommandSpecification(
+            name: .demo, summary: "three sites on this machine, ready to use",
+            discussion: "Starts topology/demo.json5 on free ports and suggests what to try. Ctrl-C stops everything."),
+        CommandSpecification(
+            name: .up, summary: "run a federation described in a file, one process per node",
+            discussion:
+                "Ready when all nodes know each other's models; gives up after 60 s without progress. The nodes stop when it exits.",
+            positionals: [topology], options: [.state, .readyFile, .restart]),
+        CommandSpecification(
+            name: .simulate, summary: "run scenarios and studies, and check their expectations",
+            discussion: """
+                Runs real gossip on a virtual network, or real routing between virtual sites, in virtual time; the same \
+                seed gives identical output. Exit 1 if an expectation fails: the last line names it, the step \
+                and the seed. docs/internals/simulation.md explains the files.
+                """,
+            positionals: [scenario], lastRepeats: true, options: [.simulationSeed, .simulationSeeds, .json, .trace]),
+        CommandSpecification(
+            name: .serve, summary: "run one node",
+            discussion: "docs/reference/configuration.md explains the file; check tests it.", options: [.config]),
+        CommandSpecification(
+            name: .status, summary: "show problems, then a summary of sites and models",
+            discussion:
+                "Shows one node's view of the federation; it queries the others for clock and disk status. \(needsToken)",
+            options: [.withoutSite] + clientOptions),
+        CommandSpecification(
+            name: .top, summary: "watch requests, tokens and queues by model and site",
+            discussion:
+                "Requests and tokens cover the node's own users; slots cover the whole mesh. Press q to quit. \(needsToken)",
+            options: [.once, .pause] + clientOptions),
+        CommandSpecification(
+            name: .events, summary: "show mesh events, one per line",
+            discussion:
+                "Shows the node's latest 1024 events. --follow streams new ones, across node restarts. \(needsToken)",
+            options: [.follow, .eventsSince, .eventKind, .afterEvent] + clientOptions),
+        CommandSpecification(
+            name: .history, summary: "show when nodes and models changed their state",
+            discussion: "Covers the last week, as seen by one node. \(needsToken)",
+            options: [.historySite, .historyModel] + clientOptions),
+        CommandSpecification(
+            name: .models, summary: "list the models and where they are", discussion: needsToken, options: clientOptions),
+        CommandSpecification(
+            name: .route, summary: "show where a request for a model would go, and why", discussion: needsToken,
+            positionals: [model], options: [.routedUser, .routedTokens, .explain] + clientOptions),
+        CommandSpecification(
+            name: .why, summary: "trace one request across the sites that handled it",
+            discussion:
+                "Shows its route and the reason, attempts, timings and outcome. Ask its entry node (X-Mesh-Entry), or "
+                + "one that ran it. \(needsToken)",
+            positionals: [requestID], options: clientOptions),
+        CommandSpecification(
+            name: .receipts, summary: "show where requests went, and why",
+            discussion:
+                "Lists recent and stored receipts; with ID, shows one in detail. See docs/troubleshooting.md. \(needsToken)",
+            positionals: [receipt], lastIsOptional: true,
+            options: [.receiptLimit, .receiptModel, .receiptSite, .receiptReason, .receiptOutcome, .receiptSince, .replay]
+                + clientOptions),
+        CommandSpecification(
+            name: .usage, summary: "show usage by user, model and site",
+            discussion: "Based on one node's records; see docs/usage.md. Your own usage needs no role: --own. \(needsToken)",
+            options: [.usageParts, .usageScope, .usageSince, .usageUntil, .ownUsage, .csv] + clientOptions),
+        CommandSpecification(
+            name: .usageReport, summary: "show a month's usage by institution and project", discussion: needsToken,
+            options: [.month, .usageScope, .csv] + clientOptions),
+        CommandSpecification(
+            name: .usageDisputes, summary: "list requests on which a node and a peer disagree",
+            discussion: "docs/usage.md explains the causes. \(needsToken)", options: [.limit] + clientOptions),
+        CommandSpecification(
+            name: .usageStatements, summary: "list the usage statements that a node's peers have signed",
+            discussion: needsToken, options: [.limit] + clientOptions),
+        CommandSpecification(
+            name: .batchSubmit, summary: "submit a file of requests to run wherever there is capacity",
+            discussion: "One request per line, in OpenAI's batch format; see docs/batches.md. \(needsLogin)",
+            positionals: [batchInput], options: [.batchEndpoint, .batchMetadata, .watch] + clientOptions),
+        CommandSpecification(
+            name: .batchStatus, summary: "show a batch's progress", positionals: [batch], options: clientOptions),
+        CommandSpecification(
+            name: .batchList, summary: "list your batches, the newest first", options: [.batchLimit] + clientOptions),
+        CommandSpecification(
+            name: .batchWatch, summary: "follow a batch until it finishes",
+            discussion: "Exit 0 if every line succeeded, 1 otherwise. Waits for a node that is temporarily unreachable.",
+            positionals: [batch], options: clientOptions),
+        CommandSpecification(
+            name: .batchCancel, summary: "cancel a batch; completed results are kept", positionals: [batch],
+            options: clientOptions
+        ),
+        CommandSpecification(
+            name: .batchFetch, summary: "download a batch's results",
+            discussion: "If interrupted, run it again to resume the download.", positionals: [batch],
+            options: [.batchOutput, .batchErrors, .overwrite] + clientOptions),
+        CommandSpecification(
+            name: .batchExport, summary: "export a lost node's batches to a directory, for batch import",
+            discussion:
+                "Run it where the node's disk is, as the node's user. If the node is still running, it stops processing them.",
+            positionals: [exportedBatches], options: [.config]),
+        CommandSpecification(
+            name: .batchImport, summary: "resume the batches of another node of the same site",
+            discussion: "Run it on the node that takes over, as its user. Results and ids are preserved.",
+            positionals: [importedBatches], options: [.config]),
+        CommandSpecification(
+            name: .provenance, summary: "print the signed record of your request: which model answered it",
+            discussion: "Save it to a file; verify checks it offline. See docs/provenance.md. \(needsLogin)",
+            positionals: [requestID], options: [.node, .tokenFile]),
+        CommandSpecification(
+            name: .verify, summary: "check the record of a request, offline",
+            discussion: "Prints one line that states what is proven, or reports the problem and exits with 1.",
+            positionals: [recordFile],
+            options: [.rootFile, .requestBody, .json]),
+        CommandSpecification(
+            name: .peers, summary: "list the other nodes and the links to them", discussion: needsToken,
+            options: clientOptions),
+        CommandSpecification(
+            name: .check, summary: "validate a configuration, topology, scenario or study",
+            discussion: """
+                Exit 0 if it is valid, 2 otherwise. Files that it refers to must be readable.
+
+                With --policy it shows instead where a user's requests for a model may run and why not elsewhere: as a running \
+                node sees it (role viewer), or for the models of FILE alone. Exit 1 if they may run nowhere.
+                """,
+            positionals: [file], lastIsOptional: true,
+            options: [.json, .fields, .policy, .asUser, .policyModel, .domain, .groups, .dataClass, .node, .tokenFile]),
+        CommandSpecification(
+            name: .doctor, summary: "diagnose a node's problems and suggest fixes",
+            discussion: "Works whether or not the node is running. Exit 1 if a check fails.",
+            options: [.doctorConfig, .firewall, .json, .wide]),
+        CommandSpecification(
+            name: .login, summary: "log in to a federation in your browser",
+            discussion: "Requests consent for all sites at once; tokens are stored in ~/.config/meshnode/tokens.json.",
+            options: [.node, .loginIssuer, .device, .local, .noBrowser, .force]),
+        CommandSpecification(
+            name: .token, summary: "print an access token: OPENAI_API_KEY=$(meshnode token)",
+            discussion:
+                "Refreshes the token if less than 10 minutes are left. Its remaining lifetime is printed on standard error.",
+            options: [.node, .federation, .json, .force]),
+        CommandSpecification(
+            name: .logout, summary: "revoke and delete the tokens of your logins", options: [.federation]),
+        CommandSpecification(
+            name: .connect, summary: "one local address for your tools, through the nearest node",
+            discussion:
+                "Uses your login and fails over between nodes. While it runs, setup configures clients for it. \(needsLogin)",
+            options: [.node, .tokenFile, .readyFile, .background]),
+        CommandSpecification(
+            name: .connectStatus, summary: "show the proxy's node, login and recent requests", options: [.json, .wide]),
+        CommandSpecification(name: .connectStop, summary: "stop the proxy and remove its service"),
+        CommandSpecification(
+            name: .setup, summary: "configure a coding agent or another client for a model",
+            discussion:
+                "Preserves the client's existing settings and saves a backup of them. The key is stored in "
+                + "~/.config/meshnode/clients.env. docs/clients.md says what each client needs. \(needsLogin)",
+            positionals: [client], options: [.clientModel, .show, .node, .tokenFile]),
+        CommandSpecification(
+            name: .keysCreate, summary: "create an API key, for tools that need a fixed key",
+            discussion: "The key is printed only once. \(needsLogin)", positionals: [keyName],
+            options: [.days, .keyModel, .project, .tokensPerDay, .network] + clientOptions),
+        CommandSpecification(
+            name: .keysList, summary: "list your API keys", discussion: needsLogin, options: [.all] + clientOptions),
+        CommandSpecification(
+            name: .keysRevoke, summary: "revoke an API key immediately", discussion: needsLogin, positionals: [keyID],
+            options: [.node, .tokenFile]),
+        CommandSpecification(
+            name: .federationCreate, summary: "create a federation: its root, issuer and trust bundle",
+            discussion:
+                "With --site it also sets up the first node, which admits the others. The root key is encrypted with the "
+                + "passphrase in MESHNODE_PASSPHRASE or --passphrase-file, or entered at a prompt. See docs/federation.md.",
+            positionals: [federationName],
+            options: [
+                .foundingDirectory, .validDays, .passphraseFile, .keyURI, .caCertificate, .caKey, .requestOut,
+                .certificateIn,
+                .firstSite, .nodeName, .nodeDirectory, .vouchedDomain,
+            ] + OptionSpecification.nodeSetupOptions + [.json]),
+        CommandSpecification(
+            name: .federationInvite, summary: "invite a site: prints the token for its facility",
+            discussion: "Asks a registration authority (--node). Needs the role operator.", positionals: [invitedSite],
+            options: [.nodes, .expires, .vouchedDomain, .addNodes, .inviteAddress] + clientOptions),
+        CommandSpecification(
+            name: .federationInvites, summary: "list open invitations",
+            discussion: "Asks a registration authority (--node). \(needsOperator)", options: [.withdrawn] + clientOptions),
+        CommandSpecification(
+            name: .federationJoin, summary: "join a federation with an invitation",
+            discussion:
+                "Generates the key locally, obtains a certificate, writes node.json5 from what it detects on this machine, and checks it. "
+                + "If interrupted, run it again to resume. With an offline authority, use --csr-out, then --cert-in.",
+            positionals: [invitation], lastIsOptional: true,
+            options: [.nodeName, .joinDirectory] + OptionSpecification.nodeSetupOptions + [
+                .requestOut, .certificateIn, .pin, .joiningSite, .joiningFederation, .json,
+            ]),
+        CommandSpecification(
+            name: .federationSign, summary: "sign a node's certificate manually, with an offline issuer",
+            discussion: "Writes the file that the facility passes to join --cert-in.", positionals: [request],
+            options: [.signingDirectory, .signedSite, .signedNode, .vouchedDomain, .nodes, .seedNode, .out]),
+        CommandSpecification(
+            name: .drain, summary: "stop other nodes from sending requests to a node",
+            discussion: "Other sites serve its users until you run meshnode undrain. \(needsOperator)",
+            options: [.waitForEnd, .drainTimeout] + clientOptions),
+        CommandSpecification(
+            name: .undrain, summary: "let a node take requests again", discussion: needsOperator, options: clientOptions),
+        CommandSpecification(
+            name: .block, summary: "block a peer, user, key or model at one node, immediately",
+            discussion:
+                "In-flight requests fail within 5 s with an error that names the cause. Persists across restarts. \(needsOperator)",
+            positionals: [blockKind, blockSubject], options: [.blockReason, .duration] + clientOptions),
+        CommandSpecification(
+            name: .unblock, summary: "lift a block: unblock ID, or unblock KIND SUBJECT", discussion: needsOperator,
+            positionals: [blockOrKind, unblockSubject], lastIsOptional: true, options: clientOptions),
+        CommandSpecification(
+            name: .blocks, summary: "list what is blocked at a node", discussion: needsOperator, options: clientOptions),
+        CommandSpecification(
+            name: .isolate, summary: "restrict a node to its own users and its own models",
+            discussion:
+                "It neither accepts requests from other nodes nor sends them any. Persists across restarts. \(needsOperator)",
+            options: [.blockReason, .duration, .off] + clientOptions),
+        CommandSpecification(
+            name: .pin, summary: "keep one of a node's models running",
+            discussion: "The model is started if necessary and never released. Persists across restarts. \(needsOperator)",
+            positionals: [model], options: [.off] + clientOptions),
+        CommandSpecification(
+            name: .purge, summary: "delete a user's receipts, records and keys from a node",
+            discussion: "Affects one node. The audit log is kept and records the purge; see docs/data.md. \(needsOperator)",
+            options: [.purgedUser] + clientOptions),
+        CommandSpecification(
+            name: .logLevel, summary: "show or set a running node's log level",
+            discussion: "Lasts until the node stops; at startup, log.level in its configuration applies. \(needsOperator)",
+            positionals: [logLevel], lastIsOptional: true, options: clientOptions),
+        CommandSpecification(
+            name: .backup, summary: "back up a node's state while it runs",
+            discussion:
+                "--config adds that file and all files it refers to, including keys and certificates: protect the backup like the "
+                + "node. docs/backup.md lists the contents.",
+            positionals: [backupTarget], options: [.stateConfig, .stateDirectory]),
+        CommandSpecification(
+            name: .restore, summary: "replace a node's state with a backup",
+            discussion:
+                "The previous state is moved to a separate directory. Generation, audit log and revocations are not rolled back.",
+            positionals: [backupSource], options: [.stateConfig, .stateDirectory]),
+        CommandSpecification(
+            name: .auditList, summary: "show the newest entries of a node's audit log", discussion: needsOperator,
+            options: [.limit, .after] + clientOptions),
+        CommandSpecification(
+            name: .auditVerify, summary: "verify the audit log's integrity and its witnessed heads",
+            discussion:
+                "Reads the files on the node's own machine. Exit 1 and report the first invalid entry, if there is one.",
+            options: [.config, .witness, .tokenFile, .json]),
+        CommandSpecification(
+            name: .federationMembers, summary: "list the federation's members and revocations", discussion: needsToken,
+            options: clientOptions),
+        CommandSpecification(
+            name: .federationRenew, summary: "renew a node's certificate now",
+            discussion: "Nodes renew automatically halfway through the certificate's lifetime. Needs the role operator.",
+            options: clientOptions),
+        CommandSpecification(
+            name: .federationRevoke, summary: "revoke a site's or a node's membership",
+            discussion:
+                "Through a registration authority (--node); or signed here by the federation's issuer (--directory) and "
+                + "submitted to any node. Needs the role operator.", positionals: [member],
+            options: [.reason, .directory] + clientOptions),
+        CommandSpecification(
+            name: .federationRollover, summary: "replace the federation's root with a new one",
+            discussion:
+                "start: trust both roots; switch: issue certificates under the new one; finish: drop the old root. Each is "
+                + "refused until every live node has completed the previous one. See docs/federation.md. Needs the role operator.",
+            positionals: [rolloverPhase],
+            options: [.directory, .passphraseFile, .keyURI, .nextKeyURI, .waitSeconds] + clientOptions),
+        CommandSpecification(
+            name: .federationSiteRoot, summary: "let a site's own authority certify its nodes",
+            discussion:
+                "Issues a new bundle, signed by the federation's root, that trusts this authority for the nodes of SITE only. "
+                + "Needs the role operator.",
+            positionals: [ownedSite],
+            options: [.siteRoot, .removed, .directory, .passphraseFile, .keyURI] + clientOptions),
+        GlobusSetupOptions.specification,
+        CommandSpecification(
+            name: .globusRegister, summary: "register MeshNode's functions with Globus Compute, once",
+            discussion: "Their ids are stored in the node's state directory; a second run registers nothing new.",
+            options: [.config, .isPublic, .group, .oldWorkers, .force, .json]),
+        CommandSpecification(
+            name: .globusCheck, summary: "test each step of a request through Globus Compute",
+            discussion:
+                "Checks token, scope, endpoints, every function, and one response from each model through the running node's callback. "
+                + "Starts a job if none is running. Exit 1 if a step fails.",
+            options: [.config, .taskTimeout, .json, .wide]),
+        CommandSpecification(
+            name: .completions, summary: "print a shell's completions: bash, zsh or fish",
+            discussion:
+                "bash: source <(meshnode completions bash). zsh: put them into a file _meshnode in a folder of $fpath. fish: into "
+                + "~/.config/fish/completions/meshnode.fish.", positionals: [shell]),
+        CommandSpecification(
+            name: .manual, summary: "print or write the manual pages",
+            discussion: "To read one: meshnode manual status | man -l -", positionals: [manualCommand], lastIsOptional: true,
+            options: [.manualDirectory]),
+        CommandSpecification(
+            name: .emulateInference, summary: "a simulated inference server, as used by topologies",
+            discussion: "Returns generated text and marks every response as simulated.",
+            options: [
+                .address, .port, .readyFile, .model, .firstState, .timeToFirstToken, .tokensPerSecond, .slots, .startup,
+                .failureRate, .contextTokens,
+            ],
+            isEmulator: true),
+        CommandSpecification(
+            name: .emulateGlobus, summary: "an emulation of Globus Auth, Groups and Compute",
+            discussion:
+                "Serves their wire formats on one address and runs functions in real Python. Every response is marked as emulated.",
+            options: [.address, .port, .readyFile, .emulationConfig, .seed], isEmulator: true),
+    ]
+}

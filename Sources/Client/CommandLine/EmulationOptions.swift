@@ -1,0 +1,52 @@
+import Configuration
+
+/// How a simulated inference server behaves.
+package struct SimulatedServerOptions: Equatable, Sendable {
+    package var timeToFirstTokenSeconds = 0.2
+    /// The generation speed per request.
+    package var tokensPerSecond = 50.0
+    /// Maximum number of concurrent requests; more are queued.
+    package var slots = 8
+    /// Time from startup until the server responds.
+    package var startupSeconds = 0.0
+    /// The share of requests that fail, 0 to 1.
+    package var failureRate = 0.0
+    package var contextTokens = 8192
+
+    package init(
+        timeToFirstTokenSeconds: Double = 0.2, tokensPerSecond: Double = 50.0, slots: Int = 8, startupSeconds: Double = 0.0,
+        failureRate: Double = 0.0, contextTokens: Int = 8192
+    ) {
+        self.timeToFirstTokenSeconds = timeToFirstTokenSeconds
+        self.tokensPerSecond = tokensPerSecond
+        self.slots = slots
+        self.startupSeconds = startupSeconds
+        self.failureRate = failureRate
+        self.contextTokens = contextTokens
+    }
+
+    package static let timeToFirstTokenSecondsAllowed = 0.0...3600.0
+    package static let tokensPerSecondAllowed = 0.1...1_000_000.0
+    package static let slotsAllowed = 1...100_000
+    package static let startupSecondsAllowed = 0.0...86400.0
+    package static let failureRateAllowed = 0.0...1.0
+}
+
+extension SimulatedServerOptions {
+    /// The options of `emulate inference` that give this behaviour.
+    package var arguments: [String] {
+        [
+            OptionSpecification.timeToFirstToken.name, ConfigurationCursor.text(of: timeToFirstTokenSeconds),
+            OptionSpecification.tokensPerSecond.name, ConfigurationCursor.text(of: tokensPerSecond),
+            OptionSpecification.slots.name, "\(slots)",
+            OptionSpecification.startup.name, ConfigurationCursor.text(of: startupSeconds),
+            OptionSpecification.failureRate.name, ConfigurationCursor.text(of: failureRate),
+            OptionSpecification.contextTokens.name, "\(contextTokens)",
+        ]
+    }
+}
+
+/// The initial states that a model can be declared in, as named in the catalog.
+package enum EmulatedModelState: String, CaseIterable, Sendable {
+    case running, starting, queued, stopped, failed, offline, maintenance
+}

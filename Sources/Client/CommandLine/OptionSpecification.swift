@@ -1,0 +1,439 @@
+import Configuration
+import Routing
+import Storage
+
+/// The declaration of a command's option: its name, value type and description.
+package struct OptionSpecification: Hashable, Sendable {
+    /// The type of an option's value.
+    package enum Value: Hashable, Sendable {
+        /// No value: the option is either present or absent.
+        case flag
+        case text
+        case integer(ClosedRange<Int>)
+        case number(ClosedRange<Double>)
+        /// `http://` or `https://`, without path.
+        case nodeAddress
+        case address
+        case choice([String])
+        /// A block of IP addresses (CIDR), or one address.
+        case network
+        /// A UUID.
+        case uuid
+        /// A Globus or OpenID provider group.
+        case group
+        /// The name of a site or node.
+        case label
+        /// A time with its unit: `90s`, `30m`, `24h`, `7d`.
+        case duration
+        /// An IP address with a port.
+        case listenAddress
+        /// A host with a port.
+        case hostAndPort
+        /// An inclusive range of integers, such as `1..200`.
+        case range
+    }
+
+    /// The name, including its dashes: `--state`.
+    package var name: String
+    package var value: Value
+    /// The value's name in help, such as `DIR`.
+    var placeholder = ""
+    package var summary: String
+    package var isRequired = false
+    /// May be given more than once.
+    var isList = false
+    /// The default value.
+    package var fallback: String?
+    /// A short alias, such as `-o`.
+    var short: String?
+}
+
+extension OptionSpecification {
+    package static let help = OptionSpecification(name: "--help", value: .flag, summary: "show this text and exit")
+    package static let version = OptionSpecification(name: "--version", value: .flag, summary: "show the version and exit")
+    package static let json = OptionSpecification(name: "--json", value: .flag, summary: "print JSON")
+    package static let wide = OptionSpecification(
+        name: "--wide", value: .flag, summary: "show everything, however wide the terminal is")
+    static let historySite = OptionSpecification(
+        name: "--site", value: .text, placeholder: "SITE", summary: "only this site")
+    static let historyModel = OptionSpecification(
+        name: "--model", value: .text, placeholder: "M", summary: "only this model")
+    static let background = OptionSpecification(
+        name: "--background", value: .flag, summary: "run as a systemd user service, or else detached")
+    package static let restart = OptionSpecification(name: "--restart", value: .flag, summary: "restart a node that dies")
+    package static let state = OptionSpecification(
+        name: "--state", value: .text, placeholder: "DIR",
+        summary: "keep keys, configurations and logs here (default: a temporary directory)")
+    package static let readyFile = OptionSpecification(
+        name: "--ready-file", value: .text, placeholder: "FILE", summary: "written atomically once everything is ready")
+    package static let config = OptionSpecification(
+        name: "--config", value: .text, placeholder: "FILE", summary: "the node's configuration", isRequired: true)
+    package static let node = OptionSpecification(
+        name: "--node", value: .nodeAddress, placeholder: "URL",
+        summary: "the node (default: from your login, or \(CallerCredential.ownNode))")
+    package static let tokenFile = OptionSpecification(
+        name: "--token-file", value: .text, placeholder: "FILE",
+        summary: "a file with the token (default: MESHNODE_TOKEN, or your login)")
+
+    // MARK: Simulations
+
+    package static let simulationSeed = OptionSpecification(
+        name: "--seed", value: .integer(0...Int.max), placeholder: "N",
+        summary: "the random seed (default: a new one each run, which is printed)")
+    package static let simulationSeeds = OptionSpecification(
+        name: "--seeds", value: .range, placeholder: "A..B",
+        summary: "run seeds A to B on all cores; the first failure is minimized")
+    package static let trace = OptionSpecification(
+        name: "--trace", value: .flag, summary: "print each event as a line of JSON")
+
+    // MARK: Options for logins and API keys
+
+    package static let federation = OptionSpecification(
+        name: "--federation", value: .text, placeholder: "NAME",
+        summary: "the federation, if you are logged in to several")
+    package static let force = OptionSpecification(
+        name: "--force", value: .flag, summary: "do it again, even if it is not needed yet")
+    static let loginIssuer = OptionSpecification(
+        name: "--issuer", value: .text, placeholder: "NAME", summary: "the OpenID provider, by name or URL; or globus")
+    static let device = OptionSpecification(
+        name: "--device", value: .flag, summary: "confirm a code on another device (OpenID providers)")
+    static let noBrowser = OptionSpecification(
+        name: "--no-browser", value: .flag, summary: "do not open a browser")
+    package static let local = OptionSpecification(
+        name: "--local", value: .flag, summary: "the browser runs on this machine: no code to paste")
+    static let days = OptionSpecification(
+        name: "--days", value: .integer(1...3650), placeholder: "N",
+        summary: "the key's lifetime (default: the maximum allowed)")
+    static let keyModel = OptionSpecification(
+        name: "--model", value: .text, placeholder: "ID", summary: "for this model only; repeatable", isList: true)
+    static let project = OptionSpecification(
+        name: "--project", value: .text, placeholder: "NAME", summary: "the project that its usage is charged to")
+    static let tokensPerDay = OptionSpecification(
+        name: "--tokens-per-day", value: .integer(1...1_000_000_000_000), placeholder: "N",
+        summary: "its daily token limit")
+    package static let network = OptionSpecification(
+        name: "--network", value: .network, placeholder: "CIDR", summary: "from this network only; repeatable",
+        isList: true)
+    static let clientModel = OptionSpecification(
+        name: "--model", value: .text, placeholder: "MODEL",
+        summary: "a model's id or alias, as the models command lists it",
+        isRequired: true)
+    static let show = OptionSpecification(
+        name: "--print", value: .flag, summary: "only show what would be written; create no key")
+    package static let all = OptionSpecification(
+        name: "--all", value: .flag, summary: "list all users' keys (for operators)")
+
+    // MARK: Batches
+
+    static let batchEndpoint = OptionSpecification(
+        name: "--endpoint", value: .text, placeholder: "PATH",
+        summary: "the API path for all lines (default: the first line's url)")
+    static let batchMetadata = OptionSpecification(
+        name: "--metadata", value: .text, placeholder: "KEY=VALUE", summary: "metadata to attach to the batch; repeatable",
+        isList: true)
+    package static let watch = OptionSpecification(
+        name: "--watch", value: .flag, summary: "follow the batch until it finishes")
+    static let batchLimit = OptionSpecification(
+        name: "--limit", value: .integer(1...100), placeholder: "N", summary: "maximum number of batches", fallback: "20")
+    static let batchOutput = OptionSpecification(
+        name: "--output", value: .text, placeholder: "FILE", summary: "write here (default: ID.jsonl, or ID.errors.jsonl)",
+        short: "-o")
+    static let batchErrors = OptionSpecification(
+        name: "--errors", value: .flag, summary: "download the failed lines and their errors instead of the results")
+    static let overwrite = OptionSpecification(
+        name: "--force", value: .flag, summary: "overwrite an existing file")
+
+    // MARK: Options of `doctor`
+
+    package static let doctorConfig = OptionSpecification(
+        name: "--config", value: .text, placeholder: "FILE", summary: "the node's configuration", fallback: "node.json5")
+    package static let firewall = OptionSpecification(
+        name: "--firewall", value: .flag, summary: "print a firewall request for the network team instead")
+
+    // MARK: Options for backup and restore
+
+    package static let stateConfig = OptionSpecification(
+        name: "--config", value: .text, placeholder: "FILE", summary: "the node's configuration")
+    package static let stateDirectory = OptionSpecification(
+        name: "--state", value: .text, placeholder: "DIR", summary: "its state directory, if there is no configuration")
+
+    // MARK: Options of operator commands that act on one node
+
+    static let blockReason = OptionSpecification(
+        name: "--reason", value: .text, placeholder: "TEXT", summary: "the reason, shown to other operators")
+    package static let duration = OptionSpecification(
+        name: "--for", value: .text, placeholder: "TIME", summary: "how long: 90s, 30m, 2h, 7d (default: until lifted)")
+    package static let withdrawn = OptionSpecification(
+        name: "--withdraw", value: .text, placeholder: "ID", summary: "withdraw this invitation")
+    package static let off = OptionSpecification(name: "--off", value: .flag, summary: "turn it off")
+    package static let limit = OptionSpecification(
+        name: "--limit", value: .integer(1...1000), placeholder: "N", summary: "maximum number of entries", fallback: "100")
+    package static let after = OptionSpecification(
+        name: "--after", value: .integer(0...Int.max), placeholder: "N", summary: "only entries after this one, in order")
+    package static let witness = OptionSpecification(
+        name: "--witness", value: .nodeAddress, placeholder: "URL",
+        summary: "another node, whose operator vouches for what it witnessed; repeatable", isList: true)
+
+    // MARK: Options of `route` and `receipts`
+
+    static let routedUser = OptionSpecification(
+        name: "--user", value: .text, placeholder: "USER",
+        summary: "the requester: alice@anl.gov, or static:NAME for a token (default: none, no rules apply)")
+    static let routedTokens = OptionSpecification(
+        name: "--tokens", value: .integer(0...100_000_000), placeholder: "N",
+        summary: "the context length that the request needs")
+    static let explain = OptionSpecification(
+        name: "--explain", value: .flag, summary: "show full details of each candidate")
+    static let receiptLimit = OptionSpecification(
+        name: "--limit", value: .integer(1...1000), placeholder: "N", summary: "maximum number of receipts", fallback: "20")
+    static let receiptModel = OptionSpecification(
+        name: "--model", value: .text, placeholder: "M", summary: "only requests for this model")
+    static let receiptSite = OptionSpecification(
+        name: "--site", value: .text, placeholder: "SITE", summary: "only requests attempted at this site")
+    static let receiptReason = OptionSpecification(
+        name: "--reason", value: .choice(RouteReason.allCases.map(\.rawValue)), placeholder: "R",
+        summary: "only requests routed for this reason")
+    static let receiptOutcome = OptionSpecification(
+        name: "--outcome", value: .choice(Receipt.outcomes), placeholder: "O", summary: "only requests with this outcome")
+    static let receiptSince = OptionSpecification(
+        name: "--since", value: .text, placeholder: "TIME",
+        summary: "only requests since 2026-11-25T14:00:00Z, or in the last 90s, 30m, 24h, 7d")
+    static let replay = OptionSpecification(
+        name: "--replay", value: .flag, summary: "with ID: repeat the routing decision from the receipt's data, and compare")
+
+    // MARK: Options for usage reports
+
+    static let usageParts = OptionSpecification(
+        name: "--by", value: .text, placeholder: "PARTS",
+        summary: "group rows by: user,model,site,peer,project,institution,key,day (default: user)")
+    static let usageScope = OptionSpecification(
+        name: "--scope", value: .choice(AccountScope.allCases.map(\.rawValue)), placeholder: "S",
+        summary: "requests that entered at the node, or that ran there (default: entered)")
+    static let usageSince = OptionSpecification(
+        name: "--since", value: .text, placeholder: "TIME",
+        summary: "since 2026-12-01 or 2026-12-01T14:00:00Z, or in the last 90s, 30m, 24h, 7d")
+    static let usageUntil = OptionSpecification(
+        name: "--until", value: .text, placeholder: "TIME", summary: "only usage before this time")
+    static let ownUsage = OptionSpecification(
+        name: "--own", value: .flag, summary: "only your own usage (default: by model and day)")
+    static let csv = OptionSpecification(name: "--csv", value: .flag, summary: "print CSV, for spreadsheets")
+    static let month = OptionSpecification(
+        name: "--month", value: .text, placeholder: "YYYY-MM", summary: "the month, in UTC", isRequired: true)
+
+    // MARK: Options of `verify` and `purge`
+
+    static let rootFile = OptionSpecification(
+        name: "--ca", value: .text, placeholder: "FILE",
+        summary: "the federation's root, in PEM (default: the file that MESHNODE_CA names)")
+    static let requestBody = OptionSpecification(
+        name: "--request", value: .text, placeholder: "FILE",
+        summary: "the original request body, to check against the recorded parameters")
+    static let purgedUser = OptionSpecification(
+        name: "--user", value: .text, placeholder: "USER", summary: "the name, as receipts and keys list show it",
+        isRequired: true)
+
+    // MARK: Options of `check`
+
+    package static let fields = OptionSpecification(
+        name: "--fields", value: .flag, summary: "list every field that a node's configuration may have")
+    package static let policy = OptionSpecification(
+        name: "--policy", value: .flag, summary: "show where a user's requests may run; needs --as and --model")
+    package static let asUser = OptionSpecification(
+        name: "--as", value: .text, placeholder: "USER", summary: "such as alice@anl.gov, or static:NAME for a token")
+    package static let policyModel = OptionSpecification(
+        name: "--model", value: .text, placeholder: "M", summary: "the model, with --policy")
+    package static let domain = OptionSpecification(
+        name: "--domain", value: .text, placeholder: "D",
+        summary: "the user's identity provider (default: what follows @ in the name)")
+    package static let groups = OptionSpecification(
+        name: "--group", value: .group, placeholder: "GROUP", summary: "a group the user is in; repeatable", isList: true
+    )
+    package static let dataClass = OptionSpecification(
+        name: "--data-class", value: .text, placeholder: "C", summary: "a data classification label; repeatable",
+        isList: true)
+
+    // MARK: Options for the federation's operator
+
+    package static let reason = OptionSpecification(
+        name: "--reason", value: .text, placeholder: "TEXT", summary: "the reason, visible to all members")
+    package static let directory = OptionSpecification(
+        name: "--directory", value: .text, placeholder: "DIR",
+        summary: "the federation's directory, as written by federation create")
+    package static let passphraseFile = OptionSpecification(
+        name: "--passphrase-file", value: .text, placeholder: "FILE",
+        summary: "a file with the passphrase of the root's key (default: MESHNODE_PASSPHRASE)")
+    package static let keyURI = OptionSpecification(
+        name: "--key-uri", value: .text, placeholder: "URI", summary: "the root key's URI, if it is stored externally")
+    package static let nextKeyURI = OptionSpecification(
+        name: "--next-key-uri", value: .text, placeholder: "URI",
+        summary: "the new root key's URI, if it is stored externally")
+    package static let siteRoot = OptionSpecification(
+        name: "--root", value: .text, placeholder: "FILE",
+        summary: "the site's own root, in PEM; several during a rollover")
+    package static let removed = OptionSpecification(name: "--remove", value: .flag, summary: "remove the site's own root")
+    package static let waitSeconds = OptionSpecification(
+        name: "--wait-seconds", value: .number(0...3600), placeholder: "SECONDS",
+        summary: "how long to wait for the nodes", fallback: "30")
+
+    // MARK: Options for creating and joining a federation
+
+    package static let foundingDirectory = OptionSpecification(
+        name: "--directory", value: .text, placeholder: "DIR", summary: "the federation's folder (default: ./NAME)")
+    package static let signingDirectory = OptionSpecification(
+        name: "--directory", value: .text, placeholder: "DIR", summary: "the federation's folder", isRequired: true)
+    package static let validDays = OptionSpecification(
+        name: "--valid-days", value: .integer(1...36_500), placeholder: "N", summary: "the root certificate's lifetime",
+        fallback: "3650")
+    package static let caCertificate = OptionSpecification(
+        name: "--ca-cert", value: .text, placeholder: "FILE", summary: "use this existing root certificate")
+    package static let caKey = OptionSpecification(
+        name: "--ca-key", value: .text, placeholder: "FILE", summary: "the key of --ca-cert (or --key-uri)")
+    package static let requestOut = OptionSpecification(
+        name: "--csr-out", value: .text, placeholder: "FILE",
+        summary: "write a certificate request, to be signed manually")
+    package static let certificateIn = OptionSpecification(
+        name: "--cert-in", value: .text, placeholder: "FILE", summary: "the manually signed certificate")
+    package static let firstSite = OptionSpecification(
+        name: "--site", value: .label, placeholder: "SITE", summary: "set up the first node, at this site")
+    package static let joiningSite = OptionSpecification(
+        name: "--site", value: .label, placeholder: "SITE", summary: "with --csr-out: the site's name")
+    package static let joiningFederation = OptionSpecification(
+        name: "--federation", value: .text, placeholder: "NAME", summary: "with --csr-out: the federation's name")
+    package static let signedSite = OptionSpecification(
+        name: "--site", value: .label, placeholder: "SITE", summary: "the site's name", isRequired: true)
+    package static let signedNode = OptionSpecification(
+        name: "--node", value: .label, placeholder: "NAME", summary: "the node's name", isRequired: true)
+    static let nodeName = OptionSpecification(
+        name: "--node", value: .label, placeholder: "NAME", summary: "the node's name (default: this machine's)")
+    package static let nodeDirectory = OptionSpecification(
+        name: "--node-directory", value: .text, placeholder: "DIR", summary: "the node's folder (default: ./SITE)")
+    package static let joinDirectory = OptionSpecification(
+        name: "--directory", value: .text, placeholder: "DIR", summary: "the node's folder (default: ./SITE)")
+    package static let vouchedDomain = OptionSpecification(
+        name: "--domain", value: .text, placeholder: "DOMAIN",
+        summary: "an identity provider domain whose users the site may vouch for; repeatable", isList: true)
+    package static let nodes = OptionSpecification(
+        name: "--nodes", value: .integer(1...1000), placeholder: "N", summary: "number of nodes that may join", fallback: "1"
+    )
+    package static let expires = OptionSpecification(
+        name: "--expires", value: .duration, placeholder: "TIME", summary: "how long the invitation is valid",
+        fallback: "24h")
+    package static let addNodes = OptionSpecification(
+        name: "--add-nodes", value: .flag, summary: "add nodes to a site that is already a member")
+    package static let inviteAddress = OptionSpecification(
+        name: "--address", value: .hostAndPort, placeholder: "HOST:PORT",
+        summary: "where the facility reaches this node's mesh port (default: as it is advertised)")
+    package static let pin = OptionSpecification(
+        name: "--pin", value: .text, placeholder: "HEX", summary: "with --cert-in: SHA-256 of the federation's root")
+    package static let seedNode = OptionSpecification(
+        name: "--seed", value: .hostAndPort, placeholder: "HOST:PORT", summary: "a seed node to join through; repeatable",
+        isList: true)
+    package static let out = OptionSpecification(
+        name: "--out", value: .text, placeholder: "FILE", summary: "write it here (default: standard output)")
+    package static let listenAPI = OptionSpecification(
+        name: "--listen-api", value: .listenAddress, placeholder: "ADDRESS:PORT",
+        summary: "listen address for clients (default: 127.0.0.1:8101)")
+    package static let listenMesh = OptionSpecification(
+        name: "--listen-mesh", value: .listenAddress, placeholder: "ADDRESS:PORT",
+        summary: "listen address for other nodes (default: port 8201 on the interface that routes to the federation)")
+    package static let advertiseAPI = OptionSpecification(
+        name: "--advertise-api", value: .text, placeholder: "URL", summary: "the API's URL as others see it")
+    package static let advertiseMesh = OptionSpecification(
+        name: "--advertise-mesh", value: .hostAndPort, placeholder: "HOST:PORT", summary: "the mesh port as others see it")
+    package static let server = OptionSpecification(
+        name: "--server", value: .text, placeholder: "URL",
+        summary: "an inference server; repeatable (default: those found on this machine)", isList: true)
+    package static let carrier = OptionSpecification(
+        name: "--carrier", value: .hostAndPort, placeholder: "HOST:PORT",
+        summary: "a relay, for a node that cannot accept connections; repeatable", isList: true)
+    package static let systemd = OptionSpecification(
+        name: "--systemd", value: .flag, summary: "write a systemd unit beside the configuration")
+    static let nodeSetupOptions: [OptionSpecification] = [
+        .listenAPI, .listenMesh, .advertiseAPI, .advertiseMesh, .carrier, .server, .systemd,
+    ]
+
+    // MARK: Options for Globus Compute functions
+
+    package static let isPublic = OptionSpecification(
+        name: "--public", value: .flag, summary: "let anyone run the functions, at endpoints that allow it")
+    package static let group = OptionSpecification(
+        name: "--group", value: .uuid, placeholder: "UUID", summary: "members of this Globus group may run them")
+    package static let oldWorkers = OptionSpecification(
+        name: "--old-workers", value: .flag, summary: "for endpoints older than version 3.3.0")
+    package static let taskTimeout = OptionSpecification(
+        name: "--timeout-seconds", value: .number(1...86400), placeholder: "SECONDS",
+        summary: "time limit per task, including its node's startup", fallback: "300")
+
+    // The stand-in inference server's options: where it listens, and a `SimulatedServerOptions`'s fields.
+
+    package static let address = OptionSpecification(
+        name: "--address", value: .address, placeholder: "ADDRESS", summary: "the IP address to listen on",
+        fallback: "127.0.0.1")
+    package static let port = OptionSpecification(
+        name: "--port", value: .integer(0...65535), placeholder: "N", summary: "the port; 0 lets the kernel choose",
+        isRequired: true)
+    package static let model = OptionSpecification(
+        name: "--model", value: .text, placeholder: "ID", summary: "the model to serve", isRequired: true)
+    package static let firstState = OptionSpecification(
+        name: "--first-state", value: .choice(EmulatedModelState.allCases.map(\.rawValue)), placeholder: "STATE",
+        summary: "the model's initial state", fallback: EmulatedModelState.running.rawValue)
+    static let timeToFirstToken = OptionSpecification(
+        name: "--time-to-first-token-seconds", value: .number(SimulatedServerOptions.timeToFirstTokenSecondsAllowed),
+        placeholder: "SECONDS", summary: "wait before the first token", fallback: "0.2")
+    package static let tokensPerSecond = OptionSpecification(
+        name: "--tokens-per-second", value: .number(SimulatedServerOptions.tokensPerSecondAllowed), placeholder: "N",
+        summary: "speed of one request", fallback: "50")
+    package static let slots = OptionSpecification(
+        name: "--slots", value: .integer(SimulatedServerOptions.slotsAllowed), placeholder: "N",
+        summary: "maximum concurrent requests",
+        fallback: "8")
+    static let startup = OptionSpecification(
+        name: "--startup-seconds", value: .number(SimulatedServerOptions.startupSecondsAllowed), placeholder: "SECONDS",
+        summary: "delay before it starts serving", fallback: "0")
+    package static let failureRate = OptionSpecification(
+        name: "--failure-rate", value: .number(SimulatedServerOptions.failureRateAllowed), placeholder: "SHARE",
+        summary: "share of requests that fail, 0 to 1", fallback: "0")
+    package static let contextTokens = OptionSpecification(
+        name: "--context-tokens", value: .integer(ModelDescription.contextTokensAllowed), placeholder: "N",
+        summary: "maximum context length", fallback: "8192")
+
+    // MARK: The options of the emulation of Globus
+
+    package static let emulationConfig = OptionSpecification(
+        name: "--config", value: .text, placeholder: "FILE",
+        summary: "the clients, users and endpoints that it knows (JSON)",
+        isRequired: true)
+    package static let seed = OptionSpecification(
+        name: "--seed", value: .integer(0...Int.max), placeholder: "N",
+        summary: "seed for all generated ids and tokens (default: a new one each run)")
+
+    // MARK: Options for monitoring and draining a node
+
+    static let withoutSite = OptionSpecification(
+        name: "--without", value: .label, placeholder: "SITE", summary: "show what would be unavailable without this site")
+    static let once = OptionSpecification(name: "--once", value: .flag, summary: "print one frame and exit")
+    static let pause = OptionSpecification(
+        name: "--every-seconds", value: .number(0.2...3600), placeholder: "SECONDS", summary: "refresh interval",
+        fallback: "2")
+
+    static let follow = OptionSpecification(name: "--follow", value: .flag, summary: "keep printing new events", short: "-f")
+    static let eventsSince = OptionSpecification(
+        name: "--since", value: .duration, placeholder: "TIME", summary: "only events from the last 90s, 30m, 24h or 7d")
+    static let eventKind = OptionSpecification(
+        name: "--kind", value: .choice(["node", "model", "route", "certificate", "batch", "operator"]), placeholder: "KIND",
+        summary: "only this kind (route: a request); repeatable", isList: true)
+    static let afterEvent = OptionSpecification(
+        name: "--after", value: .integer(0...Int.max), placeholder: "ID",
+        summary: "only events after this id, as shown by --json")
+
+    static let waitForEnd = OptionSpecification(
+        name: "--wait", value: .flag, summary: "wait until the node has no requests in flight")
+    static let drainTimeout = OptionSpecification(
+        name: "--timeout-seconds", value: .number(1...86_400), placeholder: "SECONDS",
+        summary: "with --wait: the maximum time to wait",
+        fallback: "600")
+
+    static let manualDirectory = OptionSpecification(
+        name: "--directory", value: .text, placeholder: "DIR",
+        summary: "write all pages here, such as /usr/local/share/man/man1")
+}

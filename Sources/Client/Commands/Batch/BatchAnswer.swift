@@ -1,0 +1,124 @@
+import Configuration
+import FoundationEssentials
+import Host
+
+/// A batch object of the OpenAI API, with the mesh's additional fields.
+struct BatchAnswer: Decodable {
+    struct Counts: Decodable {
+        var total: Int
+        var completed: Int
+        var failed: Int
+    }
+
+    struct Faults: Decodable {
+        struct Fault: Decodable {
+            var message: String?
+            var line: Int?
+        }
+        var data: [Fault]?
+    }
+
+    struct Mesh: Decodable {
+        struct Tokens: Decodable {
+            var input: Int?
+            var output: Int?
+        }
+        struct Site: Decodable {
+            var site: String
+            var lines: Int?
+            var tokensPerSecond: Double?
+        }
+        var tokens: Tokens?
+        var linesPerSecond: Double?
+        var etaSeconds: Double?
+        var sites: [Site]?
+    }
+
+    enum CodingKeys: String, CodingKey {
+        case id, status, endpoint, errors, mesh
+        case createdAt = "created_at"
+        case outputFile = "output_file_id"
+        case errorFile = "error_file_id"
+        case counts = "request_counts"
+    }
+
+    var id: String
+    var status: String
+    var endpoint: String?
+    var createdAt: Int64?
+    var outputFile: String?
+    var errorFile: String?
+    var counts: Counts?
+    var errors: Faults?
+    var mesh: Mesh?
+
+    /// Whether the batch has reached a final state.
+    var isOver: Bool { ["completed", "failed", "expired", "cancelled"].contains(status) }
+    var done: Int { (counts?.completed ?? 0) + (counts?.failed ?? 0) }
+    var total: Int { counts?.total ?? 0 }
+
+    /// The errors that kept the batch from starting, one per line: `line 3: …`.
+    var faults: [String] {
+        (errors?.data ?? []).prefix(20).map { fault in
+            (fault.line.map { "line \($0): " } ?? "")
+                + Quoting.cut(fault.message ?? "no reason is given", scalars: 500).replacing(#"\""#, with: "\"")
+        }
+    }
+}
+
+/// Human-readable batch progress.
+extension BatchAnswer {
+    private static let barCharacters = 24
+
+    /// `validating`, or `in_progress: 4512 of 10000 lines, 12 failed, 90240 tokens, 1210 tokens/s (alpha 800, beta 410), 3 min left`.
+    var line: String {
+        guard total > 0 else { return Quoting.cut(status) }
+        var words = ["\(done) of \(total) lines"]
+        if let failed = counts?.failed, failed > 0 { words.append("\(failed) failed") }
+        if let tokens = mesh?.tokens, let all = tokens.all { words.append("\(all) tokens") }
+        if !isOver, let speed = mesh?.speed { words.append(speed) }
+        if !isOver, let seconds = mesh?.etaSeconds, (0..<1e9).contains(seconds) {
+            words.append("\(Lifetime.text(seconds: Int64(seconds.rounded(.up)))) left")
+        }
+        return "\(Quoting.cut(status)): \(words.joined(separator: ", "))"
+    }
+
+    /// `line`, preceded by a progress bar.
+    var bar: String {
+        guard total > 0 else { return line }
+        let filled = min(max(done * Self.barCharacters / total, 0), Self.barCharacters)
+        let bar = String(repeating: "#", count: filled) + String(repeating: "-", count: Self.barCharacters - filled)
+        return "[\(bar)] \(line)"
+    }
+
+    /// The error message for a batch that did not fully succeed, or nil if every line succeeded.
+    var failureSummary: String? {
+        switch status {
+        case "completed":
+            guard let failed = counts?.failed, failed > 0 else { return nil }
+            return
+                "\(failed) of \(total) lines failed; for details run: meshnode batch fetch --errors \(Quoting.cut(id, scalars: 200))"
+        case "failed": return (["the batch failed"] + faults).joined(separator: "\n  ")
+        default:
+            let lines = total > 0 ? "; \(done) of \(total) lines were processed" : ""
+            return "the batch is \(Quoting.cut(status))\(lines)"
+        }
+    }
+}
+
+extension BatchAnswer.Mesh.Tokens {
+    fileprivate var all: Int? {
+        let (sum, didOverflow) = (input ?? 0).addingReportingOverflow(output ?? 0)
+        return didOverflow || sum <= 0 ? nil : sum
+    }
+}
+
+extension BatchAnswer.Mesh {
+    fileprivate var speed: String? {
+        let sites = (sites ?? []).filter { $0.tokensPerSecond ?? 0 > 0 }
+        guard !sites.isEmpty else { return nil }
+        func whole(_ number: Double?) -> String { String(Int(min(max(number ?? 0, 0), 1e12).rounded())) }
+        let each = sites.map { "\(Quoting.cut($0.site)) \(whole($0.tokensPerSecond))" }.joined(separator: ", ")
+        return "\(whole(sites.reduce(0) { $0 + ($1.tokensPerSecond ?? 0) })) tokens/s (\(each))"
+    }
+}

@@ -1,0 +1,183 @@
+import Base
+import CLinux
+import Configuration
+import FoundationEssentials
+import Glibc
+import Host
+import Transport
+
+/// `meshnode batch submit|status|list|watch|cancel`: manages batches through the OpenAI routes of any node.
+package enum BatchCommand {
+    private static let path = "/v1/batches"
+
+    private struct CreateBatchRequest: Encodable {
+        enum CodingKeys: String, CodingKey {
+            case endpoint, metadata
+            case inputFile = "input_file_id"
+            case window = "completion_window"
+        }
+        var inputFile: String
+        var endpoint: String
+        var window = "24h"
+        var metadata: [String: String]?
+    }
+
+    private struct File: Decodable { var id: String }
+    private struct Batches: Decodable { var data: [BatchAnswer] }
+
+    package static func submit(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let metadata = try metadata(invocation.list(.batchMetadata))
+        let client = try NodeClient(invocation)
+        let upload = try BatchUpload(invocation.positional(CommandSpecification.batchInput) ?? "-")
+        let file = try decode(File.self, try client.upload(upload, to: "/v1/files"))
+        let order = CreateBatchRequest(
+            inputFile: file.id, endpoint: invocation.text(.batchEndpoint) ?? upload.url ?? "/v1/chat/completions",
+            metadata: metadata)
+        let body = try client.get(path, method: "POST", json: Array(try encode(order).utf8))
+        let batch = try decode(BatchAnswer.self, body)
+        guard invocation.flag(.watch) else {
+            return Output.write(
+                invocation.flag(.json)
+                    ? String(decoding: body, as: UTF8.self) + "\n" : "\(Quoting.cut(batch.id, scalars: 200))\n")
+        }
+        Output.note("batch \(Quoting.cut(batch.id, scalars: 200)); it keeps running if you exit")
+        try BatchWatch(client, batch.id, asJSON: invocation.flag(.json)).run()
+    }
+
+    private static func metadata(_ pairs: [String]?) throws(CommandFailure) -> [String: String]? {
+        guard let pairs else { return nil }
+        var metadata: [String: String] = [:]
+        for pair in pairs {
+            guard let mark = pair.firstIndex(of: "="), mark != pair.startIndex else {
+                throw CommandFailure(
+                    exitCode: 2, message: "batch submit: --metadata takes KEY=VALUE, not \(Quoting.excerpt(pair))")
+            }
+            metadata[String(pair[..<mark])] = String(pair[pair.index(after: mark)...])
+        }
+        return metadata
+    }
+
+    package static func status(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        try show(try NodeClient(invocation).get(path(of: invocation)), invocation)
+    }
+
+    package static func cancel(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        try show(try NodeClient(invocation).get(path(of: invocation) + "/cancel", method: "POST"), invocation)
+    }
+
+    package static func watch(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let id = invocation.positional(CommandSpecification.batch) ?? ""
+        try BatchWatch(try NodeClient(invocation), id, asJSON: invocation.flag(.json)).run()
+    }
+
+    package static func list(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let body = try NodeClient(invocation).get("\(path)?limit=\(invocation.integer(.batchLimit) ?? 20)")
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        var table = Table(["ID", "STATUS", "LINES", "DONE", "FAILED", "ENDPOINT", "CREATED"])
+        for batch in try decode(Batches.self, body).data {
+            table.add([
+                batch.id, batch.status, short(batch.counts?.total), "\(batch.done)", short(batch.counts?.failed),
+                batch.endpoint ?? "-", batch.createdAt.map { Timestamp.text(seconds: $0) } ?? "-",
+            ])
+        }
+        Output.write(
+            table.isEmpty
+                ? "you have no batches on this node; batches are listed by the node that created them\n" : table.text)
+    }
+
+    static func path(of id: String) -> String { "\(path)/\(percentEncoded(id))" }
+
+    private static func path(of invocation: Invocation) -> String {
+        path(of: invocation.positional(CommandSpecification.batch) ?? "")
+    }
+
+    private static func show(_ body: [UInt8], _ invocation: Invocation) throws(CommandFailure) {
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let batch = try decode(BatchAnswer.self, body)
+        Output.write(([batch.line] + batch.faults.map { "  \($0)" }).joined(separator: "\n") + "\n")
+    }
+}
+
+/// Follows a batch until it finishes, across node restarts. Updates one line in place on a terminal; prints successive lines otherwise.
+struct BatchWatch {
+    private let client: NodeClient
+    private let id: String
+    private let asJSON: Bool
+    private let progress = ProgressLine("batch")
+
+    /// Interval between polls.
+    private static let pollIntervalSeconds: UInt32 = 1
+    /// How long to wait for an unreachable node.
+    private static let maximumOutageSeconds: UInt64 = 1800
+    /// Minimum interval between printed lines while only the numbers change.
+    private static let printIntervalSeconds: UInt64 = 10
+
+    init(_ client: NodeClient, _ id: String, asJSON: Bool) {
+        self.client = client
+        self.id = id
+        self.asJSON = asJSON
+    }
+
+    /// - Throws: a failure with exit code 1 if not every line succeeded, or if the node does not come back.
+    func run() throws(CommandFailure) {
+        var lastPrinted = ""
+        var status = ""
+        var lastPrintedAt: UInt64 = 0
+        while true {
+            let body = try pollBatch()
+            let batch = try decode(BatchAnswer.self, body)
+            let now = mesh_monotonic_ns() / 1_000_000_000
+            let text = asJSON ? String(decoding: body, as: UTF8.self) : batch.line
+            if progress.isShown, !asJSON {
+                progress.show(batch.bar)
+            } else if text != lastPrinted,
+                batch.status != status || batch.isOver || now >= lastPrintedAt + Self.printIntervalSeconds
+            {
+                Output.write(text + "\n")
+                (lastPrinted, status, lastPrintedAt) = (text, batch.status, now)
+            }
+            guard batch.isOver else {
+                sleep(Self.pollIntervalSeconds)
+                continue
+            }
+            if progress.isShown, !asJSON {
+                progress.clear()
+                Output.write(batch.line + "\n")
+            }
+            if let failureSummary = batch.failureSummary { throw CommandFailure(exitCode: 1, message: failureSummary) }
+            return
+        }
+    }
+
+    /// Fetches the current batch object, waiting if the node is unavailable.
+    private func pollBatch() throws(CommandFailure) -> [UInt8] {
+        let began = mesh_monotonic_ns() / 1_000_000_000
+        var didReportProblem = false
+        while true {
+            var problem = ""
+            var answer: NodeClient.Answer?
+            do throws(CommandFailure) { answer = try client.fetch(BatchCommand.path(of: id)) } catch {
+                problem = error.message
+            }
+            if let answer {
+                if (200..<300).contains(answer.status) { return answer.body }
+                problem = client.explain(answer)
+                // Retry only transient errors.
+                guard answer.status >= 500 || answer.status == 429 else {
+                    throw CommandFailure(exitCode: 1, message: problem)
+                }
+            }
+            guard mesh_monotonic_ns() / 1_000_000_000 < began + Self.maximumOutageSeconds else {
+                throw CommandFailure(exitCode: 1, message: "\(problem); the batch continues without this command")
+            }
+            if !didReportProblem { Output.note("\(problem); waiting for it") }
+            didReportProblem = true
+            sleep(Self.pollIntervalSeconds)
+        }
+    }
+}

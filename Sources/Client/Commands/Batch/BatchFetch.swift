@@ -1,0 +1,204 @@
+import Base
+import Configuration
+import Glibc
+import Host
+import Transport
+
+/// `meshnode batch fetch`: downloads a batch's results or errors to a file.
+package enum BatchFetch {
+    private struct File: Decodable { var bytes: Int? }
+    private struct Fetched: Encodable {
+        var batch: String
+        var file: String
+        var path: String
+        var bytes: Int
+    }
+
+    /// Maximum number of consecutive attempts that make no progress.
+    private static let maximumStalledAttempts = 5
+
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let id = invocation.positional(CommandSpecification.batch) ?? ""
+        let client = try NodeClient(invocation)
+        let wantsErrors = invocation.flag(.batchErrors)
+        let batch = try decode(BatchAnswer.self, try client.get(BatchCommand.path(of: id)))
+        guard let file = wantsErrors ? batch.errorFile : batch.outputFile, !file.isEmpty else {
+            let what = wantsErrors ? "errors" : "answers"
+            throw CommandFailure(
+                exitCode: 1, message: "there are no \(what)\(batch.isOver ? "" : " yet"): the batch is \(batch.line)")
+        }
+        // Both ids are used in file names.
+        guard isValidID(batch.id), isValidID(file) else {
+            throw CommandFailure(exitCode: 1, message: "the node returned an invalid batch or file id")
+        }
+        let path = invocation.text(.batchOutput) ?? "\(batch.id)\(wantsErrors ? ".errors" : "").jsonl"
+        let total = try decode(File.self, try client.get("/v1/files/\(file)")).bytes
+        if path == "-" { return try write("/v1/files/\(file)/content", total, client) }
+        guard invocation.flag(.overwrite) || access(path, F_OK) != 0 else {
+            throw CommandFailure(
+                exitCode: 2,
+                message: "\(Quoting.cut(path, scalars: 300)) already exists; use --force to overwrite it")
+        }
+        let download = try BatchDownload("\(path).\(file).part", total: total)
+        try get(download, "/v1/files/\(file)/content", client)
+        try download.finish(as: path)
+        let fetched = Fetched(batch: batch.id, file: file, path: path, bytes: download.count)
+        Output.write(invocation.flag(.json) ? try encode(fetched) : "\(Quoting.cut(path, scalars: 1000))\n")
+    }
+
+    /// Downloads to standard output through a temporary file, so that an interrupted transfer resumes without duplicate output.
+    private static func write(_ source: String, _ total: Int?, _ client: NodeClient) throws(CommandFailure) {
+        var name = Array("\(getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp")/meshnode-batch-XXXXXX".utf8CString)
+        let descriptor = mkstemp(&name)
+        guard descriptor >= 0 else {
+            throw CommandFailure(exitCode: 1, message: "cannot create a temporary file: \(String(cString: strerror(errno)))")
+        }
+        defer { close(descriptor) }
+        let path = String(decoding: name.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        defer { unlink(path) }
+        try get(try BatchDownload(path, total: total), source, client)
+        // Unlink now: the process exits at once if the reader closes the pipe.
+        unlink(path)
+        var buffer = [UInt8](repeating: 0, count: 1 << 16)
+        while case let count = Glibc.read(descriptor, &buffer, buffer.count), count > 0 {
+            Output.write(buffer[..<count])
+        }
+    }
+
+    private static func isValidID(_ text: String) -> Bool {
+        (1...200).contains(text.utf8.count)
+            && text.utf8.allSatisfy { Names.isDigit($0) || (97...122).contains($0 | 32) || $0 == 45 || $0 == 95 }
+    }
+
+    /// Downloads the file, retrying as long as attempts make progress.
+    private static func get(_ download: BatchDownload, _ path: String, _ client: NodeClient) throws(CommandFailure) {
+        defer { download.clear() }
+        var stalledAttempts = 0
+        while !download.isWhole {
+            let before = download.count
+            var problem = "the file ended too early"
+            do throws(WebError) {
+                let answer = try client.download(download, path)
+                switch answer.status {
+                // If the size is unknown, a complete response ends the download.
+                case 200, 206: if download.total == nil, answer.body.isEmpty { return }
+                // The partial data does not belong to this file: start over.
+                case 416: _ = download.begin(at: 0)
+                case 429, 500...: problem = client.explain(NodeClient.Answer(status: answer.status, body: answer.body))
+                default:
+                    throw WebError(
+                        .badURL, client.explain(.init(status: answer.status, body: answer.body)), mayHaveArrived: true)
+                }
+            } catch {
+                problem = error.message
+                if error.code == .badURL { throw CommandFailure(exitCode: 1, message: problem) }
+            }
+            if let failure = download.failure {
+                throw CommandFailure(exitCode: 1, message: "\(Quoting.cut(download.path, scalars: 300)): \(failure)")
+            }
+            stalledAttempts = download.count > before ? 0 : stalledAttempts + 1
+            guard stalledAttempts < maximumStalledAttempts else {
+                throw CommandFailure(
+                    exitCode: 1,
+                    message:
+                        "\(problem); run the command again to resume after the \(download.count) bytes already downloaded")
+            }
+            sleep(UInt32(stalledAttempts))
+        }
+    }
+}
+
+/// A resumable download from a node to a file: bytes already on disk are kept.
+final class BatchDownload: WebResponseSink {
+    private struct WriteState {
+        /// Bytes in the file so far.
+        var count: Int
+        var shownAt = ContinuousClock.now
+        var failure: String?
+    }
+
+    let path: String
+    private let descriptor: Int32
+    let total: Int?
+    private let state: Locked<WriteState>
+    private let progress = ProgressLine("download")
+
+    /// - Parameter total: the size of the whole file in bytes, if known.
+    init(_ path: String, total: Int?) throws(CommandFailure) {
+        self.path = path
+        self.total = total
+        descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o666)
+        guard descriptor >= 0 else {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "\(Quoting.cut(path, scalars: 300)) cannot be written: \(String(cString: strerror(errno)))")
+        }
+        state = Locked(WriteState(count: Int(max(0, lseek(descriptor, 0, SEEK_END)))))
+        // A partial file that is larger than the total is from another download: start over.
+        if let total, count > total { _ = begin(at: 0) }
+    }
+
+    deinit { close(descriptor) }
+
+    var count: Int { state.withLock { $0.count } }
+    /// The write error that stopped the download, if any.
+    var failure: String? { state.withLock { $0.failure } }
+    var isWhole: Bool { total.map { count == $0 } ?? false }
+
+    func takes(_ head: WebResponse) -> Bool {
+        switch head.status {
+        case 200: return begin(at: 0)
+        case 206:
+            // `bytes 100-199/200` (RFC 9110 §14.4).
+            let range = head.field("content-range")?.split(separator: " ").last?.split(separator: "-").first
+            return range.flatMap { Int($0) } == count
+        default: return false
+        }
+    }
+
+    /// Truncates the file to `count` bytes and continues writing from there.
+    func begin(at count: Int) -> Bool {
+        state.withLock { state in
+            guard ftruncate(descriptor, count) == 0, lseek(descriptor, count, SEEK_SET) == count else {
+                state.failure = String(cString: strerror(errno))
+                return false
+            }
+            state.count = count
+            return true
+        }
+    }
+
+    func take(_ piece: UnsafeRawBufferPointer) -> Bool {
+        state.withLock { state in
+            var position = 0
+            while position < piece.count {
+                let written = write(descriptor, piece.baseAddress.map { $0 + position }, piece.count - position)
+                if written < 0, errno == EINTR { continue }
+                guard written > 0 else {
+                    state.failure = String(cString: strerror(errno))
+                    return false
+                }
+                position += written
+                state.count += written
+            }
+            if progress.isShown, state.shownAt.duration(to: .now) > .milliseconds(200) {
+                state.shownAt = .now
+                progress.show(Megabytes.text(state.count, of: total))
+            }
+            return true
+        }
+    }
+
+    /// Syncs the completed file and renames it to its final path.
+    func finish(as final: String) throws(CommandFailure) {
+        progress.clear()
+        guard fsync(descriptor) == 0, rename(path, final) == 0 else {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "\(Quoting.cut(final, scalars: 300)) cannot be written: \(String(cString: strerror(errno)))")
+        }
+    }
+
+    func clear() { progress.clear() }
+}

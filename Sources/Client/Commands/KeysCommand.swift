@@ -1,0 +1,90 @@
+import Base
+import Configuration
+import FoundationEssentials
+import Host
+
+/// `meshnode keys create|list|revoke`: manages API keys, for tools that need a fixed key.
+package enum KeysCommand {
+    static let path = "/v1/keys"
+    private static let daySeconds = 86400
+
+    struct Wanted: Encodable {
+        var name: String
+        var expiresInSeconds: Int?
+        var models: [String]?
+        var project: String?
+        var tokensPerDay: Int?
+        var networks: [String]?
+    }
+
+    struct Key: Decodable {
+        var id: String
+        var name: String
+        var key: String?
+        var owner: String?
+        var createdAt: String?
+        var expiresAt: String?
+        var lastUsedAt: String?
+        var models: [String]?
+        var project: String?
+        var tokensPerDay: Int?
+        var tokensToday: Int?
+        var networks: [String]?
+    }
+
+    struct Keys: Decodable { var data: [Key] }
+
+    package static func create(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let wanted = Wanted(
+            name: invocation.positional(CommandSpecification.keyName) ?? "",
+            expiresInSeconds: invocation.integer(.days).map { $0 * daySeconds }, models: invocation.list(.keyModel),
+            project: invocation.text(.project), tokensPerDay: invocation.integer(.tokensPerDay),
+            networks: invocation.list(.network))
+        let body = try NodeClient(invocation).get(path, method: "POST", json: Array(try encode(wanted).utf8))
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let (made, key) = try secret(body)
+        Output.note(
+            "key \(Quoting.cut(made.id)) (\(Quoting.cut(made.name))), expires \(made.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown this once:"
+        )
+        Output.write(key + "\n")
+    }
+
+    /// Reads the response to the creation of a key, the only one that contains its secret.
+    static func secret(_ body: [UInt8]) throws(CommandFailure) -> (Key, String) {
+        let made = try decode(Key.self, body)
+        guard let key = made.key, Names.isVisible(key) else {
+            throw CommandFailure(exitCode: 1, message: "the node returned no valid key")
+        }
+        return (made, key)
+    }
+
+    package static func list(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let body = try NodeClient(invocation).get(invocation.flag(.all) ? "\(path)?all=true" : path)
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        var table = Table([
+            "ID", "NAME", "OWNER", "CREATED", "EXPIRES", "LAST USED", "MODELS", "TOKENS TODAY", "NETWORKS",
+        ])
+        for key in try decode(Keys.self, body).data {
+            let allowed = key.tokensPerDay.map { " of \($0)" } ?? ""
+            table.add([
+                key.id, key.name, key.owner ?? "-", key.createdAt ?? "-", key.expiresAt ?? "-", key.lastUsedAt ?? "never",
+                words(key.models), short(key.tokensToday) + allowed, words(key.networks),
+            ])
+        }
+        Output.write(table.isEmpty ? "no keys\n" : table.text)
+    }
+
+    package static func revoke(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let id = invocation.positional(CommandSpecification.keyID) ?? ""
+        _ = try NodeClient(invocation).get("\(path)/\(percentEncoded(id))", method: "DELETE")
+        Output.write("revoked \(Quoting.cut(id))\n")
+    }
+
+    private static func words(_ list: [String]?) -> String {
+        guard let list, !list.isEmpty else { return "any" }
+        return list.joined(separator: ", ")
+    }
+}

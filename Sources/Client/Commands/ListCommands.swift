@@ -1,0 +1,73 @@
+import API
+import Base
+import CLinux
+import Host
+
+/// `meshnode models`: lists the available models and where they run.
+package enum ModelsCommand {
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let client = try NodeClient(invocation)
+        let body = try client.get(invocation.flag(.json) ? "/v1/models" : "/v1/models?all=true")
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        var table = Table(["MODEL", "STATE", "CONTEXT", "SITES", "CAPABILITIES"])
+        let answer = try decode(ModelsAnswer.self, body)
+        for model in answer.data.leading({ TextStyle(state: $0.state) == .bad }) {
+            let sites = model.sites.leading { TextStyle(state: $0.state) == .bad }.map {
+                $0.state == "running" ? $0.site : "\($0.site) (\($0.state))"
+            }
+            table.add([
+                model.id, model.state, short(model.context_tokens),
+                Width.columns == nil ? sites.joined(separator: ", ") : sites.listed,
+                model.capabilities.joined(separator: ", "),
+            ])
+        }
+        Output.write(table.isEmpty ? "no site offers a model just now\n" : table.text)
+        var notes = answer.data.compactMap { model in
+            model.retires.map { Finding.warn("model", "\(model.id) retires on \($0)", model.successor.map { "use \($0)" }) }
+        }
+        // Without the required role, this request would be audited as a refusal.
+        if answer.role ?? "user" != "user" {
+            notes = ((try? StatusCommand.findings(client)) ?? []).filter { $0.model != nil } + notes
+        }
+        if !notes.isEmpty { Output.write("\n" + notes.map { $0.text(.output) }.joined()) }
+    }
+}
+
+/// `meshnode peers`: lists the nodes, the queried node's links to them, and when their certificates expire.
+package enum PeersCommand {
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let body = try NodeClient(invocation).get("/mesh/topology")
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let mesh = try decode(TopologyAnswer.self, body)
+        Output.write(text(mesh, .output))
+    }
+
+    static func text(_ mesh: TopologyAnswer, _ palette: Palette) -> String {
+        let now = Timestamp.seconds(mesh.at) ?? Int64(mesh_realtime_ns() / 1_000_000_000)
+        var table = Table([
+            "NODE", "STATE", "LINK", "ROUND TRIP", "LAST EXCHANGE", "VERSION", "CERTIFICATE ENDS IN", "MESH",
+        ])
+        for site in mesh.sites.leading({ $0.nodes.contains { $0.state != "alive" || $0.draining } }) {
+            for node in site.nodes {
+                let name = "\(site.site)/\(node.node)"
+                let link = mesh.links.first { $0.to == name }
+                let isSelf = site.site == mesh.own.site && node.node == mesh.own.node
+                let end = node.certificateExpires.flatMap { Timestamp.seconds($0) }
+                table.add(
+                    [
+                        name, node.draining ? "\(node.state), draining" : node.state, isSelf ? "self" : link?.state ?? "-",
+                        short(link?.rttMilliseconds, unit: " ms"), short(link?.exchangedSecondsAgo, unit: " s ago"),
+                        node.version ?? "-", end.map { Lifetime.text(seconds: $0 - now) } ?? "-", node.mesh ?? "-",
+                    ],
+                    [
+                        1: TextStyle(state: node.draining ? "draining" : node.state),
+                        2: link.flatMap { TextStyle(state: $0.state) },
+                    ])
+            }
+        }
+        table.mayOmitColumns = true
+        return table.text(palette)
+    }
+}

@@ -1,0 +1,150 @@
+import Base
+import Configuration
+import Dispatch
+import Gossip
+import Host
+import Transport
+
+/// A client for a running node's API.
+package struct NodeClient {
+    package struct Answer {
+        package let status: Int
+        package let body: [UInt8]
+    }
+
+    package let node: String
+    private let credential: CallerCredential?
+
+    /// Maximum size of a response, in bytes.
+    private static let answerBytes = 16 << 20
+    private let timeoutSeconds: Double
+
+    /// - Parameters:
+    ///   - node: the base URL of the node's API.
+    ///   - token: nil for unauthenticated requests.
+    ///   - timeoutSeconds: the time limit per request.
+    package init(node: String, token: String?, timeoutSeconds: Double = 10) throws(CommandFailure) {
+        try self.init(
+            node: node, credential: token.map { CallerCredential(token: $0, source: .given) }, timeoutSeconds: timeoutSeconds
+        )
+    }
+
+    /// Creates a client from `--node` and the caller's credential: `--token-file`, MESHNODE_TOKEN, or the stored login.
+    package init(_ invocation: Invocation) throws(CommandFailure) {
+        let (node, credential) = try CallerCredential.find(invocation)
+        try self.init(node: node, credential: credential)
+    }
+
+    private init(node: String, credential: CallerCredential?, timeoutSeconds: Double = 10) throws(CommandFailure) {
+        guard credential?.isUsable ?? true else {
+            throw CommandFailure(exitCode: 2, message: "the token contains invalid characters")
+        }
+        guard node.hasPrefix("http://") || node.hasPrefix("https://") else {
+            throw CommandFailure(exitCode: 2, message: "--node takes an http or https URL, not \(node)")
+        }
+        var node = node
+        while node.hasSuffix("/") { node.removeLast() }
+        self.node = node
+        self.credential = credential
+        self.timeoutSeconds = timeoutSeconds
+    }
+
+    /// Returns the response, whatever its status. Throws if there is no response.
+    ///
+    /// - Parameter json: the request body.
+    package func fetch(_ path: String, method: String = "GET", json: [UInt8]? = nil) throws(CommandFailure) -> Answer {
+        var request = request(method, path)
+        if json != nil { request.fields.append((name: "Content-Type", value: "application/json")) }
+        request.body = json
+        do throws(WebError) {
+            let answer = try BlockingHTTP.send(request)
+            return Answer(status: answer.status, body: answer.body)
+        } catch { throw CommandFailure(exitCode: 1, message: "cannot reach \(node): \(error.message)") }
+    }
+
+    /// Builds a request that carries the caller's credential.
+    package func request(_ method: String, _ path: String) -> WebRequest {
+        var fields = [(name: "Accept", value: "application/json")]
+        if let credential { fields.append((name: "Authorization", value: "Bearer \(credential.token)")) }
+        return WebRequest(
+            method: method, url: node + path, fields: fields, timeoutSeconds: timeoutSeconds, answerBytes: Self.answerBytes)
+    }
+
+    /// Returns the body of a 2xx response. Throws a readable error for any other status.
+    package func get(_ path: String, method: String = "GET", json: [UInt8]? = nil) throws(CommandFailure) -> [UInt8] {
+        let answer = try fetch(path, method: method, json: json)
+        if (200..<300).contains(answer.status) { return answer.body }
+        throw CommandFailure(exitCode: 1, message: explain(answer))
+    }
+
+    /// Describes a non-2xx response for the user.
+    func explain(_ answer: Answer) -> String {
+        let said = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 1000) }
+        switch answer.status {
+        case 401:
+            let why = said.map { ": \($0)" } ?? ""
+            guard case .login(let federation)? = credential?.source else { return "\(node) does not know this token\(why)" }
+            return "\(node) rejected the token of the login at \(Quoting.cut(federation))\(why); "
+                + "run: meshnode login --force --node \(node)"
+        case 403: return said ?? "this token's role is too low"
+        default: return "\(node) answered \(answer.status)" + (said.map { ": \($0)" } ?? "")
+        }
+    }
+}
+
+/// Blocking HTTP requests for commands. They wait on the main thread, which is not part of the concurrency pool.
+package enum BlockingHTTP {
+    /// Sends a request and waits for the response.
+    package static func send(_ request: WebRequest) throws(WebError) -> WebResponse {
+        let client = client(for: request.url)
+        return try Blocking.run { () async throws(WebError) in try await client.send(request) }
+    }
+
+    /// The client for an address.
+    package static func client(for url: String) -> WebClient { url.hasPrefix("https:") ? secure : plain }
+
+    /// There is one client per URL scheme, because the proxy depends on the scheme and a client has only one proxy.
+    private static let secure = WebClient(settings(proxies: ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"]))
+    /// HTTP_PROXY in capitals is not read: a CGI program's caller can set it (httpoxy).
+    private static let plain = WebClient(settings(proxies: ["http_proxy", "ALL_PROXY", "all_proxy"]))
+
+    /// Client settings with the conventional proxy environment variables and the CA roots from MESHNODE_CA.
+    private static func settings(proxies: [String]) -> WebClientSettings {
+        var settings = WebClientSettings()
+        settings.userAgent = "meshnode/\(Version.text)"
+        settings.caFile = Environment.value("MESHNODE_CA")
+        settings.proxy = proxies.lazy.compactMap { Environment.value($0) }.first
+        let own = Environment.value("NO_PROXY") ?? Environment.value("no_proxy")
+        // Loopback addresses bypass the proxy.
+        settings.noProxy =
+            own == "*" ? own : ((own.map { [$0] } ?? []) + ["localhost", "127.0.0.1", "::1"]).joined(separator: ",")
+        return settings
+    }
+}
+
+/// Runs asynchronous work from a synchronous command.
+package enum Blocking {
+    private final class Outcome<Value: Sendable, Failure: Error>: Sendable {
+        let result = Locked<Result<Value, Failure>?>(nil)
+        let finished = DispatchSemaphore(value: 0)
+    }
+
+    /// Runs `work` on the concurrency pool and waits for it. Call this only on the main thread, which the pool does not need.
+    package static func run<Value: Sendable, Failure: Error>(
+        _ work: @escaping @Sendable () async throws(Failure) -> Value
+    ) throws(Failure) -> Value {
+        let outcome = Outcome<Value, Failure>()
+        Task.detached {
+            let result: Result<Value, Failure>
+            do throws(Failure) {
+                result = .success(try await work())
+            } catch { result = .failure(error) }
+            outcome.result.withLock { $0 = result }
+            outcome.finished.signal()
+        }
+        while true {
+            outcome.finished.wait()
+            if let result = outcome.result.withLock({ $0 }) { return try result.get() }
+        }
+    }
+}

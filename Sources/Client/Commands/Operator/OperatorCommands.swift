@@ -1,0 +1,129 @@
+import CLinux
+import Configuration
+import FoundationEssentials
+import Glibc
+import Host
+
+/// `meshnode drain` and `undrain`: removes a node from the mesh's routing, or puts it back.
+package enum DrainCommand {
+    private struct Answer: Decodable {
+        var draining: Bool
+        var inFlight: Int
+    }
+
+    private static let path = "/mesh/drain"
+
+    package static func undrain(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let body = try NodeClient(invocation).get("/mesh/undrain", method: "POST")
+        let answer = try decode(Answer.self, body)
+        Output.write(
+            invocation.flag(.json)
+                ? String(decoding: body, as: UTF8.self) + "\n"
+                : "the node takes requests again; \(counted(answer.inFlight, "request")) under way\n")
+    }
+
+    package static func drain(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let client = try NodeClient(invocation)
+        var body = try client.get(path, method: "POST")
+        var answer = try decode(Answer.self, body)
+        if invocation.flag(.waitForEnd) {
+            let began = mesh_monotonic_ns()
+            let seconds = invocation.number(.drainTimeout) ?? 0
+            let progress = ProgressLine("drain")
+            defer { progress.clear() }
+            while answer.draining, answer.inFlight > 0 {
+                progress.show("\(counted(answer.inFlight, "request")) under way")
+                guard Double(mesh_monotonic_ns() - began) / 1e9 < seconds else {
+                    progress.clear()
+                    throw CommandFailure(
+                        exitCode: 1,
+                        message:
+                            "\(counted(answer.inFlight, "request")) still under way after \(short(seconds)) s; the node goes on "
+                            + "draining: wait longer, or stop it, which ends them")
+                }
+                usleep(pollIntervalMicroseconds)
+                body = try client.get(path)
+                answer = try decode(Answer.self, body)
+            }
+            guard answer.draining else {
+                progress.clear()
+                throw CommandFailure(exitCode: 1, message: "someone else ended the drain in the meantime")
+            }
+        }
+        Output.write(
+            invocation.flag(.json)
+                ? String(decoding: body, as: UTF8.self) + "\n"
+                : answer.inFlight == 0
+                    ? "the node is drained: nothing is under way\n"
+                    : "other nodes send nothing here any more; \(counted(answer.inFlight, "request")) under way\n")
+    }
+
+    private static let pollIntervalMicroseconds: useconds_t = 200_000
+}
+
+/// `meshnode log-level`: shows or sets a running node's log level.
+package enum LogLevelCommand {
+    private struct Answer: Codable {
+        var level: String
+    }
+
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let client = try NodeClient(invocation)
+        let body: [UInt8]
+        if let level = invocation.positional(CommandSpecification.logLevel) {
+            let levels = LogConfiguration.Level.allCases.map(\.rawValue)
+            guard levels.contains(level) else {
+                throw CommandFailure(
+                    exitCode: 2,
+                    message: "log-level: found \(Quoting.excerpt(level)); allowed: \(levels.joined(separator: ", "))")
+            }
+            body = try client.get("/mesh/log-level", method: "POST", json: Array(#"{"level":"\#(level)"}"#.utf8))
+        } else {
+            body = try client.get("/mesh/log-level")
+        }
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        Output.write("\(try decode(Answer.self, body).level)\n")
+    }
+}
+
+/// `meshnode pin MODEL [--off]`: makes a node keep one of its models running.
+package enum PinCommand {
+    private struct PinSetting: Codable {
+        var model: String
+        var pinned: Bool
+    }
+
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let order = PinSetting(
+            model: invocation.positional(CommandSpecification.model) ?? "", pinned: !invocation.flag(.off))
+        let body = try NodeClient(invocation).get("/mesh/pin", method: "POST", json: Array(try encode(order).utf8))
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let answer = try decode(PinSetting.self, body)
+        Output.write(
+            "\(Quoting.cut(answer.model, scalars: 200)) is \(answer.pinned ? "kept running" : "no longer kept running") there\n"
+        )
+    }
+}
+
+/// `meshnode purge`: deletes a user's data from one node.
+package enum PurgeCommand {
+    private struct PurgeRequest: Encodable { var user: String }
+    private struct Purged: Decodable { var removed: [String: Int] }
+
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let user = invocation.text(.purgedUser) ?? ""
+        let body = try NodeClient(invocation).get(
+            "/mesh/purge", method: "POST", json: Array(try encode(PurgeRequest(user: user)).utf8))
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        var table = Table(["WHAT", "REMOVED"])
+        for (holds, count) in try decode(Purged.self, body).removed.sorted(by: { $0.key < $1.key }) {
+            table.add([holds, "\(count)"])
+        }
+        Output.write(table.text)
+    }
+}

@@ -1,0 +1,194 @@
+import API
+import Base
+import Configuration
+import Host
+
+/// `meshnode status`: a one-screen overview, problems first. With `--without SITE`, shows the impact of losing that site.
+package enum StatusCommand {
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let client = try NodeClient(invocation)
+        let body = try client.get("/mesh/topology")
+        let mesh = try decode(TopologyAnswer.self, body)
+        if let site = invocation.text(.withoutSite) { return try show(try SiteLoss(mesh, site), invocation) }
+        let findings = try findings(client)
+        if invocation.flag(.json) {
+            // The node's response, with the findings as an additional field.
+            let said = String(decoding: body, as: UTF8.self).drop { $0 != "{" }.dropFirst()
+            let wrong = try encode(findings).dropLast()
+            return Output.write("{\"findings\":\(wrong),\(said)\n")
+        }
+        Output.write(text(mesh, findings, .output, isWhole: invocation.flag(.wide)))
+    }
+
+    /// The node's findings. For an earlier version, which has none, they are computed here.
+    static func findings(_ client: NodeClient) throws(CommandFailure) -> [Finding] {
+        let answer = try client.fetch("/mesh/health")
+        guard answer.status == 200 || answer.status == 404 else {
+            throw CommandFailure(exitCode: 1, message: client.explain(answer))
+        }
+        let health = answer.status == 404 ? HealthAnswer(nodes: []) : try decode(HealthAnswer.self, answer.body)
+        if let findings = health.findings { return findings }
+        return MeshFindings(
+            mesh: try decode(TopologyAnswer.self, client.get("/mesh/topology")),
+            catalog: try decode(CatalogAnswer.self, client.get("/mesh/catalog")), health: health
+        ).all
+    }
+
+    private static func show(_ loss: SiteLoss, _ invocation: Invocation) throws(CommandFailure) {
+        Output.write(invocation.flag(.json) ? try encode(loss) : loss.text)
+    }
+
+    /// - Parameter isWhole: whether to show all rows instead of one screenful.
+    static func text(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, isWhole: Bool = false) -> String {
+        let rowsShown = isWhole ? Int.max : 12
+        let alive = mesh.sites.flatMap(\.nodes).filter { $0.state == "alive" }.count
+        let load = ModelLoads(mesh.sites.flatMap(\.models))
+        var out =
+            "federation \(Quoting.cut(mesh.federation)), seen from \(mesh.own.site)/\(mesh.own.node): \(counted(mesh.sites.count, "site")), "
+            + "\(counted(alive, "node")) alive, \(load.running) of \(load.slots) slots busy"
+        out = out.wrapped(at: Width.columns).joined(separator: "\n") + "\n"
+        out += findings.isEmpty ? "\(palette.paint("ok", .good))    nothing is wrong\n" : ""
+        out += findings.prefix(rowsShown).map { $0.text(palette) }.joined()
+        if findings.count > rowsShown { out += "      and \(findings.count - rowsShown) more: --wide shows them all\n" }
+        return out + "\n" + sites(mesh, findings, palette, rowsShown) + "\n" + models(mesh, findings, palette, rowsShown)
+    }
+
+    private static func sites(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ rowsShown: Int) -> String
+    {
+        var table = Table(["SITE", "NODES", "VERSION", "ROUND TRIP", "SLOTS BUSY", "WAITING"])
+        let troubled = Set(findings.map(\.site))
+        for site in mesh.sites.leading({ troubled.contains($0.site) }).prefix(rowsShown) {
+            let names = Set(site.nodes.map { "\(site.site)/\($0.node)" })
+            let trip = mesh.links.filter { names.contains($0.to) && $0.state == "up" }.compactMap(\.rttMilliseconds).min()
+            let load = ModelLoads(site.models)
+            let nodes = site.nodes.map { "\($0.node) \($0.draining ? "draining" : $0.state)" }
+            let worst = site.nodes.lazy.compactMap { TextStyle(state: $0.draining ? "draining" : $0.state) }.first
+            table.add(
+                [
+                    site.site, nodes.listed, Set(site.nodes.compactMap(\.version)).sorted().joined(separator: ", "),
+                    site.site == mesh.own.site ? "here" : short(trip, unit: " ms"), "\(load.running)/\(load.slots)",
+                    "\(load.waiting)",
+                ], [1: worst])
+        }
+        return table.text(palette) + more(mesh.sites.count - rowsShown, "meshnode peers")
+    }
+
+    private static func models(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ rowsShown: Int) -> String
+    {
+        let places = mesh.sites.flatMap { site in site.models.map { (site: site.site, model: $0) } }
+        let byModel = Dictionary(grouping: places) { $0.model.id }.sorted { $0.key < $1.key }
+        var table = Table(["MODEL", "SITES"])
+        let troubled = Set(findings.map(\.model))
+        for (id, places) in byModel.leading({ troubled.contains($0.key) }).prefix(rowsShown) {
+            let sites = places.leading { $0.model.state != "running" }.map { place in
+                place.model.state == "running"
+                    ? "\(place.site) \(short(place.model.running))/\(short(place.model.slots))"
+                    : "\(place.site) \(place.model.state)"
+            }
+            let isRunning = places.contains { $0.model.state == "running" }
+            table.add([id, sites.listed], [0: isRunning ? nil : places.first.flatMap { TextStyle(state: $0.model.state) }])
+        }
+        return table.isEmpty
+            ? "no site offers a model just now\n" : table.text(palette) + more(byModel.count - rowsShown, "meshnode models")
+    }
+
+    private static func more(_ count: Int, _ command: String) -> String {
+        count > 0 ? "and \(count) more: \(command)\n" : ""
+    }
+}
+
+/// Formats a count with its noun: `3 sites`, `1 site`.
+func counted(_ number: Int, _ thing: String) -> String { "\(number) \(thing)\(number == 1 ? "" : "s")" }
+
+/// Total slots and running and queued requests across running models.
+struct ModelLoads: Equatable {
+    var slots = 0
+    var running = 0
+    var waiting = 0
+
+    init(_ models: [TopologyAnswer.Model]) {
+        for model in models where model.state == "running" {
+            slots += model.slots ?? 0
+            running += model.running ?? 0
+            waiting += model.waiting ?? 0
+        }
+    }
+}
+
+/// The impact of losing a site.
+struct SiteLoss: Encodable, Equatable {
+    struct Model: Encodable, Equatable {
+        var id: String
+        /// The sites where the model would still run.
+        var sites: [String]
+        var slotsBefore: Int
+        var slotsAfter: Int
+    }
+
+    var site: String
+    /// The site's models, most affected first.
+    var models: [Model]
+    /// Requests currently running or queued at the site.
+    var requests: Int
+    /// Nodes that accept no inbound connections and have all their relays at this site.
+    var cutOff: [String]
+
+    init(_ mesh: TopologyAnswer, _ name: String) throws(CommandFailure) {
+        guard let lost = mesh.sites.first(where: { $0.site == name }) else {
+            let known = mesh.sites.map(\.site).joined(separator: ", ")
+            throw CommandFailure(
+                exitCode: 2, message: "status: --without: found \(Quoting.excerpt(name)); allowed: \(known)")
+        }
+        site = name
+        requests = lost.models.reduce(0) { $0 + ($1.running ?? 0) + ($1.waiting ?? 0) }
+        let others = mesh.sites.filter { $0.site != name }
+        models = Set(lost.models.map(\.id)).map { id -> Model in
+            func slots(_ sites: [TopologyAnswer.Site]) -> Int {
+                ModelLoads(sites.flatMap(\.models).filter { $0.id == id }).slots
+            }
+            let left = others.filter { $0.models.contains { $0.id == id && $0.state == "running" } }
+            return Model(id: id, sites: left.map(\.site), slotsBefore: slots(mesh.sites), slotsAfter: slots(others))
+        }.sorted { ($0.sites.count, $0.id) < ($1.sites.count, $1.id) }
+        cutOff = others.flatMap { site in
+            site.nodes.filter { node in
+                node.via.map { !$0.isEmpty && $0.allSatisfy { $0.hasPrefix("\(name)/") } } ?? false
+            }.map { "\(site.site)/\($0.node)" }
+        }
+    }
+
+    var text: String {
+        var table = Table(["MODEL", "WOULD RUN AT", "SLOTS NOW", "SLOTS THEN"])
+        for model in models {
+            table.add(
+                [
+                    model.id, model.sites.isEmpty ? "no site" : model.sites.listed, "\(model.slotsBefore)",
+                    "\(model.slotsAfter)",
+                ])
+        }
+        var out = "without \(site): \(counted(requests, "request")) would be interrupted or restarted elsewhere\n"
+        if !cutOff.isEmpty { out += "nobody would reach \(cutOff.listed): only \(site) relays connections there\n" }
+        return out + (table.isEmpty ? "it has no models\n" : "\n" + table.text)
+    }
+}
+
+/// `meshnode history`: shows the state changes of nodes and models in the last week.
+package enum HistoryCommand {
+    private struct Answer: Decodable { var changes: [StateChange] }
+
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let query = [("site", invocation.text(.historySite)), ("model", invocation.text(.historyModel))]
+            .compactMap { name, value in value.map { "\(name)=\(percentEncoded($0))" } }
+        let body = try NodeClient(invocation).get("/mesh/history?" + query.joined(separator: "&"))
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        var table = Table(["TIME", "NODE", "MODEL", "STATE", "WAS"])
+        for change in try decode(Answer.self, body).changes {
+            let state = change.state + (change.reason.map { ": \($0)" } ?? "")
+            table.add(
+                [change.at, "\(change.site)/\(change.node)", change.model ?? "-", state, change.was ?? "-"],
+                [3: TextStyle(state: change.state)])
+        }
+        Output.write(table.isEmpty ? "no changes are recorded\n" : table.text(.output))
+    }
+}

@@ -1,0 +1,161 @@
+import API
+import Base
+import Host
+import Storage
+
+/// Usage data from a node, rendered as text, CSV or JSON.
+struct UsageTable {
+    struct Row: Decodable {
+        /// The values of the grouping columns, by column name.
+        var names: [String: String] = [:]
+        var requests = 0
+        var failures = 0
+        var inputTokens = 0
+        var outputTokens = 0
+        var cachedTokens = 0
+        var nodeHours: Double?
+
+        private enum CodingKeys: String, CodingKey {
+            case requests, failures, inputTokens, outputTokens, cachedTokens, nodeHours
+        }
+
+        init() {}
+
+        init(from decoder: any Decoder) throws {
+            let names = try decoder.container(keyedBy: PartKey.self)
+            for part in UsageQuery.Part.allCases {
+                self.names[part.rawValue] = try names.decodeIfPresent(
+                    String.self, forKey: PartKey(stringValue: part.rawValue))
+            }
+            let numbers = try decoder.container(keyedBy: CodingKeys.self)
+            requests = try numbers.decode(Int.self, forKey: .requests)
+            failures = try numbers.decode(Int.self, forKey: .failures)
+            inputTokens = try numbers.decode(Int.self, forKey: .inputTokens)
+            outputTokens = try numbers.decode(Int.self, forKey: .outputTokens)
+            cachedTokens = try numbers.decode(Int.self, forKey: .cachedTokens)
+            nodeHours = try numbers.decodeIfPresent(Double.self, forKey: .nodeHours)
+        }
+
+        var numbers: [Int] { [requests, failures, inputTokens, outputTokens, cachedTokens] }
+        /// Node hours rounded to two decimal places, or nil if unknown.
+        var hours: String? { nodeHours.map { "\(($0 * 100).rounded() / 100)" } }
+    }
+
+    private struct PartKey: CodingKey {
+        var stringValue: String
+        var intValue: Int? { nil }
+        init(stringValue: String) { self.stringValue = stringValue }
+        init?(intValue: Int) { nil }
+    }
+
+    private struct Answer: Decodable {
+        var rows: [Row]
+        var more: Bool
+    }
+
+    let by: [UsageQuery.Part]
+    var rows: [Row]
+    /// The totals row, which is not part of `rows`.
+    private var total: Row?
+
+    private static let numbers = ["requests", "failures", "inputTokens", "outputTokens", "cachedTokens"]
+    private static let pageRows = 10_000
+    private static let maximumPages = 100
+
+    init(by: [UsageQuery.Part], rows: [Row]) {
+        self.by = by
+        self.rows = rows
+    }
+
+    /// Fetches all pages from a node.
+    ///
+    /// - Parameter query: additional query parameters, with a leading `&`.
+    static func fetch(
+        _ path: String, by parts: [UsageQuery.Part], _ query: String, from node: NodeClient
+    ) throws(CommandFailure) -> UsageTable {
+        let by = parts.map(\.rawValue).joined(separator: ",")
+        var table = UsageTable(by: parts, rows: [])
+        for _ in 0..<maximumPages {
+            let page = try decode(
+                Answer.self, node.get("\(path)?by=\(by)&limit=\(pageRows)&offset=\(table.rows.count)\(query)"))
+            table.rows += page.rows
+            if !page.more { return table }
+        }
+        throw CommandFailure(
+            exitCode: 1,
+            message: "there are more than \(maximumPages * pageRows) rows: ask for fewer with --by, --since or --until")
+    }
+
+    /// A copy of the table with a final row of totals.
+    var withTotal: UsageTable {
+        var all = Row()
+        for row in rows {
+            all.requests += row.requests
+            all.failures += row.failures
+            all.inputTokens += row.inputTokens
+            all.outputTokens += row.outputTokens
+            all.cachedTokens += row.cachedTokens
+            if let hours = row.nodeHours { all.nodeHours = (all.nodeHours ?? 0) + hours }
+        }
+        var table = self
+        table.total = all
+        return table
+    }
+
+    var text: String {
+        let isTimed = rows.contains { $0.nodeHours != nil }
+        func cells(_ row: Row) -> [String] { row.numbers.map(String.init) + (isTimed ? [row.hours ?? "-"] : []) }
+        var table = Table(
+            by.map { $0.rawValue.uppercased() } + ["REQUESTS", "FAILURES", "INPUT TOKENS", "OUTPUT TOKENS", "CACHED TOKENS"]
+                + (isTimed ? ["NODE HOURS"] : []))
+        for row in rows { table.add(by.map { row.names[$0.rawValue] ?? "-" } + cells(row)) }
+        if let total { table.add(by.indices.map { $0 == 0 ? "all" : "" } + cells(total)) }
+        return table.text
+    }
+
+    var csv: String {
+        var csv = CSV(by.map(\.rawValue) + Self.numbers + ["nodeHours"])
+        for row in rows {
+            csv.add(by.map { row.names[$0.rawValue] ?? "" } + row.numbers.map(String.init) + [row.hours ?? ""])
+        }
+        return csv.text
+    }
+
+    var json: String {
+        JSONWriter.object { root in
+            root.key("rows")
+            root.array { list in
+                for row in rows {
+                    list.object { item in
+                        for part in by { item.field(part.rawValue, row.names[part.rawValue]) }
+                        for (name, number) in zip(Self.numbers, row.numbers) { item.field(name, number) }
+                        item.field("nodeHours", row.nodeHours)
+                    }
+                }
+            }
+        } + "\n"
+    }
+}
+
+/// Comma-separated values (RFC 4180), safe to open in a spreadsheet and to show in a terminal.
+struct CSV {
+    private(set) var text = ""
+
+    init(_ header: [String]) { add(header) }
+
+    mutating func add(_ row: [String]) { text += row.map(Self.cell).joined(separator: ",") + "\r\n" }
+
+    /// Prefixes an apostrophe to values that a spreadsheet would run as a formula (OWASP, CSV injection). Works on Unicode scalars, so that a
+    /// combining mark cannot hide a quote.
+    private static func cell(_ value: String) -> String {
+        let isFormula = value.unicodeScalars.first.map { "=+-@\t\r\n＝＋－＠".unicodeScalars.contains($0) } ?? false
+        let safe = (isFormula ? "'" + value : value).withoutControlCharacters
+        guard safe.unicodeScalars.contains(where: { "\",;".unicodeScalars.contains($0) }) else { return safe }
+        var quoted = "\""
+        for scalar in safe.unicodeScalars {
+            if scalar == "\"" { quoted.unicodeScalars.append(scalar) }
+            quoted.unicodeScalars.append(scalar)
+        }
+        return quoted + "\""
+    }
+}

@@ -1,0 +1,285 @@
+import API
+import Base
+import Configuration
+import Host
+import Routing
+import Transport
+import Trust
+
+/// One request through `meshnode connect`, with failover from node to node. Confined to its event loop.
+final class ForwardedRequest {
+    private enum Outcome {
+        case done
+        /// The node will not serve this user.
+        case refused(APIError)
+        /// The stream cannot be continued, at this node or another.
+        case cannotContinue
+    }
+
+    private struct Fields: JSONFieldVisitor {
+        let bytes: UnsafeRawBufferPointer
+        var model: String?
+        var isStream = false
+
+        mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) {
+            if kind == .bool, bytes[key].elementsEqual("stream".utf8) { isStream = bytes[value].elementsEqual("true".utf8) }
+            if kind == .string, value.count <= 512, bytes[key].elementsEqual("model".utf8) {
+                model = JSONScanner.text(bytes, in: value.dropFirst().dropLast())
+            }
+        }
+    }
+
+    let model: String?
+    private(set) var tried: [EntryNode] = []
+    private let exchange: HTTPExchange
+    private let bodyRange: Range<Int>
+    private let method: StaticString
+    private let dialect: Dialect
+    private let chooser: NodeChooser
+    private let tokens: ConnectTokens
+    private let relay: EventRelay
+    /// Whether the request is safe to resend: true for inference and reads. Resending an upload or a batch would create a duplicate.
+    private let isRepeatable: Bool
+    /// The generated idempotency key. Streams get none, because with one they would keep running after the user cancels them.
+    private let idempotencyKey: String?
+    /// Whether the latest attempt obtained a connection.
+    private var wasSent = false
+    /// The site that began the stream.
+    private var origin: String?
+
+    private static let maximumAttempts = 8
+    /// Responses up to this size are buffered until complete, so that failover is still possible.
+    private static let bufferedResponseBytes = 1 << 20
+    /// Error codes that concern this user at one node, so that another node may be tried. Data rules are never bypassed this way.
+    private static let refusals: Set<String> = [
+        "access_denied", "role_too_low", "user_blocked", "key_blocked", "isolated", "authentication_unavailable",
+        "identity_not_vouched", "identity_not_usable",
+    ]
+
+    init(_ exchange: HTTPExchange, body: Range<Int>, _ dialect: Dialect, _ chooser: NodeChooser, _ tokens: ConnectTokens)
+        throws(APIError)
+    {
+        switch exchange.request.head.method {
+        case .get: method = "GET"
+        case .post: method = "POST"
+        case .delete: method = "DELETE"
+        default: throw APIError(405, code: "method_not_allowed", "use GET, POST or DELETE", allow: "GET, POST, DELETE")
+        }
+        var fields = Fields(bytes: UnsafeRawBufferPointer(rebasing: exchange.headBytes[body]))
+        // Validation of the body is left to the node.
+        try? JSONScanner.object(fields.bytes, visitor: &fields)
+        (self.exchange, bodyRange, self.dialect, self.chooser, self.tokens) = (exchange, body, dialect, chooser, tokens)
+        model = fields.model
+        // These endpoints take multipart forms, in which the scan above finds no model.
+        let isMedia = exchange.path.hasPrefix("/v1/audio/") || exchange.path.hasPrefix("/v1/images/")
+        isRepeatable = model != nil || isMedia || exchange.request.head.method != .post
+        let needsKey = model != nil && !fields.isStream && exchange.request.head.first(.idempotencyKey) == nil
+        idempotencyKey = needsKey ? Random.token() : nil
+        let resumes = exchange.text(.meshResume) != nil && exchange.path.hasSuffix("/chat/completions")
+        relay = EventRelay(dialect, resumable: resumes ? fields.bytes : nil)
+    }
+
+    private var body: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: exchange.headBytes[bodyRange]) }
+    private var pool: ConnectionPool { exchange.worker.pool }
+
+    func run() async {
+        chooser.requests += 1
+        defer { chooser.requests -= 1 }
+        guard let error = await tryNodes(), !exchange.clientIsGone else { return }
+        guard exchange.isHeadCommitted else { return await error.send(exchange, dialect) { _ in } }
+        guard exchange.respondsWithEvents else { return exchange.abort(TransportError(.connectionLost, error.message)) }
+        if !relay.isOver { try? await exchange.write(array: relay.lastEvent(code: "upstream_lost", error.message)) }
+        try? await exchange.finishResponse()
+    }
+
+    /// - Returns: the error to send if no node served the request.
+    private func tryNodes() async -> APIError? {
+        // Data class labels are defined by the user's own site, so such requests stay there.
+        let staysHome = exchange.request.head.first(.meshDataClass) != nil
+        var spent: Set<String> = []
+        var (refusal, loss): (APIError?, APIError?)
+        while tried.count < Self.maximumAttempts,
+            let node = await chooser.choose(where: { !spent.contains($0.url) && (!staysHome || chooser.isHome($0)) })
+        {
+            let isSecondTry = tried.contains { $0 === node }
+            if isSecondTry { spent.insert(node.url) }
+            let token: String
+            do throws(CommandFailure) { token = try await tokens.token(for: node.url) } catch {
+                spent.insert(node.url)
+                refusal = refusal ?? APIError(loginFailure: error)
+                continue
+            }
+            tried.append(node)
+            do throws(TransportError) {
+                switch try await attempt(node, token, fresh: isSecondTry || !isRepeatable) {
+                case .done: return nil
+                case .cannotContinue: return loss
+                case .refused(var error):
+                    if error.status == 401, !isSecondTry, await tokens.replace(token, for: node.url) { continue }
+                    if error.status == 401 {
+                        error.message +=
+                            tokens.given == nil
+                            ? "; run: meshnode login --force --node \(chooser.federation.homeURL)"
+                            : "; start meshnode connect with another token"
+                    }
+                    if !staysHome { node.refusesUntil = pool.loop.now + 60_000_000_000 }
+                    spent.insert(node.url)
+                    refusal = refusal ?? error
+                }
+            } catch {
+                if exchange.clientIsGone || !exchange.stream.isOpen { return nil }
+                // If only the connection broke, retry the same node: it knows the idempotency key.
+                if !wasSent || isSecondTry || error.code == .protocolViolation { chooser.failed(node, error.message) }
+                loss = APIError(
+                    502, type: "server_error", code: "node_lost", "the connection to \(node.name) broke: \(error.message)")
+                let canContinue =
+                    !exchange.isHeadCommitted || exchange.respondsWithEvents && (relay.events == 0 || relay.canGoOn)
+                guard canContinue, isRepeatable || !wasSent else { return loss }
+            }
+        }
+        let reasons = chooser.nodes.compactMap { node in chooser.exclusion(of: node).map { "\(node.name): \($0)" } }
+        return refusal
+            ?? APIError(
+                503, type: "server_error", code: "no_node",
+                "no node of \(chooser.federation.name) can be used: \(reasons.listed); see: meshnode connect status",
+                retryAfterSeconds: 2)
+    }
+
+    // MARK: Single attempt
+
+    private func attempt(_ node: EntryNode, _ token: String, fresh: Bool)
+        async throws(TransportError) -> Outcome
+    {
+        wasSent = false
+        let rest = relay.events > 0 ? try await continuation(at: node, token) : nil
+        guard relay.events == 0 || rest != nil else { return .cannotContinue }
+        let connection = try await pool.acquire(node.upstream, fresh: fresh, for: exchange.cancellation)
+        let id = ObjectIdentifier(connection)
+        node.running[id] = (connection.stream, pool.loop.now)
+        defer {
+            node.running[id] = nil
+            pool.release(connection, for: exchange.cancellation)
+        }
+        wasSent = true
+        writeHead(to: connection, node, token, rest)
+        if let rest {
+            connection.stream.output.append(rest.body)
+        } else if body.count < 16_384 {
+            connection.stream.output.append(body)
+        }
+        // A node may reject the request and close before it has the whole body. Read its response anyway.
+        try? await connection.stream.flush(
+            then: rest == nil && body.count >= 16_384 ? body : UnsafeRawBufferPointer(start: nil, count: 0))
+        // No deadline here: the node enforces the request's deadline, and the chooser monitors the node.
+        let status = try await connection.readHead(deadline: .max)
+        guard connection.head.first(.xMeshEntry) != nil || [413, 431].contains(status) else {
+            throw TransportError(.protocolViolation, "something else answers there, with status \(status)")
+        }
+        let fields = connection.endToEndFields
+        let (isStream, length) = (status == 200 && connection.isEventStream, connection.announcedLength)
+        if rest == nil {
+            origin = connection.head.first(.xMeshSite).map { String(decoding: connection.headBytes[$0], as: UTF8.self) }
+        }
+        if exchange.isHeadCommitted, !isStream { return .cannotContinue }
+        func send(_ bytes: [UInt8], _ framing: ResponseFraming) async throws(TransportError) {
+            if !exchange.isHeadCommitted {
+                chooser.answered(node)
+                exchange.startResponse(status)
+                for (name, value) in fields {
+                    name.withUnsafeBytes { name in value.withUnsafeBytes { exchange.field(name: name, value: $0) } }
+                }
+                exchange.endFields(framing)
+                exchange.respondsWithEvents = isStream
+            }
+            if !bytes.isEmpty { try await exchange.write(array: bytes) }
+        }
+        relay.begin()
+        var held: [UInt8] = []
+        while let part = try await connection.nextBodyPart(deadline: .max) {
+            node.running[id]?.heardAt = pool.loop.now
+            if isStream { held = try relay.take(part) } else { held += part }
+            guard held.count > (isStream ? 0 : Self.bufferedResponseBytes) else { continue }
+            try await send(held, isStream ? .streamed : length.map { .length($0) } ?? .streamed)
+            held = []
+        }
+        if !exchange.isHeadCommitted, let error = Self.refusal(status, held) { return .refused(error) }
+        try await send(held, .length(held.count))
+        try await exchange.finishResponse()
+        return .done
+    }
+
+    private static func refusal(_ status: Int, _ body: [UInt8]) -> APIError? {
+        guard status >= 400, let error = (try? WireJSON.parse(body))?["error"],
+            status == 401 || refusals.contains(error["code"]?.text ?? "")
+        else { return nil }
+        return APIError(status, type: error["type"]?.text ?? "", code: error["code"]?.text, error["message"]?.text ?? "")
+    }
+
+    private func writeHead(
+        to connection: HTTPClientConnection, _ node: EntryNode, _ token: String, _ rest: (body: [UInt8], site: String)?
+    ) {
+        exchange.withHead { head, bytes in
+            connection.startRequest(method, node.address.path + String(decoding: bytes[head.target], as: UTF8.self))
+            let encoding = head.first(named: "accept-encoding", in: bytes)
+            for field in head.fields where !head.isHopByHop(field, in: bytes) && field.valueRange != encoding {
+                switch field.name {
+                case .host, .authorization, .xAPIKey, .cookie, .contentLength, .expect: continue
+                case .meshSite, .meshResume, .idempotencyKey: if rest != nil { continue }
+                default: break
+                }
+                connection.field(
+                    name: UnsafeRawBufferPointer(rebasing: bytes[field.nameRange]),
+                    value: UnsafeRawBufferPointer(rebasing: bytes[field.valueRange]))
+            }
+        }
+        connection.field("Authorization", "Bearer \(token)")
+        if let idempotencyKey { connection.field("Idempotency-Key", idempotencyKey) }
+        if let rest { connection.field("Mesh-Site", rest.site) }
+        connection.field("Content-Length", rest?.body.count ?? body.count)
+        connection.endFields()
+    }
+
+    /// Returns the request body that continues an interrupted stream, and a site that can serve it.
+    private func continuation(at node: EntryNode, _ token: String) async throws(TransportError) -> (
+        body: [UInt8], site: String
+    )? {
+        struct Answer: Decodable {
+            struct Site: Decodable {
+                var site: String
+                var state: String
+                var continuation: String?
+            }
+            var sites: [Site]
+        }
+        guard let model, let origin else { return nil }
+        let answer = try await node.get(
+            "/v1/models/\(percentEncoded(model))?continues=\(percentEncoded(origin))", token: token, by: pool)
+        let wanted =
+            model.contains("@") ? [origin[...]] : exchange.texts(.meshSite).flatMap { $0.split { $0 == "," || $0 == " " } }
+        let sites = ((try? decode(Answer.self, answer.body))?.sites ?? []).filter {
+            $0.state == "running" && $0.continuation != nil && Names.isVisible($0.site)
+                && (wanted.isEmpty || wanted.contains($0.site[...]))
+        }
+        // Prefer another site: the original one may have failed along with its node.
+        guard let next = sites.leading({ $0.site != origin }).first, let style = next.continuation else { return nil }
+        return relay.continuation(of: body, style: style, site: next.site).map { ($0, next.site) }
+    }
+}
+
+extension HTTPClientConnection {
+    /// Copies of the response header fields to forward to the client.
+    fileprivate var endToEndFields: [([UInt8], [UInt8])] {
+        head.fields.filter { !head.isHopByHop($0, in: headBytes) && ![.contentLength, .date, .setCookie].contains($0.name) }
+            .map { (Array(headBytes[$0.nameRange]), Array(headBytes[$0.valueRange])) }
+    }
+}
+
+extension APIError {
+    /// Maps a login failure to 401 if the user must log in, and otherwise to 503, which clients retry.
+    fileprivate init(loginFailure failure: CommandFailure) {
+        self =
+            failure.message.contains("meshnode login")
+            ? APIError(401, type: "authentication_error", code: "login_required", failure.message)
+            : APIError(503, type: "server_error", code: "authentication_unavailable", failure.message, retryAfterSeconds: 5)
+    }
+}

@@ -1,0 +1,285 @@
+import API
+import CLinux
+import Configuration
+import Host
+import Transport
+
+/// Tracks the federation's nodes and picks the nearest. Probes them only while there are requests. Confined to its event loop.
+final class NodeChooser {
+    private(set) var federation: KnownFederation
+    private(set) var nodes: [EntryNode] = []
+    /// The number of in-flight requests.
+    var requests = 0
+    private let connector: Connector
+    private let context: WorkerContext
+    private var current: EntryNode?
+    private var watch: Ticker?
+    /// Wall-clock seconds. That clock keeps running while the machine is suspended.
+    private var usedAt = 0
+    private var surveyedAt = 0
+    private lazy var tls = try? TLSContext.client(caFile: Environment.value("MESHNODE_CA"))
+
+    static let nodesLimit = 256
+    private static let surveySeconds = 30
+    private static let watchNanoseconds: UInt64 = 2_000_000_000
+
+    init(_ connector: Connector, _ context: WorkerContext) {
+        self.connector = connector
+        self.context = context
+        federation = connector.federation
+        adopt(federation.nodes)
+    }
+
+    // MARK: Choosing
+
+    /// Returns the best node that satisfies `isAllowed`. If none is known to be reachable, probes them all again.
+    func choose(where isAllowed: (EntryNode) -> Bool) async -> EntryNode? {
+        wake()
+        if let node = ranked.first(where: isAllowed) { return node }
+        for node in nodes where isAllowed(node) { check(node) }
+        await wait { ranked.contains(where: isAllowed) }
+        return ranked.first(where: isAllowed)
+    }
+
+    /// Probes all nodes, and waits for slow ones only as long as no other has responded.
+    func survey() async {
+        wake()
+        for node in nodes { check(node) }
+        let soon = context.loop.now + 1_000_000_000
+        await wait { context.loop.now > soon && !ranked.isEmpty }
+    }
+
+    /// The usable nodes, best first. The current node stays first until another is clearly nearer.
+    var ranked: [EntryNode] {
+        func rank(_ node: EntryNode) -> (Int, Double) {
+            let seconds = node.roundTripSeconds ?? .infinity
+            return (
+                node.refusesUntil > context.loop.now ? 2 : node.state == .draining ? 1 : 0,
+                node === current ? seconds * 0.8 - 0.005 : seconds
+            )
+        }
+        return nodes.filter { exclusion(of: $0) == nil }.sorted { rank($0) < rank($1) }
+    }
+
+    func isHome(_ node: EntryNode) -> Bool { node.listed.site == federation.homeSite }
+
+    /// Why a node is not used.
+    func exclusion(of node: EntryNode) -> String? {
+        if node.problem != nil || isHome(node) { return node.problem }
+        if federation.hasDataRules { return "the data rules of \(federation.homeSite) may not hold there" }
+        return connector.tokens.given == nil || node.knowsToken == true ? nil : "it does not know this token"
+    }
+
+    func answered(_ node: EntryNode) {
+        if node !== current { connector.log.info("using \(node.name) at \(node.url)") }
+        current = node
+    }
+
+    func failed(_ node: EntryNode, _ reason: String) {
+        node.state = .away(reason)
+        node.discardConnections()
+        // The network may have changed, so probe all nodes again.
+        surveyedAt = 0
+    }
+
+    // MARK: Probing
+
+    private func wait(until isDone: () -> Bool) async {
+        let alarm = Alarm(loop: context.loop)
+        let deadline = context.loop.now + 4 * EntryNode.checkNanoseconds
+        while !isDone(), nodes.contains(where: \.isBeingChecked), context.loop.now < deadline {
+            await alarm.sleep(nanoseconds: 5_000_000)
+        }
+    }
+
+    private func wake() {
+        let now = Int(mesh_realtime_ns() / 1_000_000_000)
+        if abs(now - usedAt) > 2 * Self.surveySeconds { for node in nodes { node.discardConnections() } }
+        usedAt = now
+        if abs(now - surveyedAt) > Self.surveySeconds {
+            surveyedAt = now
+            for node in nodes { check(node) }
+        }
+        guard watch == nil else { return }
+        watch = Ticker(loop: context.loop, every: Self.watchNanoseconds) { [unowned self] in
+            for node in nodes where node === current || !node.running.isEmpty { check(node) }
+            if requests == 0 { watch = nil }
+            return requests > 0
+        }
+    }
+
+    private func check(_ node: EntryNode) {
+        guard !node.isBeingChecked else { return }
+        node.isBeingChecked = true
+        let (connector, url) = (connector, node.url)
+        connector.worker.spawn { context in await connector.chooser(on: context).runCheck(url) }
+    }
+
+    private func runCheck(_ url: String) async {
+        guard let node = nodes.first(where: { $0.url == url }) else { return }
+        defer { node.isBeingChecked = false }
+        let challenge =
+            node.knowsToken != nil || isHome(node) ? nil : connector.tokens.given.map { TokenChallenge(token: $0, api: url) }
+        var mayRetry = node.problem == nil
+        while true {
+            do throws(TransportError) {
+                let (found, isReady) = try await node.ask(challenge, by: context.pool)
+                guard found.federation == federation.name, found.site == node.listed.site else {
+                    node.state = .away("another site's node answers there")
+                    return
+                }
+                if let challenge { node.knowsToken = found.proof == challenge.proof }
+                node.state = isReady && found.draining != true && found.cutOff != true ? .ready : .draining
+                if isReady { learn(found, from: node) }
+                return
+            } catch {
+                node.discardConnections()
+                if exchange(&mayRetry, with: false) { continue }
+                node.state = .away(error.message)
+                // A node that is shutting down refuses connections but still finishes its requests.
+                if !error.message.hasSuffix("refused") { node.failSilentRequests(error.message) }
+                return
+            }
+        }
+    }
+
+    // MARK: The list of nodes
+
+    /// Updates the node list. The home site is trusted. Other sites can add nodes only while the home site is unreachable, and never nodes of the
+    /// home site.
+    private func learn(_ found: NodeDiscovery, from source: EntryNode) {
+        let before = federation
+        let listed = Array((found.nodes ?? []).prefix(Self.nodesLimit))
+        if isHome(source) {
+            federation.hasDataRules = found.dataRules ?? true
+            let kept = nodes.filter {
+                $0.url == federation.homeURL || $0.problem == nil || $0.isBeingChecked || !$0.running.isEmpty
+            }
+            adopt(kept.map(\.listed) + listed)
+        } else if !nodes.contains(where: { isHome($0) && $0.problem == nil }) {
+            adopt(federation.nodes + listed.filter { $0.site != federation.homeSite })
+        }
+        for node in nodes where !before.nodes.contains(node.listed) { check(node) }
+        if federation != before { connector.remember(federation) }
+    }
+
+    private func adopt(_ all: [NodeDiscovery.Node]) {
+        guard let home = WebAddress(federation.homeURL) else { return }
+        var seen: Set<String> = []
+        let adopted = all.compactMap { listed -> EntryNode? in
+            // A remote node's loopback address would reach something else on this machine, and tokens must not cross a network unencrypted unless
+            // the user chose that.
+            guard let address = WebAddress(listed.api), home.isLoopback || !address.isLoopback,
+                address.scheme == "https" || (home.scheme == "http" && home.isLoopback == address.isLoopback),
+                seen.count < Self.nodesLimit, seen.insert(listed.api).inserted
+            else { return nil }
+            if let known = nodes.first(where: { $0.url == listed.api }) { return known }
+            guard address.scheme == "http" || tls != nil else { return nil }
+            return EntryNode(listed, address, tls: address.scheme == "https" ? tls : nil, way: Self.way(to: address))
+        }
+        nodes = adopted.sorted { $0.url < $1.url }
+        federation.nodes = nodes.map(\.listed)
+    }
+
+    /// Chooses a direct or proxied connection from `HTTPS_PROXY` and `NO_PROXY`, like the other commands.
+    private static func way(to address: WebAddress) -> DialPath {
+        func variable(_ name: String) -> String? { Environment.value(name) ?? Environment.value(name.lowercased()) }
+        guard address.scheme == "https", variable("NO_PROXY") != "*",
+            let text = variable("HTTPS_PROXY") ?? variable("ALL_PROXY"),
+            case let parts = text.trimmingPrefix("http://").split(separator: "@"),
+            let proxy = WebAddress("http://\(parts.last ?? "")")
+        else { return .direct }
+        let login = parts.dropLast().flatMap { $0.split(separator: ":", maxSplits: 1) }.compactMap { decodePercent($0.utf8) }
+        let bypass = (variable("NO_PROXY") ?? "").split { $0 == "," || $0 == " " }.flatMap { ["\($0)", ".\($0)"] }
+        return HTTPProxy(
+            address: HostPort(host: proxy.host, port: UInt16(proxy.port)),
+            credentials: login.count == 2 ? HTTPProxy.Credentials(user: login[0], password: login[1]) : nil,
+            bypass: HTTPProxy.Bypass.loopback + bypass.compactMap(HTTPProxy.Bypass.init)
+        ).way(to: address.host)
+    }
+}
+
+/// A node that `meshnode connect` may send requests to. Confined to its event loop.
+final class EntryNode {
+    enum State: Equatable {
+        case ready
+        /// The node responds, but is used only if no other does.
+        case draining
+        case away(String)
+    }
+
+    let url: String
+    let address: WebAddress
+    let listed: NodeDiscovery.Node
+    private(set) var upstream: Upstream
+    var state = State.away("not probed yet")
+    var roundTripSeconds: Double?
+    /// Until when the node is assumed to reject this user, in monotonic nanoseconds.
+    var refusesUntil: UInt64 = 0
+    var isBeingChecked = false
+    /// Whether the node has proved that it knows the given token, or nil if it has not been challenged.
+    var knowsToken: Bool?
+    /// The connections of in-flight requests, and when each last received data.
+    var running: [ObjectIdentifier: (stream: Stream, heardAt: UInt64)] = [:]
+
+    static let checkNanoseconds: UInt64 = 3_000_000_000
+
+    init(_ listed: NodeDiscovery.Node, _ address: WebAddress, tls: TLSContext?, way: DialPath) {
+        self.listed = listed
+        self.address = address
+        url = listed.api
+        var settings = Upstream.Settings()
+        settings.connectTimeout = Self.checkNanoseconds
+        settings.idleConnections = 16
+        upstream = Upstream(
+            target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings, way: way)
+    }
+
+    var name: String { "\(listed.site)/\(listed.node)" }
+    var problem: String? { if case .away(let why) = state { why } else { nil } }
+
+    /// Discards pooled connections, which may belong to a network that this machine has left.
+    func discardConnections() {
+        upstream = Upstream(
+            target: upstream.target, securedBy: upstream.secured, settings: upstream.settings, way: upstream.way)
+    }
+
+    /// Fetches the node's identity and measures the round-trip time. No token is sent.
+    func ask(_ challenge: TokenChallenge?, by pool: ConnectionPool) async throws(TransportError) -> (
+        NodeDiscovery, isReady: Bool
+    ) {
+        let body = try await get(NodeDiscovery.path + (challenge.map { "?challenge=\($0.question)" } ?? ""), by: pool).body
+        guard let found = try? NodeDiscovery.read(body, from: url) else {
+            throw TransportError(
+                .protocolViolation, "something else answers there: does this network want a login in a browser?")
+        }
+        var (shortest, isReady) = (UInt64.max, false)
+        for _ in 0..<2 {
+            let began = pool.loop.now
+            isReady = try await get("/readyz", by: pool).status != 503
+            shortest = min(shortest, pool.loop.now - began)
+        }
+        roundTripSeconds = Double(shortest) / 1e9
+        return (found, isReady)
+    }
+
+    func get(_ path: String, token: String? = nil, by pool: ConnectionPool)
+        async throws(TransportError) -> BufferedHTTPResponse
+    {
+        try await pool.request(
+            upstream, target: address.path + path, fields: token.map { [("Authorization", "Bearer \($0)")] } ?? [],
+            limit: NodeDiscovery.answerBytes, deadline: pool.loop.now + Self.checkNanoseconds,
+            checkPeer: { fresh in
+                failSilentRequests("this machine's address has changed") {
+                    $0.remoteAddress == fresh.remoteAddress && $0.localAddress?.bytes != fresh.localAddress?.bytes
+                }
+            })
+    }
+
+    /// Fails in-flight requests that have stopped receiving data. TCP would take minutes to time out.
+    func failSilentRequests(_ reason: String, where isLost: (Stream) -> Bool = { _ in true }) {
+        for (stream, heardAt) in running.values where stream.now - heardAt > Self.checkNanoseconds && isLost(stream) {
+            stream.fail(TransportError(.connectionLost, reason))
+        }
+    }
+}

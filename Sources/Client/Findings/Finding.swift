@@ -1,0 +1,83 @@
+/// A problem in the mesh, or the result of a `meshnode doctor` check.
+package struct Finding: Codable, Equatable, Sendable {
+    package enum Level: String, Codable, CaseIterable, Sendable {
+        case ok, warn, fail
+    }
+
+    /// The findings that raise an alert. Each cause maps to one of them.
+    package enum Alert: String, CaseIterable, Sendable {
+        case nodeLost, modelLost, siteFails, requestsFail
+    }
+
+    package var level: Level
+    /// The check's name, in one word: `clock`, `certificate`, `port`.
+    package var name: String
+    /// What was found.
+    package var what: String
+    /// What to do about it.
+    package var advice: String?
+    package var site: String?
+    package var node: String?
+    package var model: String?
+    /// RFC 3339.
+    package var since: String?
+    /// Requests that failed because of it in the last 15 minutes. `users` counts the users affected.
+    package var requests: Int?
+    package var users: Int?
+    /// An `Alert`, or one that a later version has added.
+    package var alert: String?
+
+    package init(level: Level, name: String, what: String, advice: String? = nil) {
+        self.level = level
+        self.name = name
+        self.what = what
+        self.advice = advice
+    }
+
+    package static func ok(_ name: String, _ what: String) -> Finding { Finding(level: .ok, name: name, what: what) }
+    package static func warn(_ name: String, _ what: String, _ advice: String? = nil) -> Finding {
+        Finding(level: .warn, name: name, what: what, advice: advice)
+    }
+    package static func fail(_ name: String, _ what: String, _ advice: String? = nil) -> Finding {
+        Finding(level: .fail, name: name, what: what, advice: advice)
+    }
+
+    /// The same finding with its subject.
+    package func about(
+        site: String? = nil, node: String? = nil, model: String? = nil, since: String? = nil, alert: Alert? = nil
+    ) -> Finding {
+        var copy = self
+        (copy.site, copy.node, copy.model, copy.since, copy.alert) = (site, node, model, since, alert?.rawValue)
+        return copy
+    }
+}
+
+/// A node, or a model at a node, changed its state.
+package struct StateChange: Codable, Sendable, Equatable {
+    /// RFC 3339, by this node's clock.
+    package var at: String
+    package var site: String
+    package var node: String
+    package var model: String?
+    /// A state of nodes or of models, `draining` or `gone`.
+    package var state: String
+    package var was: String?
+    package var reason: String?
+
+    package init(
+        at: String, site: String, node: String, model: String? = nil, state: String, was: String? = nil,
+        reason: String? = nil
+    ) {
+        (self.at, self.site, self.node, self.model) = (at, site, node, model)
+        (self.state, self.was, self.reason) = (state, was, reason)
+    }
+
+    package var subject: [String?] { [site, node, model] }
+}
+
+extension Finding {
+    /// Clock skew thresholds for a warning and for a failure. Identity assertions tolerate 30 s of skew.
+    package static let (skewWarningSeconds, skewFailureSeconds) = (5.0, 30.0)
+    /// Free space thresholds for the state directory, in bytes: for a warning and for a failure.
+    package static let (fewBytes, tooFewBytes): (UInt64, UInt64) = (1 << 30, 64 << 20)
+}

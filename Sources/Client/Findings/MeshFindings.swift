@@ -1,0 +1,361 @@
+import API
+import Base
+import Configuration
+import Host
+import Routing
+
+/// The problems in a federation as one node sees them, worst first.
+package struct MeshFindings {
+    package let mesh: TopologyAnswer
+    package let catalog: CatalogAnswer
+    package let health: HealthAnswer
+    /// The changes of each node and model, by site, node and model.
+    private let history: [[String?]: [StateChange]]
+    /// Seconds since 1970, by the clock of the node that was asked.
+    private let now: Int64
+
+    package init(mesh: TopologyAnswer, catalog: CatalogAnswer, health: HealthAnswer, history: [StateChange] = []) {
+        self.mesh = mesh
+        self.catalog = catalog
+        self.health = health
+        self.history = Dictionary(grouping: history) { [$0.site, $0.node, $0.model] }
+        now = Timestamp.seconds(mesh.at) ?? 0
+    }
+
+    /// Warning and failure thresholds for a certificate's remaining life. Certificates renew at half of a life of days, so one that expires this
+    /// soon has failed to renew.
+    private static let certificateSeconds: (few: Int64, tooFew: Int64) = (48 * 3600, 12 * 3600)
+    /// A round trip halfway around the earth is faster than this (200 ms in fiber).
+    private static let slowMilliseconds = 250.0
+    /// Users notice a submission delay longer than this.
+    private static let globusSeconds = 30.0
+    /// A healthy disk writes this many entries within seconds.
+    private static let heldEntries = 1000
+
+    package var all: [Finding] {
+        let found = nodes + forgottenNodes + links + certificates + models + successors + machines + lostClocks + versions
+        func harm(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
+        return found.sorted { harm($0) > harm($1) }
+    }
+
+    /// When a node, or a model there, was last seen to go from working to not working.
+    package func since(_ site: String, _ node: String, _ model: String? = nil) -> String? {
+        history[[site, node, model]]?.reversed().prefix { !["alive", "running", "stopped"].contains($0.state) }.last?.at
+    }
+
+    struct Place {
+        let site: TopologyAnswer.Site
+        let node: TopologyAnswer.Node
+        var name: String { "\(site.site)/\(node.node)" }
+        var isThere: Bool { node.state == "alive" || node.state == "suspect" }
+    }
+
+    var places: [Place] { mesh.sites.flatMap { site in site.nodes.map { Place(site: site, node: $0) } } }
+
+    // MARK: Nodes and links
+
+    private var nodes: [Finding] {
+        places.compactMap { place in
+            let (site, node) = (place.site.site, place.node.node)
+            func finding(_ level: Finding.Level, _ what: String, _ advice: String) -> Finding {
+                Finding(level: level, name: "node", what: "\(place.name) is \(what)", advice: advice)
+                    .about(site: site, node: node, since: since(site, node), alert: level == .fail ? .nodeLost : nil)
+            }
+            switch place.node.state {
+            case "dead": return finding(.fail, "dead", "see whether the machine and meshnode run there")
+            case "unreachable": return finding(.fail, "unreachable", "look at the machine and the network: meshnode doctor")
+            case "suspect": return finding(.warn, "late to answer", "it will recover or be dropped within seconds")
+            case "alive" where place.node.draining:
+                return finding(.warn, "draining", "no requests are sent there until: meshnode undrain")
+            default: return nil
+            }
+        }
+    }
+
+    /// Lost nodes that gossip has dropped from its view, or that this node has not seen since its own restart.
+    ///
+    /// They have no alert: a node that was retired by switching it off looks the same.
+    private var forgottenNodes: [Finding] {
+        let known = Set(places.map(\.name))
+        let lost: Set<String?> = ["unreachable", "dead"]
+        return history.values.compactMap { changes -> Finding? in
+            guard let last = changes.last, last.model == nil, !known.contains("\(last.site)/\(last.node)"),
+                lost.contains(last.state == "gone" ? last.was : last.state),
+                let seconds = Timestamp.seconds(last.at), now - seconds < 7 * 86_400
+            else { return nil }
+            return Finding.warn(
+                "node", "\(last.site)/\(last.node) was lost and has not come back",
+                "see whether the machine and meshnode run there"
+            ).about(site: last.site, node: last.node, since: since(last.site, last.node))
+        }.sorted { $0.what < $1.what }
+    }
+
+    private var links: [Finding] {
+        // A down link to a node that is itself down is not worth reporting.
+        let there = Set(places.filter(\.isThere).map(\.name))
+        let down = mesh.links.filter { there.contains($0.to) && $0.state != "up" }.map(\.to)
+        var found: [Finding] = []
+        if !down.isEmpty {
+            found.append(
+                .fail(
+                    "link", "no link to \(down.listed)",
+                    "it is blocked here, or the network path is closed: meshnode blocks, doctor")
+            )
+        }
+        // Nodes that others report as alive, but that do not respond to this node.
+        let reached = Set(mesh.links.filter { $0.state == "up" }.map(\.to))
+        for node in health.nodes where reached.contains(node.name) && node.clockAheadSeconds == nil {
+            guard let problem = node.problem else { continue }
+            found.append(
+                .warn("link", "\(node.name) does not say how it is: \(problem)", "meshnode doctor tries the way there"))
+        }
+        for link in mesh.links where link.state == "up" {
+            guard let milliseconds = link.rttMilliseconds, milliseconds > Self.slowMilliseconds else { continue }
+            found.append(
+                .warn(
+                    "link", "the link to \(link.to) is slow: \(short(milliseconds)) ms there and back",
+                    "look at the network between"))
+        }
+        return found
+    }
+
+    private var certificates: [Finding] {
+        places.filter(\.isThere).compactMap { place in
+            guard let text = place.node.certificateExpires, let end = Timestamp.seconds(text),
+                end - now < Self.certificateSeconds.few
+            else { return nil }
+            let left = end > now ? "ends in \(Lifetime.text(seconds: end - now))" : "has ended"
+            return Finding(
+                level: end - now < Self.certificateSeconds.tooFew ? .fail : .warn, name: "certificate",
+                what: "the certificate of \(place.name) \(left)",
+                advice: "see that a registration authority is up, then: meshnode federation renew"
+            ).about(site: place.site.site, node: place.node.node)
+        }
+    }
+
+    // MARK: Machines
+
+    private var machines: [Finding] {
+        health.nodes.flatMap { node -> [Finding] in
+            var found: [Finding] = []
+            if node.unreachable == true {
+                found.append(
+                    .fail(
+                        "link", "other nodes cannot reach \(node.name), so its models serve its own users only",
+                        DialBack.advice))
+            }
+            if node.isolated == true {
+                found.append(
+                    .warn(
+                        "node", "\(node.name) is isolated: it serves only its own users, with its own models",
+                        "when that is over: meshnode isolate --off, at that node"))
+            }
+            if node.inOutcomes != true, let requests = node.requests, let failures = node.failures, failures > 0 {
+                let last = node.lastFailure.map { ": \($0)" } ?? ""
+                found.append(
+                    Finding(
+                        level: failures > requests / 10 ? .fail : .warn, name: "request",
+                        what:
+                            "\(failures) of \(counted(requests, "request")) at \(node.name) failed in the last 15 minutes\(last)",
+                        advice: "each with its reason: meshnode receipts --outcome failed, at that node"))
+            }
+            if let ahead = node.clockAheadSeconds, ahead.magnitude > Finding.skewWarningSeconds {
+                found.append(
+                    Finding(
+                        level: ahead.magnitude > Finding.skewFailureSeconds ? .fail : .warn, name: "clock",
+                        what:
+                            "the clock of \(node.name) is \(short(ahead.magnitude)) s \(ahead < 0 ? "behind" : "ahead of") this node's",
+                        advice: "set the wrong one right: meshnode doctor"))
+            }
+            if let free = node.stateFreeBytes, free < Finding.fewBytes {
+                found.append(
+                    Finding(
+                        level: free < Finding.tooFewBytes ? .fail : .warn, name: "disk",
+                        what: "\(node.name) has \(free >> 20) MiB left for its state", advice: "make room there"))
+            }
+            if let held = node.heldEntries, held > Self.heldEntries {
+                found.append(
+                    .warn("disk", "\(node.name) holds \(held) entries that it cannot write", "see its log, and its disk"))
+            }
+            if let seconds = node.globusQueueSeconds, seconds > Self.globusSeconds {
+                found.append(
+                    .warn(
+                        "globus",
+                        "tasks of \(node.name) wait \(short(seconds)) s until they are submitted to Globus Compute",
+                        "see docs/globus.md on its rate limit"))
+            }
+            return found.map { $0.about(site: node.site, node: node.node) }
+        }
+    }
+
+    /// Nodes whose clocks are so far off that they cannot take part in the mesh.
+    private var lostClocks: [Finding] {
+        let measured = health.nodes.filter { $0.clockAheadSeconds != nil }.map(\.name)
+        let reported = health.nodes.flatMap { $0.wrongClocks ?? [] }.filter {
+            measured.count == 1 || !measured.contains($0.node)
+        }
+        return Dictionary(reported.map { ($0.node, $0.aheadSeconds) }) { $1 }.sorted(by: <).map { node, seconds in
+            let offset = Lifetime.text(seconds: Int64(min(seconds.magnitude, 1e12)))
+            return .fail(
+                "clock", "the clock of \(node) is \(offset) \(seconds < 0 ? "behind" : "ahead"), too far for the mesh",
+                "set the wrong one right: timedatectl")
+        }
+    }
+
+    private var versions: [Finding] {
+        let known = places.filter { $0.isThere && $0.node.version != nil }
+        let byVersion = Dictionary(grouping: known) { $0.node.version ?? "" }
+        guard byVersion.count > 1 else { return [] }
+        let parts = byVersion.sorted { $0.key < $1.key }.map { "\($0.key) at \($0.value.map(\.name).listed)" }
+        return [.warn("version", "nodes run \(parts.joined(separator: "; "))", "that works; upgrade those that are behind")]
+    }
+}
+
+extension MeshFindings {
+    /// Fewer failures than this may be coincidence.
+    private static let fewFailures = 5
+
+    package var models: [Finding] {
+        let counts = Dictionary(grouping: health.outcomes ?? [], by: \.model)
+        let there = Set(places.filter(\.isThere).map(\.name))
+        let draining = Set(places.filter(\.node.draining).map(\.name))
+        let loads = Dictionary(grouping: mesh.sites.flatMap(\.models), by: \.id)
+        var failing: [RequestCounts] = []
+        var found: [Finding] = []
+        for model in catalog.models {
+            let total = counts[model.id]?.first { $0.site == nil } ?? RequestCounts(model: model.id)
+            let usable = model.sites.filter { $0.isUsable && !draining.contains($0.name) }
+            // The models of a dead node are not broken themselves.
+            found += model.sites.filter { $0.isBroken && there.contains($0.name) }.map { broken(model.id, at: $0) }
+            guard !usable.isEmpty else {
+                found.append(lost(model).affecting(total))
+                continue
+            }
+            let sites = Set(usable.map(\.site))
+            let worst = outliers(counts[model.id]?.filter { $0.site.map(sites.contains) == true } ?? [])
+            failing += worst
+            let explained = worst.reduce(0) { $0 + $1.failures }
+            let load = ModelLoads(loads[model.id] ?? [])
+            if total.failures > explained {
+                found.append(failures(total, unexplained: total.failures - explained, slots: load.slots))
+            } else if load.waiting > 0, load.running >= load.slots {
+                found.append(
+                    .warn("model", "\(model.id) is full: \(load.waiting) in line", "add sites, or slots at one")
+                        .about(model: model.id))
+            }
+            if sites.count == 1 { found += lastSite(model, usable[0].site) }
+        }
+        return found + Dictionary(grouping: failing) { $0.site ?? "" }.sorted { $0.key < $1.key }.map(siteFails)
+    }
+
+    /// Findings for successor models that no site offers, most likely because of a typo.
+    var successors: [Finding] {
+        let offered = Set(catalog.models.flatMap { [$0.id] + $0.sites.flatMap { $0.aliases ?? [] } })
+        return catalog.models.flatMap { model in
+            model.sites.compactMap { place -> Finding? in
+                guard let successor = place.successor, !offered.contains(successor) else { return nil }
+                return Finding.warn(
+                    "successor", "\(place.name) names \(successor) as the successor of \(model.id), but no site offers it",
+                    "correct successor there, or offer that model before \(place.retires ?? "the date")"
+                ).about(site: place.site, node: place.node, model: model.id)
+            }
+        }
+    }
+
+    private func broken(_ model: String, at place: CatalogAnswer.Site) -> Finding {
+        let why = place.stateReason.map { ": \($0)" } ?? ""
+        return .warn(
+            "backend", "\(model) is \(place.state) at \(place.name)\(why)", "look at its server: meshnode doctor, there"
+        ).about(site: place.site, node: place.node, model: model, since: since(place.site, place.node, model))
+    }
+
+    private func lost(_ model: CatalogAnswer.Model) -> Finding {
+        let states = model.sites.map { "\($0.isUsable ? "draining" : $0.state) at \($0.site)" }
+        return .fail(
+            "model", "\(model.id) is available at no site: \(states.listed)", "requests are refused until one is back"
+        ).about(model: model.id, since: lastLoss(model.id, model.sites), alert: .modelLost)
+    }
+
+    private func lastSite(_ model: CatalogAnswer.Model, _ site: String) -> [Finding] {
+        let others = model.sites.filter { $0.site != site }
+        guard !others.isEmpty else { return [] }
+        let names = Set(others.map(\.site)).sorted().listed
+        return [
+            .warn("model", "\(model.id) is down to its last site, \(site)", "bring it back at \(names)")
+                .about(model: model.id, since: lastLoss(model.id, others))
+        ]
+    }
+
+    private func lastLoss(_ model: String, _ places: [CatalogAnswer.Site]) -> String? {
+        places.compactMap { since($0.site, $0.node, $0.isUsable ? nil : model) }.max()
+    }
+
+    /// - Parameter unexplained: the number of failures that no finding about a failing site covers.
+    private func failures(_ total: RequestCounts, unexplained: Int, slots: Int) -> Finding {
+        let all = total.answered + total.failures
+        let isSerious = unexplained >= Self.fewFailures && unexplained > all / 20
+        return Finding(
+            level: isSerious ? .fail : .warn, name: "request",
+            what: "\(total.failures) of \(counted(all, "request")) for \(total.model) failed in the last 15 minutes, "
+                + "with \(counted(slots, "slot")): \(total.reason ?? "no reason is known")",
+            advice: "add slots if it is full; else: meshnode receipts --outcome failed"
+        ).about(model: total.model, since: total.began, alert: isSerious ? .requestsFail : nil).affecting(total)
+    }
+
+    /// The sites of one model that fail at least 10% of their attempts, and three times as often as the others.
+    private func outliers(_ sites: [RequestCounts]) -> [RequestCounts] {
+        let failed = sites.reduce(0) { $0 + $1.failedAttempts }
+        let attempts = sites.reduce(0) { $0 + $1.attempts }
+        return sites.filter { site in
+            let others = Double(failed - site.failedAttempts) / Double(max(attempts - site.attempts, 1))
+            return site.failedAttempts >= Self.fewFailures
+                && Double(site.failedAttempts) / Double(site.attempts) >= max(0.1, 3 * others)
+        }
+    }
+
+    private func siteFails(_ site: String, _ models: [RequestCounts]) -> Finding {
+        let sum = models.reduce(into: RequestCounts(model: "")) { $0.add($1) }
+        let harm = sum.failures == 0 ? "other sites answered instead" : "users saw \(sum.failures)"
+        return .fail(
+            "site",
+            "\(site) failed \(sum.failedAttempts) of \(sum.attempts) attempts for \(models.map(\.model).listed) "
+                + "in the last 15 minutes, \(harm): \(sum.reason ?? "no reason is known")",
+            "check its server; until it is fixed, run meshnode drain there"
+        ).about(site: site, model: models.count == 1 ? models[0].model : nil, since: sum.began, alert: .siteFails)
+            .affecting(sum)
+    }
+}
+
+extension CatalogAnswer.Site {
+    fileprivate var name: String { "\(site)/\(node)" }
+    fileprivate var isUsable: Bool { ["running", "starting", "queued", "stopped"].contains(state) }
+    fileprivate var isBroken: Bool { ["failed", "offline", "disconnected"].contains(state) }
+}
+
+extension RequestCounts {
+    fileprivate var attempts: Int { answered + failedAttempts }
+    fileprivate var began: String? { since.map { Timestamp.text(seconds: $0) } }
+}
+
+extension Finding {
+    fileprivate func affecting(_ counts: RequestCounts) -> Finding {
+        var copy = self
+        if counts.failures > 0 { (copy.requests, copy.users) = (counts.failures, counts.users) }
+        return copy
+    }
+
+    package var text: String { text(.plain) }
+
+    /// Formats the finding as one line, wrapped to `columns` if necessary.
+    package func text(_ palette: Palette, columns: Int? = Width.columns) -> String {
+        let head = "\(palette.paint(level.rawValue.padded(to: 5), TextStyle(level))) \(Quoting.cut(name).padded(to: 12)) "
+        let notes = [since.map { "since \(Quoting.cut($0))" }, users.map { counted($0, "user") }].compactMap(\.self)
+        let found = Quoting.cut(what, scalars: 500) + (notes.isEmpty ? "" : " (\(notes.joined(separator: ", ")))")
+        let parts = [found] + (advice.map { ["-> \(Quoting.cut($0, scalars: 500))"] } ?? [])
+        let line = parts.joined(separator: "  ")
+        let indent = 19
+        guard let columns, indent + line.count > columns else { return "\(head)\(line)\n" }
+        return head + parts.flatMap { $0.wrapped(at: columns - indent) }.joined(separator: "\n" + "".padded(to: indent))
+            + "\n"
+    }
+}

@@ -1,0 +1,265 @@
+import CLinux
+import Configuration
+import Glibc
+import Globus
+import Host
+import Transport
+import Trust
+
+/// A public (secretless) OAuth client of Globus Auth, used for the duration of one command (RFC 8252).
+struct AuthorizationServer: Sendable {
+    /// Scheme, host and port.
+    let origin: String
+    let clientID: String
+
+    /// Why a token request failed.
+    enum Failure: Error, Equatable {
+        /// The server rejected the request: the code or token is used up, revoked or invalid.
+        case refused(String)
+        /// There was no response, or a temporary error.
+        case unavailable(String)
+
+        var text: String {
+            switch self {
+            case .refused(let text), .unavailable(let text): text
+            }
+        }
+
+        init(_ error: GlobusError) {
+            self = error.isTransient ? .unavailable(error.message) : .refused(error.message)
+        }
+    }
+
+    /// The page that displays the authorization code for the user to copy.
+    var pageForCode: String { "\(origin)/v2/web/auth-code" }
+
+    /// The URL that the user opens to log in.
+    func authorizationURL(
+        scopes: [String], redirect: String, state: String, verifier: String, signInAnew: Bool, policies: [String] = []
+    ) -> String {
+        var options = LoginOptions()
+        options.offline = true
+        options.requiredPolicies = policies
+        if signInAnew { options.prompt = "login" }
+        return login(scopes, redirect).authorizationURL(
+            state: state, challenge: LoginChallenge.challenge(verifier), options: options)
+    }
+
+    /// Exchanges an authorization code for tokens, keyed by resource server.
+    func exchange(code: String, redirect: String, verifier: String, now: Int64) throws(Failure) -> [String: StoredToken] {
+        let login = login([], redirect)
+        let found = try Self.asking { () async throws(GlobusError) in
+            try await login.exchange(code: code, verifier: verifier)
+        }
+        return StoredToken.byServer(found, now: now)
+    }
+
+    /// Exchanges a refresh token for new tokens, keyed by resource server.
+    func refresh(_ token: String, now: Int64) throws(Failure) -> [String: StoredToken] {
+        let login = login([], pageForCode)
+        let found = try Self.asking { () async throws(GlobusError) in try await login.refresh(token) }
+        return StoredToken.byServer(found, now: now)
+    }
+
+    /// Revokes a token.
+    func revoke(_ token: String) throws(Failure) {
+        let login = login([], pageForCode)
+        try Self.asking { () async throws(GlobusError) in try await login.revoke(token) }
+    }
+
+    private func login(_ scopes: [String], _ redirect: String) -> NativeLogin {
+        NativeLogin(
+            clientID: clientID, scopes: scopes, redirectURI: redirect, services: GlobusServices(everythingAt: origin),
+            web: BlockingHTTP.client(for: origin))
+    }
+
+    static func asking<Value: Sendable>(
+        _ work: @escaping @Sendable () async throws(GlobusError) -> Value
+    ) throws(Failure) -> Value {
+        do throws(GlobusError) {
+            return try Blocking.run(work)
+        } catch { throw Failure(error) }
+    }
+}
+
+extension StoredToken {
+    /// Converts freshly issued tokens, keyed by resource server.
+    fileprivate static func byServer(_ tokens: [GlobusToken], now: Int64) -> [String: StoredToken] {
+        tokens.reduce(into: [:]) { found, token in
+            found[token.resourceServer] = StoredToken(
+                accessToken: token.accessToken, refreshToken: token.refreshToken, scope: token.scope,
+                expires: now + Int64(clamping: token.expiresInSeconds))
+        }
+    }
+}
+
+extension FederationLogin {
+    func refresh(_ token: String, now: Int64) throws(AuthorizationServer.Failure) -> [String: StoredToken] {
+        if let issuer { return try IssuerClient(self, name: issuer).refresh(token, now: now) }
+        return try AuthorizationServer(origin: authorizationServer, clientID: clientID).refresh(token, now: now)
+    }
+
+    func revoke(_ token: String) throws(AuthorizationServer.Failure) {
+        if let issuer { return try IssuerClient(self, name: issuer).revoke(token) }
+        try AuthorizationServer(origin: authorizationServer, clientID: clientID).revoke(token)
+    }
+}
+
+/// The user's browser.
+enum Browser {
+    /// Whether a browser can be used interactively: there is a terminal, a display and `xdg-open`.
+    static var isHere: Bool {
+        guard isatty(0) == 1, isatty(1) == 1, opener != nil else { return false }
+        return Environment.value("DISPLAY") != nil || Environment.value("WAYLAND_DISPLAY") != nil
+    }
+
+    private static var opener: String? {
+        let folders = (Environment.value("PATH") ?? "").split(separator: ":")
+        return folders.map { "\($0)/xdg-open" }.first { $0.hasPrefix("/") && access($0, X_OK) == 0 }
+    }
+
+    /// Opens a URL. Returns false if the opener cannot be started.
+    static func open(_ url: String) -> Bool {
+        guard let opener else { return false }
+        return (try? ChildProcess.start("a browser", opener, [url], output: "/dev/null")) != nil
+    }
+}
+
+/// The authorization response, delivered through the user's browser (RFC 6749 §4.1.2).
+enum Redirect: Equatable, Sendable {
+    case code(String)
+    case refused(String)
+    /// The response belongs to another login, or is invalid.
+    case foreign
+
+    /// Maximum length of an authorization code, in bytes.
+    static let codeBytes = 2048
+    /// Maximum length of a pasted line, in bytes.
+    static let pastedBytes = 8192
+
+    /// Reads `code=…&state=…`.
+    static func read(query: some StringProtocol, state: String) -> Redirect {
+        var fields: [String: String] = [:]
+        for pair in query.split(separator: "&").prefix(32) {
+            let parts = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            guard parts.count == 2, let value = decodePercent(parts[1].utf8, plusIsSpace: true) else { continue }
+            fields[String(parts[0])] = value
+        }
+        guard let given = fields["state"], constantTimeEqual(Array(given.utf8), Array(state.utf8)) else { return .foreign }
+        if let code = fields["code"], isCode(code) { return .code(code) }
+        let words = [fields["error"], fields["error_description"]].compactMap { $0 }.map { Quoting.cut($0) }
+        return words.isEmpty ? .foreign : .refused(words.joined(separator: ": "))
+    }
+
+    /// Reads what a user pastes: the code, or the whole address of the page that showed it.
+    static func read(pasted text: String, state: String) -> Redirect {
+        if text.hasPrefix("http://") || text.hasPrefix("https://"), let mark = text.firstIndex(of: "?") {
+            return read(query: text[text.index(after: mark)...].prefix { $0 != "#" }, state: state)
+        }
+        return isCode(text) ? .code(text) : .foreign
+    }
+
+    private static func isCode(_ text: String) -> Bool {
+        !text.isEmpty && text.utf8.count <= codeBytes && Names.isVisible(text)
+    }
+}
+
+/// Waits on 127.0.0.1 for the browser's redirect after login (RFC 8252 §7.3).
+///
+/// Any local process can connect, so requests without this login's `state` are rejected and ignored.
+struct LoopbackReceiver: ~Copyable {
+    private let descriptor: Int32
+    /// The address that the browser is sent to.
+    let redirect: String
+
+    /// How long the user has to log in, in seconds.
+    static let waitSeconds = 600
+    /// Time and size limits for one connection.
+    static let connectionSeconds = 5
+    static let requestBytes = 16 << 10
+
+    /// - Parameter port: 0 for any free port.
+    init(port: UInt16 = 0) throws(CommandFailure) {
+        let made = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+        var address = sockaddr_in()
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
+        address.sin_port = port.bigEndian
+        _ = mesh_setsockopt(made, SOL_SOCKET, SO_REUSEADDR, 1)
+        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
+        let isListening = withUnsafeMutablePointer(to: &address) { pointer in
+            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                made >= 0 && bind(made, $0, length) == 0 && listen(made, 8) == 0 && getsockname(made, $0, &length) == 0
+            }
+        }
+        descriptor = made
+        redirect = "http://127.0.0.1:\(UInt16(bigEndian: address.sin_port))"
+        guard isListening else {
+            throw CommandFailure(
+                exitCode: 1, message: "cannot listen on 127.0.0.1:\(port): \(String(cString: strerror(errno)))")
+        }
+    }
+
+    deinit { close(descriptor) }
+
+    /// Waits for the redirect and returns its authorization code.
+    ///
+    /// - Throws: if the user refuses, or does not log in within `waitSeconds`.
+    func code(state: String) throws(CommandFailure) -> String {
+        let end = mesh_monotonic_ns() + UInt64(Self.waitSeconds) * 1_000_000_000
+        while waitUntilReadable(descriptor, until: end) {
+            let connection = accept(descriptor, nil, nil)
+            guard connection >= 0 else { continue }
+            defer { close(connection) }
+            switch read(connection, state: state) {
+            case .code(let code):
+                answer(connection, "200 OK", "You are logged in. You can close this page.")
+                return code
+            case .refused(let reason):
+                answer(connection, "200 OK", "The login was refused. You can close this page.")
+                throw CommandFailure(exitCode: 1, message: "the login was refused: \(reason)")
+            case .foreign:
+                answer(connection, "400 Bad Request", "This request does not belong to the pending login.")
+            }
+        }
+        throw CommandFailure(exitCode: 1, message: "nobody logged in within \(Self.waitSeconds / 60) minutes")
+    }
+
+    private func read(_ connection: Int32, state: String) -> Redirect {
+        let end = mesh_monotonic_ns() + UInt64(Self.connectionSeconds) * 1_000_000_000
+        var bytes: [UInt8] = []
+        var chunk = [UInt8](repeating: 0, count: 4096)
+        while !bytes.contains(UInt8(ascii: "\n")) {
+            guard bytes.count < Self.requestBytes, waitUntilReadable(connection, until: end) else { return .foreign }
+            let count = recv(connection, &chunk, chunk.count, 0)
+            guard count > 0 else { return .foreign }
+            bytes += chunk[..<count]
+        }
+        let words = bytes.prefix { $0 != UInt8(ascii: "\n") }.split(separator: UInt8(ascii: " "))
+        guard words.count == 3, words[0].elementsEqual("GET".utf8) else { return .foreign }
+        let target = String(decoding: words[1], as: UTF8.self)
+        return target.hasPrefix("/?") ? .read(query: target.dropFirst(2), state: state) : .foreign
+    }
+
+    private func answer(_ connection: Int32, _ status: String, _ text: String) {
+        let head = "HTTP/1.1 \(status)\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: \(text.utf8.count)\r\n"
+        let bytes = Array("\(head)Cache-Control: no-store\r\nConnection: close\r\n\r\n\(text)".utf8)
+        // The response fits into any socket buffer, and errors do not matter if the client has gone.
+        _ = send(connection, bytes, bytes.count, Int32(MSG_NOSIGNAL))
+        shutdown(connection, Int32(SHUT_WR))
+        // Unread bytes would make the kernel reset the connection before the browser has read the page.
+        var rest = [UInt8](repeating: 0, count: 4096)
+        _ = recv(connection, &rest, rest.count, Int32(MSG_DONTWAIT))
+    }
+
+    private func waitUntilReadable(_ descriptor: Int32, until end: UInt64) -> Bool {
+        while true {
+            let now = mesh_monotonic_ns()
+            guard now < end else { return false }
+            var wanted = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+            let ready = poll(&wanted, 1, Int32(min((end - now) / 1_000_000 + 1, 60_000)))
+            if ready > 0 { return true }
+            if ready < 0 && errno != EINTR { return false }
+        }
+    }
+}

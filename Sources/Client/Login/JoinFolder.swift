@@ -1,0 +1,68 @@
+import Glibc
+import Storage
+import Trust
+
+/// A node's folder as `join` fills it: the key before anything is sent, and the configuration last. Running the command again completes an
+/// interrupted join.
+package struct JoinFolder {
+    /// The absolute path.
+    package let path: String
+
+    package var keyFile: String { path + "/node.key" }
+    package var certificateFile: String { path + "/node.pem" }
+    package var rootsFile: String { path + "/ca.pem" }
+    package var stateDirectory: String { path + "/state" }
+    package var configurationFile: String { path + "/node.json5" }
+    package var operatorTokenFile: String { path + "/operator.token" }
+    package var issuerFile: String { path + "/issuer.pem" }
+    package var issuerKeyFile: String { path + "/issuer.key" }
+
+    package init(_ given: String) {
+        var path = given.hasPrefix("/") ? given : Self.workingDirectory + "/" + given
+        while path.count > 1, path.hasSuffix("/") { path.removeLast() }
+        self.path = path
+    }
+
+    private static var workingDirectory: String {
+        guard let found = getcwd(nil, 0) else { return "." }
+        defer { free(found) }
+        return String(cString: found)
+    }
+
+    /// Whether a join was completed here.
+    package var isComplete: Bool { access(configurationFile, F_OK) == 0 }
+
+    /// This node's private key, which is generated here and never sent. The key of an interrupted join is reused.
+    package func key() throws(TrustError) -> PrivateKey {
+        try SecretFile.makeDirectory(path)
+        if access(keyFile, F_OK) == 0 { return try PrivateKey(pemFile: keyFile) }
+        let key = try PrivateKey.generate()
+        try key.write(pemFile: keyFile)
+        return key
+    }
+
+    /// The first operator token, stored in a file that only its owner can read. The configuration holds its digest.
+    package func operatorToken() throws(TrustError) -> String {
+        if access(operatorTokenFile, F_OK) == 0 {
+            let text = String(decoding: try SecretFile.read(operatorTokenFile), as: UTF8.self)
+            let token = text.filter { !$0.isWhitespace }
+            if token.utf8.count >= 32 { return token }
+        }
+        let token = Random.token()
+        try SecretFile.write(operatorTokenFile, Array("\(token)\n".utf8))
+        return token
+    }
+}
+
+extension JoinFolder {
+    package static let packagedDirectory = "/etc/meshnode"
+
+    /// Nodes set up on this machine that the caller operates: the package's, and those in the working directory or its subdirectories.
+    static var nearby: [JoinFolder] {
+        let own = (["."] + DirectoryNames.all(in: ".").sorted().prefix(1000)).map(JoinFolder.init).filter { folder in
+            var status = stat()
+            return stat(folder.configurationFile, &status) == 0 && status.st_uid == geteuid()
+        }
+        return ([JoinFolder(packagedDirectory)] + own).filter { access($0.operatorTokenFile, R_OK) == 0 }
+    }
+}

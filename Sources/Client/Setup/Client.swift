@@ -1,0 +1,315 @@
+import Configuration
+import Glibc
+
+/// What a client is configured to use: a node, a model, and the model's capabilities.
+package struct ClientTarget: Sendable {
+    /// The node's address, without a path.
+    var node: String
+    var model: String
+    /// The context length in tokens, or nil if no site reports it.
+    package var contextTokens: Int?
+    var capabilities: [String]
+    /// Looks up a variable in the user's environment.
+    var variable: @Sendable (String) -> String?
+    var home: String
+    /// The path of the file with the clients' API key.
+    package var keyFile: String
+    /// The API key, for clients that store it in their own files. Nil if the configuration is only displayed.
+    var key: String?
+
+    var api: String { "\(node)/v1" }
+    /// The context length to configure if no site reports one.
+    static let assumedContextTokens = 32_768
+    var context: Int { contextTokens ?? Self.assumedContextTokens }
+    /// Maximum output tokens that a client may request. The rest of the context is left for its input.
+    var answerTokens: Int { min(32_000, context / 4) }
+    var takesImages: Bool { capabilities.contains("images") }
+
+    /// The user's folder for configurations (XDG Base Directory Specification).
+    var configurations: String {
+        variable("XDG_CONFIG_HOME").flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "\(home)/.config"
+    }
+}
+
+/// A client's configuration file and the settings that it needs.
+package struct ClientFile: Equatable, Sendable {
+    package enum Format: Sendable {
+        case json, toml, yaml
+        /// A YAML list in which one item describes the model.
+        case yamlItem
+        case variables
+    }
+
+    package var path: String
+    package var format: Format
+    package var settings: [Setting]
+    /// Whether the file contains the key, so that only its owner may read it.
+    var holdsKey = false
+
+    package init(_ path: String, _ format: Format, _ settings: KeyValuePairs<String, SettingValue>, holdsKey: Bool = false) {
+        self.path = path
+        self.format = format
+        self.settings = settings.map { Setting($0, $1) }
+        self.holdsKey = holdsKey
+    }
+
+    /// Returns the file's text with the settings merged in.
+    func merged(into text: [UInt8]) throws(SettingsError) -> [UInt8] {
+        switch format {
+        case .json: try JSONSettings.merge(settings, into: text)
+        case .toml: try TOMLSettings.merge(settings, into: text)
+        case .yaml: try YAMLSettings.merge(settings, into: text)
+        case .yamlItem: try YAMLSettings.mergeItem(settings, into: text)
+        case .variables: VariableSettings.merge(settings, into: text)
+        }
+    }
+}
+
+/// A program or library through which people use models.
+package struct Client: Sendable {
+    /// The API that it speaks.
+    package enum API: Sendable { case chat, responses, messages }
+
+    /// The name on the command line.
+    package var name: String
+    package var api: API
+    /// Whether the client requires tool calling.
+    var needsTools = false
+    /// Minimum context length that leaves room beside the client's own instructions, in tokens.
+    var contextTokensNeeded = 4096
+    /// Environment variables that override the client's configuration.
+    var overriddenBy: [String] = []
+    package var files: @Sendable (ClientTarget) -> [ClientFile] = { _ in [] }
+    /// For libraries: the code that uses the model.
+    package var code: (@Sendable (ClientTarget) -> String)?
+    /// Whether the client reads the key from the environment.
+    var readsVariable = true
+    /// The command that starts it.
+    package var start: @Sendable (ClientTarget) -> String = { _ in "" }
+
+    static func named(_ name: String) -> Client? { all.first { $0.name == name } }
+}
+
+/// The configuration that each client reads, according to its source code. `scripts/check-clients` tests it with the real clients.
+extension Client {
+    package static let all = [claudeCode, codex, crush, opencode, aider, llm, openWebUI, langChain, openAI, anthropic]
+
+    private static let keyVariable = ClientKey.variable
+
+    private static let claudeCode = Client(
+        name: "claude-code", api: .messages, needsTools: true, contextTokensNeeded: 65_536,
+        overriddenBy: ["ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN"],
+        files: { target in
+            let folder = target.variable("CLAUDE_CONFIG_DIR") ?? "\(target.home)/.claude"
+            return [
+                ClientFile(
+                    "\(folder)/settings.json", .json,
+                    [
+                        "model": .text(target.model),
+                        // Use a command instead of the key, because this file is often shared.
+                        "apiKeyHelper": .text(". \(shellQuoted(target.keyFile)); echo \"$\(keyVariable)\""),
+                        "env": [
+                            "ANTHROPIC_BASE_URL": .text(target.node),
+                            // The client also requests these models, for titles and subagents.
+                            "ANTHROPIC_DEFAULT_HAIKU_MODEL": .text(target.model),
+                            "ANTHROPIC_DEFAULT_SONNET_MODEL": .text(target.model),
+                            "ANTHROPIC_DEFAULT_OPUS_MODEL": .text(target.model),
+                            "CLAUDE_CODE_MAX_CONTEXT_TOKENS": .text("\(target.context)"),
+                            "CLAUDE_CODE_MAX_OUTPUT_TOKENS": .text("\(target.answerTokens)"),
+                            "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1",
+                        ],
+                    ])
+            ]
+        },
+        readsVariable: false, start: { _ in "claude" })
+
+    private static let codex = Client(
+        name: "codex", api: .responses, needsTools: true, contextTokensNeeded: 32_768,
+        files: { target in
+            let folder = target.variable("CODEX_HOME") ?? "\(target.home)/.codex"
+            return [
+                ClientFile(
+                    "\(folder)/config.toml", .toml,
+                    [
+                        "model": .text(target.model), "model_provider": "meshnode",
+                        "model_context_window": .integer(target.context),
+                        "model_providers": [
+                            "meshnode": [
+                                "name": "MeshNode", "base_url": .text(target.api), "env_key": .text(keyVariable),
+                                "wire_api": "responses",
+                            ]
+                        ],
+                    ])
+            ]
+        },
+        start: { _ in "codex" })
+
+    private static let crush = Client(
+        name: "crush", api: .chat, needsTools: true, contextTokensNeeded: 32_768,
+        files: { target in
+            let folder = target.variable("CRUSH_GLOBAL_CONFIG") ?? "\(target.configurations)/crush"
+            let selected: SettingValue = ["model": .text(target.model), "provider": "meshnode"]
+            return [
+                ClientFile(
+                    "\(folder)/crush.json", .json,
+                    [
+                        "providers": [
+                            "meshnode": [
+                                "name": "MeshNode", "type": "openai-compat", "base_url": .text(target.api),
+                                "api_key": .text("$\(keyVariable)"),
+                                "models": .items([
+                                    [
+                                        Setting("id", .text(target.model)), Setting("name", .text(target.model)),
+                                        Setting("context_window", .integer(target.context)),
+                                        Setting("default_max_tokens", .integer(target.answerTokens)),
+                                        Setting("supports_attachments", .boolean(target.takesImages)),
+                                    ]
+                                ]),
+                            ]
+                        ],
+                        "models": ["large": selected, "small": selected],
+                    ])
+            ]
+        },
+        start: { _ in "crush" })
+
+    private static let opencode = Client(
+        name: "opencode", api: .chat, needsTools: true, contextTokensNeeded: 32_768,
+        files: { target in
+            let name = "meshnode/\(target.model)"
+            let file = "\(target.configurations)/opencode/opencode.json"
+            // If both files exist, the client uses the `.jsonc` one.
+            return [
+                ClientFile(
+                    access("\(file)c", F_OK) == 0 ? "\(file)c" : file, .json,
+                    [
+                        "provider": [
+                            "meshnode": [
+                                "npm": "@ai-sdk/openai-compatible", "name": "MeshNode",
+                                "options": ["baseURL": .text(target.api), "apiKey": .text("{env:\(keyVariable)}")],
+                                "models": [
+                                    target.model: [
+                                        "name": .text(target.model), "tool_call": .boolean(true),
+                                        "attachment": .boolean(target.takesImages),
+                                        "limit": [
+                                            "context": .integer(target.context), "output": .integer(target.answerTokens),
+                                        ],
+                                    ]
+                                ],
+                            ]
+                        ],
+                        "model": .text(name), "small_model": .text(name),
+                    ])
+            ]
+        },
+        start: { _ in "opencode" })
+
+    private static let aider = Client(
+        name: "aider", api: .chat, contextTokensNeeded: 8192,
+        files: { target in
+            // LiteLLM's provider for self-hosted servers. With "openai/" it would send OPENAI_API_KEY to the node.
+            let name = "hosted_vllm/\(target.model)"
+            let variables = "\(target.configurations)/meshnode/aider.env"
+            return [
+                ClientFile(
+                    variables, .variables,
+                    ["HOSTED_VLLM_API_BASE": .text(target.api), "HOSTED_VLLM_API_KEY": .text("${\(keyVariable)}")]),
+                ClientFile("\(target.home)/.aider.conf.yml", .yaml, ["model": .text(name), "env-file": .text(variables)]),
+                ClientFile(
+                    "\(target.home)/.aider.model.metadata.json", .json,
+                    [
+                        name: [
+                            "max_input_tokens": .integer(target.context), "max_output_tokens": .integer(target.answerTokens),
+                            "input_cost_per_token": .integer(0), "output_cost_per_token": .integer(0),
+                            "litellm_provider": "hosted_vllm", "mode": "chat",
+                        ]
+                    ]),
+            ]
+        },
+        start: { _ in "aider" })
+
+    private static let llm = Client(
+        name: "llm", api: .chat,
+        files: { target in
+            let folder = target.variable("LLM_USER_PATH") ?? "\(target.configurations)/io.datasette.llm"
+            return [
+                ClientFile(
+                    "\(folder)/extra-openai-models.yaml", .yamlItem,
+                    [
+                        "model_id": .text("meshnode/\(target.model)"), "model_name": .text(target.model),
+                        "api_base": .text(target.api), "api_key_name": "meshnode",
+                        "supports_tools": .boolean(target.capabilities.contains("tools")),
+                        "supports_schema": .boolean(target.capabilities.contains("structuredOutput")),
+                        "vision": .boolean(target.takesImages),
+                    ]),
+                // The client reads keys only from this file. Without one it would send OPENAI_API_KEY.
+                ClientFile(
+                    "\(folder)/keys.json", .json, ["meshnode": .text(target.key ?? "$\(keyVariable)")], holdsKey: true),
+            ]
+        },
+        readsVariable: false, start: { "llm -m \(shellQuoted("meshnode/\($0.model)"))" })
+
+    private static let openWebUI = Client(
+        name: "open-webui", api: .chat,
+        files: { target in
+            [
+                ClientFile(
+                    "\(target.configurations)/meshnode/open-webui.env", .variables,
+                    [
+                        "OPENAI_API_BASE_URL": .text(target.api), "OPENAI_API_KEY": .text(target.key ?? "$\(keyVariable)"),
+                        "DEFAULT_MODELS": .text(target.model),
+                    ], holdsKey: true)
+            ]
+        },
+        readsVariable: false,
+        start: {
+            "docker run --env-file \(shellQuoted("\($0.configurations)/meshnode/open-webui.env")) … ghcr.io/open-webui/open-webui"
+        })
+
+    // MARK: Libraries
+
+    private static let langChain = Client(
+        name: "langchain", api: .chat,
+        code: { target in
+            """
+            import os
+
+            from langchain_openai import ChatOpenAI
+
+            model = ChatOpenAI(
+                model=\(Quoting.json(target.model)),
+                base_url=\(Quoting.json(target.api)),
+                api_key=os.environ["\(keyVariable)"],
+            )
+
+            """
+        })
+
+    private static let openAI = Client(
+        name: "openai", api: .chat,
+        code: { target in
+            """
+            import os
+
+            from openai import OpenAI
+
+            model = \(Quoting.json(target.model))
+            client = OpenAI(base_url=\(Quoting.json(target.api)), api_key=os.environ["\(keyVariable)"])
+
+            """
+        })
+
+    private static let anthropic = Client(
+        name: "anthropic", api: .messages,
+        code: { target in
+            """
+            import os
+
+            from anthropic import Anthropic
+
+            model = \(Quoting.json(target.model))
+            client = Anthropic(base_url=\(Quoting.json(target.node)), auth_token=os.environ["\(keyVariable)"])
+
+            """
+        })
+}

@@ -1,0 +1,130 @@
+import Configuration
+
+/// Merges settings into a JSON text, preserving comments, order and indentation.
+struct JSONSettings {
+    private let scalars: [Unicode.Scalar]
+    private var edits = TextEdits<Unicode.Scalar>()
+    /// One level of indentation.
+    private var unit = "  "
+
+    /// - Throws: if the text is not a JSON object (comments are allowed), or has a duplicate key.
+    static func merge(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
+        let isEmpty = text.allSatisfy { $0 == 0x20 || $0 == 0x0A || $0 == 0x0D || $0 == 0x09 }
+        let text = isEmpty ? Array("{}\n".utf8) : text
+        let (document, source): (JSON5Document, JSON5Source)
+        do throws(JSON5Error) {
+            document = try JSON5Reader.read(text)
+            source = try JSON5Source(text)
+        } catch { throw SettingsError(line: error.position.line, error.message) }
+        if let twice = document.duplicateKeys.first { throw SettingsError(line: twice.position.line, twice.message) }
+        guard case .object(let members) = document.root.content else {
+            throw SettingsError(line: document.root.position.line, "this is not an object { … }")
+        }
+        var merging = JSONSettings(scalars: source.scalars)
+        if let first = members.first?.value, first.position.line > document.root.position.line {
+            merging.unit = merging.indentation(at: first.range.lowerBound)
+        }
+        merging.merge(settings, into: document.root, members)
+        var merged = String.UnicodeScalarView()
+        merged.append(contentsOf: merging.edits.apply(to: source.scalars))
+        return Array(String(merged).utf8)
+    }
+
+    private init(scalars: [Unicode.Scalar]) { self.scalars = scalars }
+
+    private mutating func merge(_ settings: [Setting], into object: JSON5Value, _ members: [JSON5Member]) {
+        var missing: [String] = []
+        let inner = indentation(inside: object, behind: members.last?.value)
+        for setting in settings {
+            if let member = members.first(where: { $0.key == setting.key }) {
+                merge(setting.value, into: member.value)
+            } else {
+                missing.append("\(Quoting.json(setting.key)): \(render(setting.value, inner))")
+            }
+        }
+        append(missing, to: object, behind: members.last?.value)
+    }
+
+    private mutating func merge(_ value: SettingValue, into known: JSON5Value) {
+        switch (value, known.content) {
+        case (.object(let settings), .object(let members)): merge(settings, into: known, members)
+        case (.items(let items), .array(let elements)):
+            var missing: [String] = []
+            for item in items {
+                let same = elements.lazy.compactMap { element -> (JSON5Value, [JSON5Member])? in
+                    guard case .object(let members) = element.content, let first = item.first,
+                        let member = members.first(where: { $0.key == first.key }), member.value.json == first.value.inline
+                    else { return nil }
+                    return (element, members)
+                }.first
+                if let same {
+                    merge(item, into: same.0, same.1)
+                } else {
+                    missing.append(render(.object(item), indentation(inside: known, behind: elements.last)))
+                }
+            }
+            append(missing, to: known, behind: elements.last)
+        default: edits.replace(known.range, with: render(value, indentation(at: known.range.lowerBound)).unicodeScalars)
+        }
+    }
+
+    /// Adds members to an object, or elements to an array.
+    private mutating func append(_ texts: [String], to container: JSON5Value, behind last: JSON5Value?) {
+        guard !texts.isEmpty else { return }
+        let bracket = container.range.upperBound - 1
+        let inner = indentation(inside: container, behind: last)
+        if let end = last?.range.upperBound, !hasComma(end..<bracket) { edits.insert([","], at: end) }
+        // Insert after any comments, the last of which may run to the end of its line.
+        var end = bracket
+        while scalars[end - 1].properties.isWhitespace { end -= 1 }
+        var text = texts.map { "\n\(inner)\($0)" }.joined(separator: ",")
+        if !scalars[end..<bracket].contains("\n") { text += "\n\(indentation(at: container.range.lowerBound))" }
+        edits.insert(text.unicodeScalars, at: end)
+    }
+
+    /// The indentation for a new member or element: that of the last one, if it has its own line.
+    private func indentation(inside container: JSON5Value, behind last: JSON5Value?) -> String {
+        guard let last, last.position.line > container.position.line else {
+            return indentation(at: container.range.lowerBound) + unit
+        }
+        return indentation(at: last.range.lowerBound)
+    }
+
+    private func render(_ value: SettingValue, _ indentation: String) -> String {
+        let inner = indentation + unit
+        let (brackets, parts): (String, [String])
+        switch value {
+        case .object(let settings):
+            (brackets, parts) = ("{}", settings.map { "\(Quoting.json($0.key)): \(render($0.value, inner))" })
+        case .items(let items): (brackets, parts) = ("[]", items.map { render(.object($0), inner) })
+        default: return value.inline
+        }
+        return "\(brackets.prefix(1))\n" + parts.map { inner + $0 }.joined(separator: ",\n")
+            + "\n\(indentation)\(brackets.suffix(1))"
+    }
+
+    /// The indentation of the line that contains `index`.
+    private func indentation(at index: Int) -> String {
+        var start = index
+        while start > 0, !JSON5Reader.endsLine(scalars[start - 1]) { start -= 1 }
+        var space = String.UnicodeScalarView()
+        space.append(contentsOf: scalars[start...].prefix { $0 == " " || $0 == "\t" })
+        return String(space)
+    }
+
+    /// Whether the range contains a comma outside comments.
+    private func hasComma(_ range: Range<Int>) -> Bool {
+        var index = range.lowerBound
+        while index < range.upperBound {
+            if scalars[index] == "," { return true }
+            if scalars[index] == "/" {
+                let isBlock = scalars[index + 1] == "*"
+                index += 2
+                while isBlock ? !(scalars[index] == "*" && scalars[index + 1] == "/") : !JSON5Reader.endsLine(scalars[index])
+                { index += 1 }
+            }
+            index += 1
+        }
+        return false
+    }
+}

@@ -1,0 +1,118 @@
+import Configuration
+
+/// A value in the configuration of a client, before it is written as JSON, TOML or YAML.
+package enum SettingValue: Equatable, Sendable {
+    case text(String)
+    case integer(Int)
+    case boolean(Bool)
+    case object([Setting])
+    /// A list of objects. Each is identified by its first setting: it is merged into the item with the same value, or appended.
+    case items([[Setting]])
+
+    /// The value as one line of JSON. Scalars are written the same way in TOML and YAML.
+    var inline: String {
+        switch self {
+        case .text(let text): Quoting.json(text)
+        case .integer(let number): "\(number)"
+        case .boolean(let truth): "\(truth)"
+        case .object(let settings):
+            "{" + settings.map { "\(Quoting.json($0.key)): \($0.value.inline)" }.joined(separator: ", ") + "}"
+        case .items(let items): "[" + items.map { SettingValue.object($0).inline }.joined(separator: ", ") + "]"
+        }
+    }
+}
+
+/// One setting of a client's configuration. An object is merged into the existing one; any other value replaces it.
+package struct Setting: Equatable, Sendable {
+    var key: String
+    var value: SettingValue
+
+    init(_ key: String, _ value: SettingValue) {
+        self.key = key
+        self.value = value
+    }
+}
+
+extension SettingValue: ExpressibleByStringLiteral, ExpressibleByDictionaryLiteral {
+    package init(stringLiteral value: String) { self = .text(value) }
+    package init(dictionaryLiteral elements: (String, SettingValue)...) {
+        self = .object(elements.map { Setting($0, $1) })
+    }
+}
+
+/// Why settings cannot be merged into a file without risking its content.
+struct SettingsError: Error, Equatable, Sendable {
+    var message: String
+
+    init(_ message: String) { self.message = message }
+    init(line: Int, _ message: String) { self.message = "line \(line): \(message)" }
+}
+
+/// Replacements in a text. They are applied all at once, so positions stay valid until then.
+struct TextEdits<Element> {
+    private var edits: [(range: Range<Int>, text: [Element])] = []
+
+    mutating func replace(_ range: Range<Int>, with text: some Sequence<Element>) { edits.append((range, Array(text))) }
+    mutating func insert(_ text: some Sequence<Element>, at index: Int) { replace(index..<index, with: text) }
+
+    /// Applies the edits. Edits at the same position keep their order.
+    func apply(to text: [Element]) -> [Element] {
+        var result: [Element] = []
+        var index = 0
+        for edit in edits.enumerated().sorted(by: {
+            ($0.element.range.lowerBound, $0.offset) < ($1.element.range.lowerBound, $1.offset)
+        }) {
+            result += text[index..<edit.element.range.lowerBound]
+            result += edit.element.text
+            index = edit.element.range.upperBound
+        }
+        return result + text[index...]
+    }
+}
+
+/// Merges variables into a text of `NAME=value` lines, as read by shells, python-dotenv and `docker --env-file`. Other lines are preserved.
+enum VariableSettings {
+    /// - Parameter exported: new lines begin with `export`, so that a shell passes the variables on.
+    static func merge(_ settings: [Setting], into text: [UInt8], exported: Bool = false) -> [UInt8] {
+        var lines = text.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false).map {
+            String(decoding: $0, as: UTF8.self)
+        }
+        if lines.last == "" { lines.removeLast() }
+        for setting in settings {
+            let line = "\(exported ? "export " : "")\(setting.key)=\(written(setting.value))"
+            if let known = lines.lastIndex(where: { name(of: $0) == setting.key }) {
+                lines[known] = line
+            } else {
+                lines.append(line)
+            }
+        }
+        return Array(lines.map { $0 + "\n" }.joined().utf8)
+    }
+
+    /// The value of a variable, as this type writes it.
+    static func value(of name: String, in text: [UInt8]) -> String? {
+        let lines = String(decoding: text, as: UTF8.self).split(separator: "\n")
+        guard let line = lines.last(where: { self.name(of: String($0)) == name }), let start = line.firstIndex(of: "=")
+        else { return nil }
+        return String(line[line.index(after: start)...].filter { $0 != "'" && $0 != "\"" && !$0.isWhitespace })
+    }
+
+    private static func name(of line: String) -> String? {
+        var rest = line.drop { $0 == " " }
+        if rest.hasPrefix("export ") { rest = rest.dropFirst(7).drop { $0 == " " } }
+        return rest.firstIndex(of: "=").map { String(rest[..<$0]) }
+    }
+
+    /// Quotes a value only if a shell needs it, because Docker treats quotes as part of the value.
+    private static func written(_ value: SettingValue) -> String {
+        guard case .text(let text) = value else { return value.inline }
+        return text.utf8.allSatisfy(isPlain) ? text : shellQuoted(text)
+    }
+
+    private static func isPlain(_ byte: UInt8) -> Bool {
+        switch byte {
+        case 0x30...0x39, 0x41...0x5A, 0x61...0x7A: true
+        default: "%+,-./:=@_".utf8.contains(byte)
+        }
+    }
+}

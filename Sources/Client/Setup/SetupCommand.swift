@@ -1,0 +1,339 @@
+import Base
+import Configuration
+import FoundationEssentials
+import Glibc
+import Host
+import Transport
+import Trust
+
+/// `meshnode setup CLIENT --model MODEL`: configures a client to use a model of the federation, and verifies that it works.
+package enum SetupCommand {
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        guard let client = invocation.positional(CommandSpecification.client).flatMap(Client.named),
+            let name = invocation.text(.clientModel)
+        else { throw CommandFailure(exitCode: 2, message: "setup: a client and --model are needed") }
+        guard let home = Environment.value("HOME"), home.hasPrefix("/") else {
+            throw CommandFailure(
+                exitCode: 1, message: "HOME is not an absolute path: cannot locate the client's configuration")
+        }
+        let files = try ConnectFiles()
+        let local = invocation.text(.node) == nil ? files.running : nil
+        let user = if let local { try NodeClient(node: local.url, token: local.key) } else { try NodeClient(invocation) }
+        let model = try decode(ModelsAnswer.Model.self, user.get("/v1/models/\(percentEncoded(name))"))
+        let keys = ClientKey(directory: files.directory, isLocal: local != nil)
+        var target = ClientTarget(
+            node: user.node, model: name, contextTokens: model.context_tokens, capabilities: model.capabilities,
+            variable: { Environment.value($0) }, home: home, keyFile: keys.path)
+        for warning in client.warnings(target) { Output.note(warning) }
+        if invocation.flag(.show) { return show(client, target) }
+
+        let (key, about) =
+            if let local { (local.key, "that of meshnode connect") } else {
+                try keys.ready(for: user, now: Int64(time(nil)))
+            }
+        if let local {
+            var shared = files.address ?? local
+            guard shared.isSame(as: local) else {
+                throw CommandFailure(
+                    exitCode: 1, message: "meshnode connect is moving to port \(shared.port): try again in a few seconds")
+            }
+            try keys.store(key)
+            shared.clientFiles = Set(shared.clientFiles + [keys.path] + client.files(with: target, key: key).map(\.path))
+                .sorted()
+            try files.write(encode(shared), to: files.addressFile)
+        }
+        Output.write("key: \(about); kept in \(keys.path)\n")
+        target.key = key
+        // Test first, so that a working client is not pointed at a model that does not respond.
+        let node = try NodeClient(node: user.node, token: key, timeoutSeconds: ToolCallProbe.timeoutSeconds)
+        let (isCalled, site) = try ToolCallProbe(api: client.api, model: name).make(at: node)
+        if isCalled { target.capabilities.append("tools") }
+        let refused = try write(client.files(target), shown: client.files(with: target, key: nil))
+        if let code = client.code { Output.write(code(target)) }
+
+        let place = site.map { " at \(Quoting.cut($0))" } ?? ""
+        if isCalled {
+            Output.write("\(name)\(place) called a tool when asked to\n")
+        } else if client.needsTools {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "\(name)\(place) answers, but called no tool when asked to: \(client.name) needs a model that does")
+        } else {
+            Output.write("\(name)\(place) answers; it called no tool when asked to\n")
+        }
+        if let refused { throw refused }
+        Output.write(client.advice(target))
+    }
+
+    /// Prints what would be written, without a key.
+    private static func show(_ client: Client, _ target: ClientTarget) {
+        for file in client.files(target) {
+            Output.note("in \(file.path):")
+            Output.write(file.alone)
+        }
+        if let code = client.code { Output.write(code(target)) }
+    }
+
+    /// Merges the settings into the client's files. For a file that cannot be parsed, prints the settings instead.
+    ///
+    /// - Returns: the failure to exit with if the user must edit a file by hand.
+    private static func write(_ files: [ClientFile], shown: [ClientFile]) throws(CommandFailure) -> CommandFailure? {
+        var refused: CommandFailure?
+        for (file, shown) in zip(files, shown) {
+            do throws(TrustError) {
+                let text = try FileText(reading: file.path)
+                let merged: [UInt8]
+                do throws(SettingsError) { merged = try file.merged(into: text.bytes) } catch {
+                    Output.note("\(text.path) is left as it is: \(error.message); put this into it:")
+                    Output.write(shown.alone)
+                    refused = CommandFailure(exitCode: 1, message: "\(text.path) still has to be changed, as shown above")
+                    continue
+                }
+                guard merged != text.bytes else {
+                    Output.write("\(text.path) has it already\n")
+                    continue
+                }
+                try text.replace(with: merged, isSecret: file.holdsKey)
+                Output.write("wrote \(text.path)\(text.bytes.isEmpty ? "" : "; backup: \(text.backup)")\n")
+            } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
+        return refused
+    }
+}
+
+extension ClientFile {
+    /// The settings, rendered as a standalone file.
+    var alone: String { (try? merged(into: [])).map { String(decoding: $0, as: UTF8.self) } ?? "" }
+}
+
+extension Client {
+    /// The client's files with the given key. Pass nil to get them for display.
+    fileprivate func files(with target: ClientTarget, key: String?) -> [ClientFile] {
+        var target = target
+        target.key = key
+        return files(target)
+    }
+
+    /// Warnings about what will not work, or will behave unexpectedly.
+    package func warnings(_ target: ClientTarget) -> [String] {
+        var warnings: [String] = []
+        if let context = target.contextTokens {
+            if context < contextTokensNeeded {
+                warnings.append(
+                    "\(target.model) has a context of \(context) tokens, and \(name) needs \(contextTokensNeeded): choose another model"
+                )
+            }
+        } else {
+            warnings.append(
+                "no site says how long the context of \(target.model) is: \(name) is told \(target.context) tokens")
+        }
+        if needsTools, !target.capabilities.contains("tools") {
+            warnings.append("no site says that \(target.model) can call tools, and \(name) needs them")
+        }
+        for variable in overriddenBy where target.variable(variable) != nil {
+            warnings.append("\(variable) is set here, and \(name) prefers it to this configuration: unset it")
+        }
+        return warnings
+    }
+
+    fileprivate func advice(_ target: ClientTarget) -> String {
+        guard code == nil else { return "run it in a shell that has read the key: . \(shellQuoted(target.keyFile))\n" }
+        let start = start(target)
+        return readsVariable
+            ? "start it in a shell that has read the key (put the first half into ~/.profile): . \(shellQuoted(target.keyFile)); \(start)\n"
+            : "start it: \(start)\n"
+    }
+}
+
+/// The API key for the user's clients, in a file that shells can source: `. FILE` sets `MESHNODE_KEY`.
+///
+/// It has its own variable because some clients send OPENAI_API_KEY to OpenAI regardless of their configuration.
+struct ClientKey {
+    static let variable = "MESHNODE_KEY"
+    /// A key is replaced when fewer than this many seconds remain.
+    static let renewalSeconds: Int64 = 86_400
+
+    /// The key file, next to the tokens of `meshnode login`.
+    let path: String
+
+    /// - Parameter isLocal: the key of `meshnode connect`. It has its own file, so that clients set up for a node keep working.
+    init(directory: String, isLocal: Bool = false) { path = "\(directory)/\(isLocal ? "connect" : "clients").env" }
+
+    /// Returns the stored key if the node still accepts it, or else creates a new one.
+    ///
+    /// - Parameter user: a client with the user's own token, because a key cannot create another key.
+    func ready(for user: NodeClient, now: Int64) throws(CommandFailure) -> (key: String, about: String) {
+        let text = try read()
+        let listed = try decode(KeysCommand.Keys.self, user.get(KeysCommand.path)).data
+        if let key = VariableSettings.value(of: Self.variable, in: text),
+            let known = listed.first(where: { $0.id == Self.id(of: key) })
+        {
+            let end = known.expiresAt.flatMap(Timestamp.seconds)
+            if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.words(known))") }
+        }
+        let wanted = KeysCommand.Wanted(name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
+        let answer = try user.get(KeysCommand.path, method: "POST", json: Array(try encode(wanted).utf8))
+        let (made, key) = try KeysCommand.secret(answer)
+        try store(key)
+        return (key, "made, \(Self.words(made))")
+    }
+
+    func store(_ key: String) throws(CommandFailure) {
+        let text = try read()
+        let start = text.isEmpty ? Array("# The key of your clients for MeshNode. In a shell: . \(path)\n".utf8) : text
+        do throws(TrustError) {
+            try SecretFile.makeDirectory(String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
+            try SecretFile.write(
+                path, VariableSettings.merge([Setting(Self.variable, .text(key))], into: start, exported: true))
+        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+    }
+
+    private func read() throws(CommandFailure) -> [UInt8] {
+        guard FileText.exists(path) else { return [] }
+        do throws(TrustError) { return try SecretFile.readOwn(path) } catch {
+            throw CommandFailure(exitCode: 1, message: error.message)
+        }
+    }
+
+    /// Extracts the id from a key of the form `mk_SITE_ID_SECRET`.
+    static func id(of key: String) -> String? {
+        let parts = key.split(separator: "_", maxSplits: 3)
+        return parts.count == 4 ? String(parts[2]) : nil
+    }
+
+    private static func words(_ key: KeysCommand.Key) -> String {
+        key.expiresAt.map { "valid until \(Quoting.cut($0))" } ?? "no expiry"
+    }
+}
+
+/// A client's configuration file. It is replaced atomically, and its previous content is saved next to it.
+struct FileText {
+    /// The file's path, with symbolic links resolved.
+    let path: String
+    /// The file's content, or empty if it does not exist.
+    let bytes: [UInt8]
+    private let mode: mode_t?
+
+    static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
+
+    init(reading path: String) throws(TrustError) {
+        let target = realpath(path, nil)
+        defer { free(target) }
+        self.path = target.map { String(cString: $0) } ?? path
+        var status = stat()
+        guard stat(self.path, &status) == 0 else {
+            (bytes, mode) = ([], nil)
+            return
+        }
+        bytes = try PublicFile.read(self.path)
+        mode = status.st_mode
+    }
+
+    /// The path of the backup of the previous content.
+    var backup: String { "\(path).before-meshnode" }
+
+    /// Replaces the file without widening its permissions. New files are readable only by their owner.
+    func replace(with text: [UInt8], isSecret: Bool) throws(TrustError) {
+        let folder = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
+        if !folder.isEmpty, !Self.exists(folder) { try SecretFile.makeDirectory(folder) }
+        let isPublic = (mode ?? 0) & 0o004 != 0
+        if mode != nil { isPublic ? try PublicFile.write(backup, bytes) : try SecretFile.write(backup, bytes) }
+        isPublic && !isSecret ? try PublicFile.write(path, text) : try SecretFile.write(path, text)
+    }
+}
+
+/// A test request that a model can answer only by calling a tool, sent the way a client would send it.
+struct ToolCallProbe {
+    let api: Client.API
+    let model: String
+    var offersTool = true
+
+    /// The response timeout. A stopped model has to start first.
+    static let timeoutSeconds = 180.0
+    /// The output token limit, with room for a model that reasons before it calls the tool.
+    private static let answerTokens = 2048
+    private static let question = "What is the weather in Paris? Ask the tool."
+    private static let name = "get_weather"
+    private static let about = "Tells the weather in a city."
+
+    private var path: String {
+        switch api {
+        case .chat: "/v1/chat/completions"
+        case .responses: "/v1/responses"
+        case .messages: "/v1/messages"
+        }
+    }
+
+    private var body: SettingValue {
+        let parameters: SettingValue = [
+            "type": "object", "properties": ["city": ["type": "string"]],
+        ]
+        let messages = SettingValue.items([[Setting("role", "user"), Setting("content", .text(Self.question))]])
+        let limit = SettingValue.integer(Self.answerTokens)
+        let function = [Setting("name", .text(Self.name)), Setting("description", .text(Self.about))]
+        switch api {
+        case .chat:
+            let tool = [
+                Setting("type", "function"), Setting("function", .object(function + [Setting("parameters", parameters)])),
+            ]
+            return ["model": .text(model), "messages": messages, "max_tokens": limit, "tools": .items([tool])]
+        case .responses:
+            let tool = [Setting("type", "function")] + function + [Setting("parameters", parameters)]
+            return [
+                "model": .text(model), "input": messages, "max_output_tokens": limit, "tools": .items([tool]),
+                "store": .boolean(false),
+            ]
+        case .messages:
+            let tool = function + [Setting("input_schema", parameters)]
+            return ["model": .text(model), "messages": messages, "max_tokens": limit, "tools": .items([tool])]
+        }
+    }
+
+    /// The response fields that show whether a tool was called, in each of the three APIs.
+    private struct Answer: Decodable {
+        struct Part: Decodable { var type: String }
+        struct Choice: Decodable {
+            struct Message: Decodable {
+                // The API's own name.
+                // swift-format-ignore: AlwaysUseLowerCamelCase
+                var tool_calls: [Part]?
+            }
+            var message: Message
+        }
+        var choices: [Choice]?
+        var output: [Part]?
+        var content: [Part]?
+
+        var callsTool: Bool {
+            choices?.contains { $0.message.tool_calls?.isEmpty == false } ?? false
+                || (output ?? content ?? []).contains { $0.type == "function_call" || $0.type == "tool_use" }
+        }
+    }
+
+    /// Sends the request to a node.
+    ///
+    /// - Returns: whether the model called the tool, and the site where it ran.
+    /// - Throws: if the node rejects the request.
+    func make(at node: NodeClient) throws(CommandFailure) -> (isCalled: Bool, site: String?) {
+        var request = node.request("POST", path)
+        request.fields.append((name: "Content-Type", value: "application/json"))
+        if api == .messages { request.fields.append((name: "anthropic-version", value: "2023-06-01")) }
+        var body = body
+        if !offersTool, case .object(let members) = body { body = .object(members.filter { $0.key != "tools" }) }
+        request.body = Array(body.inline.utf8)
+        let answer: WebResponse
+        do throws(WebError) { answer = try BlockingHTTP.send(request) } catch {
+            throw CommandFailure(exitCode: 1, message: "cannot reach \(node.node): \(error.message)")
+        }
+        // A model without tool support is still useful to some clients.
+        if answer.status == 400, offersTool {
+            return try ToolCallProbe(api: api, model: model, offersTool: false).make(at: node)
+        }
+        guard (200..<300).contains(answer.status) else {
+            throw CommandFailure(
+                exitCode: 1, message: node.explain(NodeClient.Answer(status: answer.status, body: answer.body)))
+        }
+        return (try decode(Answer.self, answer.body).callsTool, answer.fields.first { $0.name == "x-mesh-site" }?.value)
+    }
+}

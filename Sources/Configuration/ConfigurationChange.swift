@@ -1,0 +1,91 @@
+/// The effect of a new configuration on a running node: what applies now, and what needs a restart.
+package struct ConfigurationChange {
+    /// The configuration that is active after the reload.
+    package let next: NodeConfiguration
+    /// The changed settings, by their names in the file: those applied now, and those that need a restart.
+    package let (applied, waiting): ([String], [String])
+
+    package init(from old: NodeConfiguration, to new: NodeConfiguration) {
+        var next = old
+        next.log = new.log
+        // Whether the port uses TLS at all was decided when it was opened.
+        if old.tls != nil, new.tls != nil { next.tls = new.tls }
+        next.tokens = new.tokens
+        next.access.federation = new.access.federation
+        next.access.site = new.access.site
+        next.projects = new.projects
+        next.quotas = new.quotas
+        next.clusters = new.clusters
+        next.cors = new.cors
+        next.limits.connections = new.limits.connections
+        next.limits.heldBodiesBytes = new.limits.heldBodiesBytes
+        next.models = Self.models(from: old.models, to: new.models)
+        self.next = next
+        (applied, waiting) = (next.settings.differences(to: old.settings), new.settings.differences(to: next.settings))
+    }
+
+    /// Merges the model lists. Globus Compute models are set up at startup (functions, callbacks, offers to other sites), so a reload cannot add
+    /// or remove them.
+    private static func models(from old: [ModelConfiguration], to new: [ModelConfiguration]) -> [ModelConfiguration] {
+        let changed = new.compactMap { model -> ModelConfiguration? in
+            let before = old.first { $0.id == model.id }
+            guard model.isBehindGlobus || before?.isBehindGlobus == true else { return model }
+            guard let before else { return nil }
+            // Access rules follow the new file; how the model runs stays unchanged.
+            var next = model
+            (next.backend, next.admission, next.start) = (before.backend, before.admission, before.start)
+            return next
+        }
+        return changed + old.filter { before in before.isBehindGlobus && !new.contains { $0.id == before.id } }
+    }
+}
+
+/// A configuration flattened to names and values, in the order and spelling of its file.
+package struct ConfigurationSettings {
+    private var names: [String] = []
+    private var texts: [String: String] = [:]
+
+    fileprivate init(_ members: [JSON5Member]) {
+        for member in members {
+            switch member.value.content {
+            case .object(let members): for inner in members { add("\(member.key).\(inner.key)", inner.value) }
+            case .array(let items) where member.key == "models":
+                for item in items { add("model \(item.name)", item) }
+            // The order of the models is also their order in the catalog.
+            default: add(member.key, member.value)
+            }
+        }
+    }
+
+    private mutating func add(_ name: String, _ value: JSON5Value) {
+        names.append(name)
+        texts[name] = value.json
+    }
+
+    /// The names of the settings that differ.
+    func differences(to other: ConfigurationSettings) -> [String] {
+        let gone = other.names.filter { texts[$0] == nil }
+        return names.filter { texts[$0] != other.texts[$0] } + gone
+    }
+}
+
+extension JSON5Value {
+    /// The `id` of an object that has one.
+    fileprivate var name: String {
+        guard case .object(let members) = content,
+            case .string(let id)? = members.first(where: { $0.key == "id" })?.value.content
+        else { return "" }
+        return id
+    }
+}
+
+extension NodeConfiguration {
+    /// All settings, by name.
+    package var settings: ConfigurationSettings {
+        // The output of `render` always parses.
+        guard case .object(let members)? = try? JSON5Reader.read(Array(render().utf8), atMost: .max).root.content else {
+            preconditionFailure("a configuration writes itself as an object")
+        }
+        return ConfigurationSettings(members)
+    }
+}

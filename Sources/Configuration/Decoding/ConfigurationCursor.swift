@@ -1,0 +1,316 @@
+import Routing
+
+/// A position in a configuration file from which a typed value is read.
+///
+/// Every reading function returns a value. If the file has no valid one, it records an error and returns a harmless placeholder, so that one pass
+/// finds all errors. A decoding with errors never returns its values.
+package struct ConfigurationCursor {
+    /// The value; nil if the key is absent or `null`.
+    package let value: JSON5Value?
+    /// The position of the value or, if it is absent, of the enclosing object.
+    package let position: SourcePosition
+    package let path: FieldPath
+    let decoding: Decoding
+    /// Suppresses errors inside a value that has already been reported as invalid.
+    let isMuted: Bool
+    /// Whether the field may be omitted. Only meaningful in a survey.
+    var isOptional = false
+
+    /// Whether the field is present. In a survey, every field is.
+    package var isPresent: Bool {
+        decoding.survey?.asksWhether(path)
+        return value != nil || decoding.survey != nil
+    }
+
+    /// Records an error about this field.
+    package func fail(_ message: String) {
+        if !isMuted { decoding.record(message, field: path.description, at: position) }
+    }
+
+    /// Records that the value is not what the field allows.
+    package func refuse(allowed: String) {
+        if let survey = decoding.survey { return survey.note(self, allowed) }
+        fail(value == nil ? "is missing; allowed: \(allowed)" : "found \(found); allowed: \(allowed)")
+    }
+
+    /// Describes the value for an error message.
+    package var found: String {
+        switch value?.content {
+        case nil: "nothing"
+        case .null: "null"
+        case .boolean(let boolean): "\(boolean)"
+        case .number(let number): Quoting.cut(number.text)
+        case .string(let text): Quoting.excerpt(text)
+        case .array: "a list"
+        case .object: "an object"
+        }
+    }
+
+    /// Applies `read` to the value; nil if the field is absent.
+    package func optional<Value>(_ read: (ConfigurationCursor) -> Value) -> Value? {
+        guard isPresent else { return nil }
+        var cursor = self
+        cursor.isOptional = true
+        return read(cursor)
+    }
+
+    /// Returns the default for an omitted field, and records it in a survey.
+    package func left<Value>(_ fallback: Value, _ text: @autoclosure () -> String, allowed: @autoclosure () -> String)
+        -> Value
+    {
+        // An optional field has no default to document.
+        decoding.survey?.note(self, allowed(), default: isOptional ? nil : text())
+        return fallback
+    }
+}
+
+/// Reading numbers, strings and enumerations.
+extension ConfigurationCursor {
+    /// A string without control characters.
+    /// - Parameters:
+    ///   - length: the allowed length, in UTF-8 bytes.
+    ///   - allowed: describes the valid values, for error messages.
+    ///   - isAllowed: the check that `allowed` describes.
+    package func string(
+        length: ClosedRange<Int> = 1...1024, allowed: String = "a text", where isAllowed: (String) -> Bool = { _ in true }
+    ) -> String {
+        guard case .string(let text) = value?.content else {
+            refuse(allowed: decoding.survey == nil ? allowed : "\(allowed), at most \(length.upperBound) bytes")
+            return ""
+        }
+        let isPrintable = text.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
+        guard length.contains(text.utf8.count), isPrintable, isAllowed(text) else {
+            refuse(allowed: "\(allowed), \(length.lowerBound) to \(length.upperBound) bytes, no control characters")
+            return ""
+        }
+        return text
+    }
+
+    package func boolean(default fallback: Bool) -> Bool {
+        let allowed = "true or false"
+        if value == nil { return left(fallback, "\(fallback)", allowed: allowed) }
+        guard case .boolean(let boolean) = value?.content else {
+            refuse(allowed: allowed)
+            return fallback
+        }
+        return boolean
+    }
+
+    package func integer(in range: ClosedRange<Int>, default fallback: Int? = nil) -> Int {
+        var allowed: String { "an integer from \(range.lowerBound) to \(range.upperBound)" }
+        if value == nil, let fallback { return left(fallback, "\(fallback)", allowed: allowed) }
+        guard case .number(let number) = value?.content, let integer = number.integer, range.contains(integer) else {
+            refuse(allowed: allowed)
+            return fallback ?? range.lowerBound
+        }
+        return integer
+    }
+
+    /// A size in bytes. The key ends in `Bytes`.
+    package func size(in range: ClosedRange<Int>, default fallback: Int) -> Int {
+        integer(in: range, default: fallback)
+    }
+
+    /// A finite number.
+    package func number(in range: ClosedRange<Double>, unit: String = "", default fallback: Double? = nil) -> Double {
+        var allowed: String {
+            let (low, high) = (Self.text(of: range.lowerBound), Self.text(of: range.upperBound))
+            return "a number\(unit.isEmpty ? "" : " of \(unit)") from \(low) to \(high)"
+        }
+        if value == nil, let fallback { return left(fallback, Self.text(of: fallback), allowed: allowed) }
+        guard case .number(let number) = value?.content, range.contains(number.value) else {
+            refuse(allowed: allowed)
+            return fallback ?? range.lowerBound
+        }
+        return number.value
+    }
+
+    /// A duration in seconds. The key ends in `Seconds`.
+    package func duration(in range: ClosedRange<Double>, default fallback: Double) -> Double {
+        number(in: range, unit: "seconds", default: fallback)
+    }
+
+    /// One of the cases of an enumeration, by its raw value.
+    package func enumeration<Choice: CaseIterable & RawRepresentable<String>>(
+        _ type: Choice.Type, default fallback: Choice
+    ) -> Choice {
+        guard value == nil else { return enumeration(type) ?? fallback }
+        return left(
+            assumed(type) ?? fallback, Quoting.json(fallback.rawValue), allowed: Self.names(type))
+    }
+
+    /// One of the cases of an enumeration. Otherwise records an error and returns nil.
+    package func enumeration<Choice: CaseIterable & RawRepresentable<String>>(_ type: Choice.Type) -> Choice? {
+        if case .string(let text) = value?.content, let choice = Choice(rawValue: text) { return choice }
+        refuse(allowed: Self.names(type))
+        return assumed(type)
+    }
+
+    private static func names<Choice: CaseIterable & RawRepresentable<String>>(_ type: Choice.Type) -> String {
+        type.allCases.map { Quoting.json($0.rawValue) }.joined(separator: ", ")
+    }
+
+    /// The case that the current survey assumes.
+    private func assumed<Choice: CaseIterable & RawRepresentable<String>>(_ type: Choice.Type) -> Choice? {
+        guard let survey = decoding.survey else { return nil }
+        return type.allCases.filter { survey.assumes($0.rawValue, at: path) }.first
+    }
+
+    /// Whether the value equals this string.
+    package func holds(_ text: String) -> Bool {
+        if let survey = decoding.survey { return survey.assumes(text, at: path) }
+        return if case .string(text) = value?.content { true } else { false }
+    }
+
+    /// A number as people write it: `2`, not `2.0`.
+    package static func text(of number: Double) -> String {
+        if let integer = Int(exactly: number) { return "\(integer)" }
+        return number.description
+    }
+}
+
+/// Reading names and paths.
+extension ConfigurationCursor {
+    /// A site's or node's name.
+    package func label() -> String {
+        string(length: 1...63, allowed: "a name such as site-a (a-z, 0-9, and - inside)", where: Names.isLabel)
+    }
+
+    /// A federation's name: labels, with dots between them.
+    package func federation() -> String {
+        string(
+            length: 1...253, allowed: "a name such as demo or mesh.example.org (a-z, 0-9, and - or . inside)",
+            where: Names.isFederation)
+    }
+
+    /// A model's id or alias.
+    package func modelName() -> String {
+        string(
+            length: 1...256, allowed: "a model's name (visible ASCII without space, quotes, and any of @ , < > & \\)",
+            where: Names.isModel)
+    }
+
+    /// A model's id or alias that is not yet among `names`.
+    package func modelName(among names: UniqueNames) -> String {
+        let name = modelName()
+        names.claim(name, by: self)
+        return name
+    }
+
+    /// The absolute path of a file. Where files are validated, it must be readable.
+    package func file() -> String {
+        let path = string(length: 1...4096, allowed: "the path of a file")
+        guard !path.isEmpty else { return "" }
+        let absolute = ConfigurationFile.resolve(path, in: decoding.directory)
+        decoding.names(file: absolute)
+        if decoding.validatesFiles, let obstacle = ConfigurationFile.obstacle(toReading: absolute) {
+            fail("\(Quoting.excerpt(absolute)) cannot be read: \(obstacle)")
+        }
+        return absolute
+    }
+
+    /// The absolute path of a directory that exists or will be created.
+    package func directory() -> String {
+        let path = string(length: 1...4096, allowed: "the path of a directory")
+        guard !path.isEmpty else { return "" }
+        let absolute = ConfigurationFile.resolve(path, in: decoding.directory)
+        if decoding.validatesFiles, let obstacle = ConfigurationFile.obstacle(toDirectory: absolute) {
+            fail("\(Quoting.excerpt(absolute)) cannot be used: \(obstacle)")
+        }
+        // SQLite does not open files through symbolic links.
+        return ConfigurationFile.real(absolute)
+    }
+
+    /// The name of an environment variable that holds a secret (POSIX.1 §8.1).
+    func environmentVariable() -> String {
+        let name = string(length: 1...128, allowed: "the name of an environment variable such as VLLM_API_KEY") { text in
+            text.utf8.allSatisfy { Names.isLetter($0) || Names.isDigit($0) || $0 == UInt8(ascii: "_") }
+                && text.utf8.first.map(Names.isDigit) == false
+        }
+        if !name.isEmpty { decoding.names(secretVariable: name) }
+        return name
+    }
+
+    /// A SHA-256 digest in hexadecimal, lowercased.
+    package func sha256() -> String {
+        string(length: 64...64, allowed: "a SHA-256 digest, 64 hexadecimal digits") { text in
+            text.unicodeScalars.allSatisfy { JSON5Reader.hexadecimalDigit($0) != nil }
+        }.lowercased()
+    }
+}
+
+/// Syntax rules for names.
+package enum Names {
+    /// `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`
+    package static func isLabel(_ text: String) -> Bool {
+        let dash = UInt8(ascii: "-")
+        let bytes = text.utf8
+        return (1...63).contains(bytes.count) && bytes.first != dash && bytes.last != dash
+            && bytes.allSatisfy { isDigit($0) || (UInt8(ascii: "a")...UInt8(ascii: "z")).contains($0) || $0 == dash }
+    }
+
+    /// A federation's name, or a domain: labels, with dots between them.
+    package static func isFederation(_ text: String) -> Bool {
+        (1...253).contains(text.utf8.count)
+            && text.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { isLabel(String($0)) }
+    }
+
+    /// Whether the text is a valid model name. Names appear in URLs, headers and HTML, and `@` is reserved for `model@site`.
+    package static func isModel(_ text: String) -> Bool {
+        text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F && !"\"'`@,<>&\\".utf8.contains($0) }
+    }
+
+    /// Whether the text is visible ASCII, as allowed in a header value or a token.
+    package static func isVisible(_ text: String) -> Bool { text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }
+
+    /// A UUID with its hyphens (RFC 9562 §4).
+    package static func isUUID(_ text: String) -> Bool {
+        text.utf8.count == 36
+            && text.utf8.enumerated().allSatisfy { index, byte in
+                [8, 13, 18, 23].contains(index)
+                    ? byte == UInt8(ascii: "-") : JSON5Reader.hexadecimalDigit(UnicodeScalar(byte)) != nil
+            }
+    }
+
+    package static func isDigit(_ byte: UInt8) -> Bool { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) }
+
+    static func isLetter(_ byte: UInt8) -> Bool {
+        (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 0x20)
+    }
+}
+
+/// Reading network addresses.
+extension ConfigurationCursor {
+    /// An address to listen on. On error, returns a loopback placeholder.
+    package func listenAddress() -> ListenAddress {
+        if case .string(let text) = value?.content, let address = ListenAddress(text) { return address }
+        refuse(allowed: "ADDRESS:PORT such as 127.0.0.1:8101, 0.0.0.0:8101 or [::1]:8101, port 0 to 65535")
+        return ListenAddress.loopback
+    }
+
+    /// A host and port to connect to.
+    package func hostAndPort() -> HostAndPort {
+        if case .string(let text) = value?.content, let peer = HostAndPort(text), peer.port > 0 { return peer }
+        refuse(allowed: "HOST:PORT such as mesh.example.org:8201 or [2001:db8::1]:8201, port 1 to 65535")
+        return HostAndPort(host: "localhost", port: 1)
+    }
+
+    /// A block of addresses in CIDR notation.
+    func addressRange() -> AddressRange {
+        if case .string(let text) = value?.content, let range = AddressRange(text) { return range }
+        refuse(allowed: "an address or block such as 10.0.0.0/8, 192.0.2.7 or 2001:db8::/32, nothing set past the prefix")
+        return AddressRange.none
+    }
+
+    /// A server's base URL, without user, query and fragment.
+    package func webAddress(schemes: [String] = ["http", "https"], allowsPath: Bool = true) -> String {
+        if case .string(let text) = value?.content, let address = WebAddress(text), schemes.contains(address.scheme),
+            allowsPath || address.path.isEmpty || address.path == "/"
+        {
+            return text
+        }
+        let forms = schemes.map { "\($0)://HOST[:PORT]\(allowsPath ? "[/PATH]" : "")" }
+        refuse(allowed: "\(forms.joined(separator: " or ")), without user, query and fragment")
+        return "\(schemes.first ?? "http")://localhost"
+    }
+}

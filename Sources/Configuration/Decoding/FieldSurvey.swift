@@ -1,0 +1,112 @@
+/// Derives every field of a kind of file, with its allowed values and default, from the code that decodes it.
+///
+/// It runs the decoder with every field present but without a value, and records what the decoder would accept. If fields depend on another
+/// field's value, it runs again for each choice.
+package final class FieldSurvey {
+    package struct Field: Equatable {
+        /// Such as `models[].backend.url`; `NAME` stands for a user-defined key.
+        package var path: String
+        /// A description of the allowed values.
+        package var allowed: String
+        /// The default, if there is one.
+        package var fallback: String?
+        /// Whether the field is required when its parent is present.
+        package var isRequired: Bool
+        /// The values of other fields that this field depends on, such as `kind: "openai"`.
+        package var conditions: [String] = []
+    }
+
+    /// The choices that this run assumes, by field path.
+    private let assumed: [String: String]
+    private var found: [String: Field] = [:]
+    private var choices: [String: [String]] = [:]
+    private var asked: Set<String> = []
+    /// The fields that the decoder treats as optional.
+    private var dispensable: Set<String> = []
+
+    private init(assuming assumed: [String: String]) { self.assumed = assumed }
+
+    // MARK: During a run
+
+    /// Records that the decoder accesses a field.
+    func asks(for path: FieldPath) { asked.insert(Self.name(path)) }
+
+    /// Records that the decoder checks whether a field is present.
+    func asksWhether(_ path: FieldPath) { dispensable.insert(Self.name(path)) }
+
+    /// Records the values that the decoder accepts for a field.
+    package func note(_ cursor: ConfigurationCursor, _ allowed: String, default fallback: String? = nil) {
+        let path = Self.name(cursor.path)
+        guard found[path] == nil else { return }
+        found[path] = Field(
+            path: path, allowed: allowed, fallback: fallback,
+            isRequired: fallback == nil && !cursor.isOptional && !dispensable.contains(path))
+    }
+
+    /// Records that the decoder branches on a field's value.
+    ///
+    /// - Returns: whether this run assumes that value.
+    func assumes(_ text: String, at path: FieldPath) -> Bool {
+        let name = Self.name(path)
+        if choices[name]?.contains(text) != true { choices[name, default: []].append(text) }
+        return assumed[name] == text
+    }
+
+    private static func name(_ path: FieldPath) -> String {
+        var text = ""
+        for step in path.steps {
+            switch step {
+            case .item: text += "[]"
+            case .key(let key): text += text.isEmpty ? key : ".\(key)"
+            }
+        }
+        return text
+    }
+
+    // MARK: Combining runs
+
+    /// - Returns: the fields sorted by path, and the paths that the decoder accesses without describing their values.
+    package static func fields<Value>(_ read: (ConfigurationFields) -> Value) -> (fields: [Field], unexplained: [String]) {
+        var readings: [FieldSurvey] = []
+        var waiting: [[String: String]] = [[:]]
+        var known: Set<String> = []
+        while let assumed = waiting.popLast() {
+            let survey = FieldSurvey(assuming: assumed)
+            Decoding.survey(survey, read)
+            readings.append(survey)
+            for (path, texts) in survey.choices where known.insert(path).inserted {
+                for text in texts { waiting.append(assumed.merging([path: text]) { $1 }) }
+            }
+        }
+        var fields: [String: Field] = [:]
+        for reading in readings { fields.merge(reading.found) { first, _ in first } }
+        for path in fields.keys { fields[path]?.conditions = conditions(of: path, in: readings) }
+        let asked = readings.reduce(into: Set<String>()) { $0.formUnion($1.asked) }
+        let unexplained = asked.filter { path in
+            fields[path] == nil && !fields.keys.contains { $0.hasPrefix("\(path).") || $0.hasPrefix("\(path)[]") }
+        }
+        return (folded(fields).sorted { $0.path < $1.path }, unexplained.sorted())
+    }
+
+    private static func conditions(of path: String, in readings: [FieldSurvey]) -> [String] {
+        var conditions: [String] = []
+        for choice in Set(readings.flatMap(\.choices.keys)).sorted() {
+            let made = readings.filter { $0.assumed[choice] != nil }
+            let with = Set(made.filter { $0.found[path] != nil }.compactMap { $0.assumed[choice] })
+            guard !with.isEmpty, with != Set(made.compactMap { $0.assumed[choice] }) else { continue }
+            let name = choice.split(separator: ".").last.map(String.init) ?? choice
+            conditions.append("\(name): \(with.sorted().map { Quoting.json($0) }.joined(separator: ", "))")
+        }
+        return conditions
+    }
+
+    /// Merges each list's item description into the list, and drops required objects, which add no information.
+    private static func folded(_ fields: [String: Field]) -> [Field] {
+        fields.values.compactMap { field in
+            var field = field
+            if field.path.hasSuffix("[]") { return nil }
+            if let item = fields["\(field.path)[]"] { field.allowed += ", each \(item.allowed)" }
+            return field.allowed == ConfigurationCursor.objectAllowed && field.isRequired ? nil : field
+        }
+    }
+}

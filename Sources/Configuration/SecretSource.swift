@@ -1,0 +1,36 @@
+import Base
+import Glibc
+import Globus
+import Trust
+
+/// A secret in a file or an environment variable. It is read again on each use.
+package struct SecretSource: Sendable {
+    package let file: String?
+    package let environment: String?
+
+    package init(file: String?, environment: String?) {
+        self.file = file
+        self.environment = environment
+    }
+
+    /// - Throws: `.configuration`, naming the secret's location but never its content.
+    @Sendable package func read() throws(GlobusError) -> String {
+        let secret: String
+        if let file {
+            do {
+                secret = SecretText.token(in: try SecretFile.read(file))
+            } catch { throw GlobusError(.configuration, "\(error)") }
+        } else if let environment {
+            guard let value = getenv(environment) else {
+                throw GlobusError(.configuration, "the variable \(environment), which should hold a secret, is not set")
+            }
+            secret = SecretText.token(in: Array(String(cString: value).utf8))
+        } else {
+            secret = ""
+        }
+        guard !secret.isEmpty else {
+            throw GlobusError(.configuration, "the secret in \(file ?? environment ?? "") is empty")
+        }
+        return secret
+    }
+}

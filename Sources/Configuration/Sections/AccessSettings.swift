@@ -1,0 +1,197 @@
+import Gossip
+
+/// Who may use a node: access rules for the federation and the site, and role assignments.
+package struct AccessConfiguration: Equatable, Sendable {
+    /// Applies to every request that reaches this node, directly or through another node, whichever site serves it.
+    package var federation: AccessRule?
+    /// Applies to this site's models.
+    package var site: AccessRule?
+    package var roles = RoleRules()
+    /// The user domains that each entry site may vouch for, where narrower than its admission allows.
+    package var vouching: [String: [String]] = [:]
+
+    /// Assigns a logged-in user the highest role whose rule admits them. Without a `user` rule, everyone who can log in is a user; without a rule
+    /// for another role, nobody has it.
+    package struct RoleRules: Equatable, Sendable {
+        package var `operator`: AccessRule?
+        package var viewer: AccessRule?
+        package var user: AccessRule?
+    }
+}
+
+extension NodeConfiguration {
+    /// The rules for every request that reaches this node.
+    package var entryRules: [NamedRule] {
+        [access.federation.map { NamedRule(name: "the federation \(federation)", rule: $0) }].compactMap { $0 }
+    }
+
+    /// All rules for one of this site's models. They are published, and other nodes check them too.
+    package func rules(of model: ModelConfiguration) -> [NamedRule] {
+        entryRules
+            + [
+                access.site.map { NamedRule(name: "site \(site)", rule: $0) },
+                model.access.map { NamedRule(name: "model \(model.id) at \(site)", rule: $0) },
+            ].compactMap { $0 }
+    }
+}
+
+extension AccessConfiguration: ConfigurationSection {
+    package static var initial: Self { Self() }
+    package static let comment = "Who may use what, beside having a token."
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.order(last: ["roles"])
+        table.section("federation", &federation)
+        table.section("site", &site)
+        table.written(if: roles != RoleRules()).object("roles") { table in
+            table.section("operator", &roles.operator)
+            table.section("viewer", &roles.viewer)
+            table.section("user", &roles.user)
+        }
+        table.written(if: !vouching.isEmpty).object("vouching") { table in
+            let sites = table.keys(vouching.keys.sorted(), atMost: Vouching.sitesAllowed, "sites") {
+                Names.isLabel($0)
+                    ? nil : "stands under \(Quoting.excerpt($0)); allowed: a site's name (a-z, 0-9, and - inside)"
+            }
+            // An empty list is allowed: that site may then vouch for no user.
+            for site in sites {
+                table.written(if: true).list(site, &vouching[site, default: []], atMost: Vouching.domainsAllowed) {
+                    $0.domainOrAny()
+                }
+            }
+        }
+    }
+}
+
+extension AccessRule: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        visitUsers(table, withPolicies: true)
+        table.custom("authenticatedWithinSeconds", write: authenticatedWithinSeconds.map { .integer(Int($0)) }) { cursor in
+            authenticatedWithinSeconds = cursor.optional { UInt64($0.integer(in: 60...31_536_000)) }
+        }
+        guard let fields = table.reading else { return }
+        // An empty rule would look like a restriction but admit everyone.
+        if isEmpty {
+            fields.failIfPresent("has nothing in it and would admit everyone; leave it out, or say who is admitted")
+        }
+        if policies.contains(where: Names.isUUID), policies.contains(where: UserIdentity.isOpenID) {
+            fields["assurance"].fail("stands beside policies, and no login meets both; allowed: one of the two")
+        }
+    }
+
+    /// The users that a rule applies to. Data, project and quota rules have these fields next to their own; none set means everyone.
+    mutating func visitUsers(_ table: SettingsTable, withPolicies: Bool = false) {
+        table.list("domains", &domains, atMost: Self.entriesAllowed) { $0.domain() }
+        table.list("identityProviders", &identityProviders, atMost: Self.entriesAllowed) { $0.identityProvider() }
+        table.list("groups", &groups, atMost: Self.entriesAllowed) { $0.group() }
+        if withPolicies {
+            var (globus, assurance) = (policies.filter(Names.isUUID), policies.filter { !Names.isUUID($0) })
+            table.list("policies", &globus, atMost: Self.entriesAllowed) { $0.uuid() }
+            table.list("assurance", &assurance, atMost: Self.entriesAllowed) { $0.assurance() }
+            policies = globus + assurance
+        }
+        table.list("users", &users, atMost: Self.entriesAllowed) {
+            $0.string(length: 1...Self.entryBytesAllowed, allowed: "a user name or subject", where: Names.isVisible)
+        }
+    }
+}
+
+extension ConfigurationCursor {
+    /// An identity provider's domain, lowercased, or `*` for all.
+    package func domainOrAny() -> String { holds(Vouching.any) ? Vouching.any : domain() }
+
+    /// An identity provider's domain, lowercased.
+    package func domain() -> String {
+        string(length: 1...253, allowed: "a domain such as anl.gov") { text in
+            text.lowercased().split(separator: ".", omittingEmptySubsequences: false).allSatisfy {
+                Names.isLabel(String($0))
+            }
+        }.lowercased()
+    }
+}
+
+/// `projects`: each project's members, by name.
+extension Project {
+    package static func visit(_ projects: inout [Project], _ table: SettingsTable) {
+        table.comment("What requests are booked to, and who may.").written(if: !projects.isEmpty).object("projects") {
+            table in
+            let names = table.keys(projects.map(\.name), atMost: allowed, "projects") { name in
+                if isName(name) { return nil }
+                return
+                    "stands under \(Quoting.excerpt(name)); allowed: a name such as climate-2026 (letters, digits, and -_. "
+                    + "inside), 1 to \(nameBytesAllowed) bytes"
+            }
+            projects = names.map { name in
+                var project = projects.first { $0.name == name } ?? Project(name: name, members: AccessRule())
+                table.object(name, .required) { project.visit($0) }
+                return project
+            }
+        }
+    }
+
+    private mutating func visit(_ table: SettingsTable) {
+        members.visitUsers(table)
+        table.flag("default", &isDefault)
+        if members.isEmpty {
+            table.reading?.failIfPresent("has no members and would admit everyone; allowed: groups, domains, users, …")
+        }
+    }
+}
+
+/// The `data` section: a site's data classes, and where its users' data may go.
+extension DataPolicy: ConfigurationSection {
+    package static var initial: Self { Self() }
+    package static let comment = "Classes of data and the ways they may take, and where users' data may go."
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.written(if: !classes.isEmpty).object("classes") { visitClasses($0) }
+        table.objects("residency", &residency, initial: Residency(users: AccessRule(), sites: []), atMost: Self.rulesAllowed)
+        { rule, table in
+            rule.users.visitUsers(table)
+            table.list("sites", &rule.sites, atLeast: 1, atMost: Vouching.sitesAllowed, unique: true) { $0.siteName() }
+        }
+        let known = classes.map(\.name)
+        table.objects("assumed", &assumed, initial: Assumed(users: AccessRule(), dataClass: ""), atMost: Self.rulesAllowed) {
+            rule, table in
+            table.order(last: ["class"])
+            table.text("class", &rule.dataClass) { $0.label() }
+            rule.users.visitUsers(table)
+            if let given = table.reading?["class"], given.isPresent, !rule.dataClass.isEmpty, !known.contains(rule.dataClass)
+            {
+                given.fail("found \(given.found), which data.classes does not define; allowed: \(Quoting.list(known))")
+            }
+        }
+    }
+
+    private mutating func visitClasses(_ table: SettingsTable) {
+        let names = table.keys(classes.map(\.name), atMost: DataClass.allowed, "classes") {
+            Names.isLabel($0)
+                ? nil : "stands under \(Quoting.excerpt($0)); allowed: a name such as phi (a-z, 0-9, and - inside)"
+        }
+        classes = names.map { name in
+            var own = self[name] ?? DataClass(name: name, paths: [])
+            table.object(name, .required) { table in
+                var paths = own.paths.sorted()
+                table.list("paths", &paths, atLeast: 1, atMost: DataPath.allCases.count) {
+                    $0.enumeration(DataPath.self) ?? .onSite
+                }
+                own.paths = Set(paths)
+                table.text("description", &own.description) { $0.string(length: 1...1024) }
+            }
+            return own
+        }
+    }
+}
+
+extension DataPath: SettingText {
+    package var settingText: String { rawValue }
+}
+
+extension Quoting {
+    /// Formats names as a list for a message.
+    package static func list(_ names: [String]) -> String {
+        names.isEmpty ? "none is defined" : names.map { json($0) }.joined(separator: ", ")
+    }
+}

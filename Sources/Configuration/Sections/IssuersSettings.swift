@@ -1,0 +1,154 @@
+import Globus
+import Gossip
+
+/// An OpenID provider whose users this node accepts.
+package struct IssuerConfiguration: Equatable, Sendable {
+    package static let limit = 16
+    /// Maximum length of the issuer URL. It leaves room for a subject's digest in the 256 bytes of an identity.
+    static let urlBytes = 160
+    static let defaultScopes = ["openid", "profile", "email"]
+    /// The reserved issuer name that selects Globus.
+    package static let globus = "globus"
+
+    package var name: String
+    package var title: String?
+    package var rules: ClaimRules
+    package var clientID: String?
+    package var secretFile: String?
+    package var secretEnvironment: String?
+    package var nativeClientID: String?
+    package var nativePort: Int?
+    package var scopes = defaultScopes
+    package var asksUserinfo = false
+    package var hasLoginPage = false
+    package var sharedWith: [String] = []
+    package var caFile: String?
+    package var cacheSeconds = 300.0
+    package var staleSeconds = 3600.0
+
+    package var hasSecret: Bool { secretFile != nil || secretEnvironment != nil }
+
+    static func visit(_ issuers: inout [IssuerConfiguration], _ table: SettingsTable) {
+        let (names, urls, domains) = (UniqueNames(), UniqueNames(), UniqueNames())
+        table.objects("issuers", &issuers, initial: Self(name: "", rules: ClaimRules(issuer: "")), atMost: limit) {
+            issuer, table in
+            issuer.visit(table, domains: domains)
+            guard let fields = table.reading else { return }
+            names.claim(issuer.name, by: fields["name"])
+            urls.claim(issuer.rules.issuer, by: fields["issuer"])
+            issuer.check(fields)
+        }
+    }
+
+    private mutating func visit(_ table: SettingsTable, domains: UniqueNames) {
+        table.text("name", &name) { $0.label() }
+        rules.visit(table, domains)
+        table.text("title", &title) { $0.plainText("a name for the login page") }
+        table.text("clientId", &clientID) { $0.word("a client id") }
+        table.file("secretFile", &secretFile)
+        table.text("secretEnvironment", &secretEnvironment) { $0.environmentVariable() }
+        table.text("nativeClientId", &nativeClientID) { $0.word("a client id") }
+        table.integer("nativePort", &nativePort, in: 1024...65_535)
+        table.list("scopes", &scopes, atMost: 32) { $0.word("a scope") }
+        if scopes.isEmpty { scopes = Self.defaultScopes }
+        table.flag("userinfo", &asksUserinfo)
+        table.flag("loginPage", &hasLoginPage)
+        table.list("sharedWith", &sharedWith, atMost: Vouching.sitesAllowed) { $0.label() }
+        table.file("caFile", &caFile)
+        table.seconds("cacheSeconds", &cacheSeconds, in: GlobusConfiguration.cacheSecondsAllowed)
+        table.seconds("staleSeconds", &staleSeconds, in: GlobusConfiguration.staleSecondsAllowed)
+    }
+
+    private func check(_ fields: ConfigurationFields) {
+        if name == Self.globus {
+            fields["name"].fail("found \"globus\", which stands for Globus Auth; allowed: another name")
+        }
+        if secretFile != nil, secretEnvironment != nil {
+            fields["secretEnvironment"].fail("stands beside secretFile; allowed: one of the two")
+        }
+        if clientID == nil, hasSecret {
+            fields["clientId"].fail("is missing; allowed: the id of the client whose secret is given")
+        } else if clientID == nil, nativeClientID == nil, rules.audience == nil {
+            fields["audience"].fail(
+                "is missing; allowed: audience, clientId or nativeClientId, to recognise this node's tokens")
+        }
+        if hasLoginPage, !hasSecret { fields["loginPage"].fail("needs clientId, and secretFile or secretEnvironment") }
+    }
+}
+
+extension ClaimRules {
+    /// - Parameter claimed: the domains of all issuers; each belongs to one.
+    fileprivate mutating func visit(_ table: SettingsTable, _ claimed: UniqueNames) {
+        table.text("issuer", &issuer) {
+            $0.string(
+                length: 1...IssuerConfiguration.urlBytes,
+                allowed: "the issuer's https URL as its tokens spell it, without /.well-known/…", where: Names.isIssuer)
+        }
+        table.list("domains", &domains, atLeast: 1, atMost: Vouching.domainsAllowed) { item in
+            let domain = item.domainOrAny()
+            claimed.claim(domain, by: item)
+            if Self.isOfGlobus(domain: domain) {
+                item.fail("found \(item.found), which belongs to Globus; allowed: other domains")
+            }
+            return domain
+        }
+        table.text("audience", &audience) { $0.plainText("a value of the claim aud") }
+        table.text("usernameClaim", &usernameClaim) { $0.word("the name of a claim") }
+        table.written(if: true).list("groupClaims", &groupClaims, atMost: 16) { $0.word("the name of a claim") }
+        table.text("separator", &separator) { $0.plainText("the text between the values of a claim") }
+    }
+}
+
+extension Names {
+    package static func isIssuer(_ text: String) -> Bool {
+        guard isVisible(text), UserIdentity.isOpenID(text), let address = WebAddress(text) else { return false }
+        return (address.scheme == "https" || address.isLoopback) && !text.contains("#") && !text.contains("/.well-known/")
+    }
+
+    /// A Globus group's UUID, or `ISSUER#GROUP`.
+    package static func isGroup(_ text: String) -> Bool {
+        let parts = text.split(separator: "#", maxSplits: 1)
+        return isUUID(text) || parts.count == 2 && isIssuer(String(parts[0])) && isPlain(text)
+    }
+
+    package static let groupForms = "a UUID of a Globus group, or ISSUER#GROUP such as https://cilogon.org#physics"
+
+    /// Lowercases UUIDs. Other names are case-sensitive and stay unchanged.
+    package static func normalized(_ text: String) -> String { isUUID(text) ? text.lowercased() : text }
+
+    fileprivate static func isPlain(_ text: String) -> Bool {
+        text.utf8.count <= AccessRule.entryBytesAllowed && text.utf8.allSatisfy { $0 >= 32 && $0 != 127 }
+    }
+}
+
+extension ConfigurationCursor {
+    package func group() -> String {
+        Names.normalized(string(length: 1...AccessRule.entryBytesAllowed, allowed: Names.groupForms, where: Names.isGroup))
+    }
+
+    package func identityProvider() -> String {
+        Names.normalized(
+            string(
+                length: 1...IssuerConfiguration.urlBytes, allowed: "a UUID of a Globus identity provider, or an issuer's URL"
+            ) {
+                Names.isUUID($0) || Names.isIssuer($0)
+            })
+    }
+
+    func assurance() -> String {
+        string(length: 1...AccessRule.entryBytesAllowed, allowed: "a URL such as https://refeds.org/assurance/IAP/medium") {
+            $0.hasPrefix("https://") && Names.isVisible($0)
+        }
+    }
+
+    fileprivate func word(_ what: String) -> String {
+        string(length: 1...256, allowed: "\(what), without spaces", where: Names.isVisible)
+    }
+
+    fileprivate func plainText(_ what: String) -> String { string(length: 1...256, allowed: what, where: Names.isPlain) }
+}
+
+extension IssuerConfiguration {
+    package static let tagSeparator = "~"
+
+}

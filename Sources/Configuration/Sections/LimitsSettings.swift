@@ -1,0 +1,94 @@
+/// A node's resource limits.
+package struct LimitConfiguration: Equatable, Sendable {
+    /// Maximum size of a request body.
+    package var bodyBytes = 33_554_432
+    /// Maximum total size of the request bodies buffered for replay.
+    package var heldBodiesBytes = 536_870_912
+    /// Maximum number of open client connections.
+    package var connections = 10_000
+    /// Maximum number of queued requests per model.
+    var queueRequests = 256
+    /// Maximum time that a request waits for a slot.
+    package var queueSeconds = 30.0
+    /// Maximum number of models being started at once for other sites' users.
+    package var startsForOthers = 4
+
+    static let queueRequestsAllowed = 0...100_000
+    static let queueSecondsAllowed = 0.0...3600.0
+}
+
+/// A node's timeouts, in seconds.
+package struct TimeoutConfiguration: Equatable, Sendable {
+    /// Timeout for receiving a whole request head.
+    package var headSeconds = 15.0
+    /// Timeout for each part of a request body.
+    package var bodySeconds = 60.0
+    /// Idle timeout between requests on a keep-alive connection.
+    package var idleSeconds = 75.0
+    /// Timeout for a client to accept written data.
+    package var writeSeconds = 60.0
+    /// Timeout for connecting to a server or node.
+    package var connectSeconds = 5.0
+    /// Timeout for the first byte of a server's response.
+    package var firstByteSeconds = 300.0
+    /// Timeout between two parts of a server's response.
+    package var stallSeconds = 300.0
+    /// How long to wait for a starting model if the client sets no deadline.
+    package var startSeconds = 60.0
+    /// Interval between keep-alive comments to a streaming client that waits for a starting model.
+    var streamKeepAliveSeconds = 15.0
+    /// Interval between keep-alives on a link to another node. Should be less than half of any proxy's idle timeout.
+    package var linkKeepAliveSeconds = 25.0
+}
+
+/// The interval and timeout of server health checks, in seconds.
+package struct HealthConfiguration: Equatable, Sendable {
+    package var intervalSeconds = 2.0
+    package var timeoutSeconds = 5.0
+}
+
+extension LimitConfiguration: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.integer("bodyBytes", &bodyBytes, in: 1024...1_073_741_824)
+        table.integer("heldBodiesBytes", &heldBodiesBytes, in: 1024...1_099_511_627_776)
+        table.integer("connections", &connections, in: 1...1_000_000)
+        table.integer("queueRequests", &queueRequests, in: Self.queueRequestsAllowed)
+        table.seconds("queueSeconds", &queueSeconds, in: Self.queueSecondsAllowed)
+        table.integer("startsForOthers", &startsForOthers, in: 0...1000)
+        guard let fields = table.reading else { return }
+        if heldBodiesBytes < bodyBytes {
+            let given = fields["heldBodiesBytes"].isPresent ? fields["heldBodiesBytes"] : fields["bodyBytes"]
+            given.fail(
+                "heldBodiesBytes is \(heldBodiesBytes), bodyBytes \(bodyBytes); "
+                    + "allowed: room for at least one whole body")
+        }
+    }
+}
+
+extension TimeoutConfiguration: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.seconds("headSeconds", &headSeconds, in: 0.1...300)
+        table.seconds("bodySeconds", &bodySeconds, in: 0.1...3600)
+        table.seconds("idleSeconds", &idleSeconds, in: 0.1...3600)
+        table.seconds("writeSeconds", &writeSeconds, in: 0.1...3600)
+        table.seconds("connectSeconds", &connectSeconds, in: 0.1...60)
+        table.seconds("firstByteSeconds", &firstByteSeconds, in: 0.1...86400)
+        table.seconds("stallSeconds", &stallSeconds, in: 0.1...86400)
+        table.seconds("startSeconds", &startSeconds, in: 0...3600)
+        table.seconds("streamKeepAliveSeconds", &streamKeepAliveSeconds, in: 0.1...300)
+        table.seconds("linkKeepAliveSeconds", &linkKeepAliveSeconds, in: 0.1...300)
+    }
+}
+
+extension HealthConfiguration: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.seconds("intervalSeconds", &intervalSeconds, in: 0.1...300)
+        table.seconds("timeoutSeconds", &timeoutSeconds, in: 0.1...60)
+    }
+}

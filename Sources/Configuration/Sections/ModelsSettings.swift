@@ -1,0 +1,300 @@
+import API
+import Base
+import Gossip
+import Host
+import Routing
+
+/// A model that a site offers: its declared properties and its backend.
+package struct ModelConfiguration: Equatable, Sendable {
+    package static let aliasesAllowed = 32
+
+    package var id: String
+    package var aliases: [String] = []
+    package var backend: BackendConfiguration
+    package var description = ModelDescription()
+    package var policy = Policy.federation
+    /// Who may use it, in addition to the site-wide rules.
+    package var access: AccessRule?
+    /// Its concurrency and queueing limits.
+    package var admission = AdmissionConfiguration()
+    /// Which data it accepts, and from whom.
+    package var data = ModelDataConfiguration()
+    /// How and for whom it is started on demand.
+    package var start: Starter.Settings?
+    package var retirement: Retirement?
+
+    /// The data path to its backend.
+    package var path: DataPath? { data.path ?? DataPath(backend: backend.kind.rawValue) }
+
+    /// Whether other sites may submit to its endpoint while this site's nodes are offline.
+    package var isOffered: Bool { if case .globusCompute(let globus) = backend { globus.direct != nil } else { false } }
+    var isBehindGlobus: Bool { if case .globusCompute = backend { true } else { false } }
+
+    /// Who may use the model.
+    package enum Policy: String, CaseIterable, Sendable {
+        /// Users of every site of the federation.
+        case federation
+        /// Only requests that entered at this site's own nodes.
+        case local
+    }
+
+    /// A model with the default of every other setting.
+    package static func model(_ id: String, on backend: BackendConfiguration) -> Self { Self(id: id, backend: backend) }
+}
+
+extension ModelConfiguration {
+    package static func visit(_ models: inout [ModelConfiguration], _ table: SettingsTable) {
+        let names = UniqueNames()
+        let initial = Self(id: "", backend: .simulated(url: ""))
+        table.comment("What this node offers.").written(if: true)
+            .objects("models", &models, initial: initial, atMost: NodeConfiguration.modelsAllowed) { $0.visit($1, names) }
+    }
+
+    /// - Parameter names: IDs and aliases share one namespace, because a request may use either.
+    private mutating func visit(_ table: SettingsTable, _ names: UniqueNames) {
+        table.order(first: ["id", "aliases", "retires", "successor"])
+        backend.visit(table, path: data.path)
+        table.text("id", &id) { $0.modelName(among: names) }
+        table.list("aliases", &aliases, atMost: Self.aliasesAllowed) { $0.modelName(among: names) }
+        description.visit(table)
+        table.choice("policy", &policy)
+        table.section("access", &access)
+        table.section("admission", &admission)
+        data.visit(table)
+        let isByCommand = !backend.startsByRequest
+        table.section("start", &start) { if isByCommand { Starter.Settings.checkCommand($0) } }
+        Retirement.visit(&retirement, table)
+    }
+}
+
+/// A model's declared properties. Omitted ones are queried from its server, if it reports them.
+package struct ModelDescription: Equatable, Sendable {
+    /// Where the weights come from, such as `meta-llama/Llama-3.1-8B-Instruct`.
+    var repository: String?
+    var revision: String?
+    /// Data type or quantization, such as `bf16` or `Q4_K_M`.
+    var dtype: String?
+    /// The serving engine, such as `vLLM`. It determines how an interrupted response is resumed.
+    var engine: String?
+    package var contextTokens: Int?
+    package var capabilities: [ModelCapability]?
+}
+
+/// Reads the fields next to `id` in the model's object.
+extension ModelDescription: ConfigurationSection {
+    package static let contextTokensAllowed = 1...100_000_000
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.text("repository", &repository, Self.text)
+        table.text("revision", &revision, Self.text)
+        table.text("dtype", &dtype, Self.text)
+        table.text("engine", &engine, Self.text)
+        table.integer("contextTokens", &contextTokens, in: Self.contextTokensAllowed)
+        let names = UniqueNames()
+        table.list("capabilities", &capabilities, atMost: ModelCapability.allCases.count) { item in
+            let capability = item.enumeration(ModelCapability.self)
+            names.claim(capability?.rawValue ?? "", by: item)
+            return capability ?? .chat
+        }
+    }
+
+    /// These values go into response headers, so they must be visible ASCII.
+    private static func text(_ cursor: ConfigurationCursor) -> String {
+        cursor.string(length: 1...256, allowed: "a text in visible ASCII", where: Names.isVisible)
+    }
+}
+
+/// A model capability, as named in the catalog.
+package enum ModelCapability: String, CaseIterable, Sendable, SettingText {
+    case chat, completions, embeddings, tools, images, audio, structuredOutput, reasoning, logprobs
+    case rerank, score, tokenization, transcription, speech, imageGeneration, pooling
+
+    package var settingText: String { rawValue }
+}
+
+/// Which data a model accepts, over which path, and whether it trusts other sites' identity assertions.
+package struct ModelDataConfiguration: ConfigurationSection, Sendable {
+    /// Whether the model rejects other sites' assertions of a user's identity.
+    package var highAssurance = false
+    /// The data classes that it accepts, each defined in the site's `data.classes`.
+    package var dataClasses: [String] = []
+    /// The data path to its backend; nil for the default of the backend's kind.
+    package var path: DataPath?
+
+    package static var initial: Self { Self() }
+
+    /// Reads the fields from the model's object, and `path` from its backend's.
+    package mutating func visit(_ table: SettingsTable) {
+        table.flag("highAssurance", &highAssurance)
+        table.list("dataClasses", &dataClasses, atMost: DataClass.allowed, unique: true) { $0.label() }
+        if let fields = table.reading { path = fields["backend"].declaredPath }
+    }
+
+    /// Reports settings that conflict with the site's data policy.
+    package func check(_ policy: DataPolicy, model: String, path: DataPath?, by cursor: ConfigurationCursor) {
+        for name in dataClasses {
+            guard let known = policy[name] else {
+                cursor.fail(
+                    "the model \(Quoting.excerpt(model)) accepts the data class \(Quoting.excerpt(name)), which data.classes "
+                        + "does not define; allowed: \(Quoting.list(policy.classes.map(\.name)))")
+                continue
+            }
+            guard let path, !known.paths.contains(path) else { continue }
+            cursor.fail(
+                "the model \(Quoting.excerpt(model)) accepts the data class \(Quoting.excerpt(name)), whose paths do not hold "
+                    + "its own, \(path.rawValue): no such data could ever go to it")
+        }
+    }
+}
+
+extension ConfigurationCursor {
+    /// The `path` of the backend at this cursor, already validated for its kind.
+    var declaredPath: DataPath? {
+        guard case .object(let members) = value?.content,
+            case .string(let text) = members.first(where: { $0.key == "path" })?.value.content
+        else { return nil }
+        return DataPath(rawValue: text)
+    }
+}
+
+extension ModelConfiguration {
+    /// The model's catalog entry before its server has been probed.
+    package func variant(of configuration: NodeConfiguration) -> Variant {
+        Variant(
+            id: id, aliases: aliases, state: .unknown, backend: backend.kind.rawValue,
+            repository: Fact(description.repository, .declared), revision: Fact(description.revision, .declared),
+            dtype: Fact(description.dtype, .declared), contextTokens: Fact(description.contextTokens, .declared),
+            capabilities: Fact(description.capabilities?.map(\.rawValue), .declared),
+            engine: Fact(description.engine, .declared), policy: policy.rawValue, access: configuration.rules(of: self),
+            highAssurance: data.highAssurance, dataClasses: data.dataClasses,
+            path: path, retirement: retirement)
+    }
+}
+
+extension Retirement {
+    /// `retires` and `successor` are fields of the model's object, next to `id`.
+    package static func visit(_ retirement: inout Retirement?, _ table: SettingsTable) {
+        var day = retirement.map { String(Timestamp.text(seconds: $0.at).prefix(10)) }
+        var successor = retirement?.successor
+        table.text("retires", &day) {
+            $0.string(length: 10...10, allowed: "a day such as \"2027-03-01\"") { seconds(ofDay: $0) != nil }
+        }
+        table.text("successor", &successor) { $0.modelName() }
+        guard let fields = table.reading else { return }
+        if let successor, fields["id"].holds(successor) {
+            fields["successor"].fail("found the model's own id; allowed: another model")
+        }
+        if successor != nil, day == nil {
+            fields["retires"].fail("is missing beside successor; allowed: a day such as \"2027-03-01\"")
+        }
+        retirement = day.flatMap(seconds).map { Retirement(at: $0, successor: successor) }
+    }
+
+    private static func seconds(ofDay day: String) -> UInt64? {
+        guard let milliseconds = Timestamp.milliseconds(day + "T00:00:00Z") else { return nil }
+        return Timestamp.text(seconds: milliseconds / 1000).hasPrefix(day) ? milliseconds / 1000 : nil
+    }
+}
+
+/// A model's concurrency and queueing limits, and its priorities.
+package struct AdmissionConfiguration: Equatable, Sendable {
+    /// Maximum queue length and queue time; nil for the values in `limits`.
+    var queueRequests: Int?
+    package var queueSeconds: Double?
+    /// The share of all tokens that batch requests get while interactive ones are queued.
+    var batchShare: Double?
+    /// Whether concurrency adapts to the time to first token. If nil, it adapts only when the slot count is unknown.
+    var feedback: Bool?
+    /// Upper bound on adaptive concurrency when neither `slots` nor the server gives a slot count.
+    var mostSlots: Int?
+}
+
+extension AdmissionConfiguration: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.integer("queueRequests", &queueRequests, in: LimitConfiguration.queueRequestsAllowed)
+        table.seconds("queueSeconds", &queueSeconds, in: LimitConfiguration.queueSecondsAllowed)
+        table.number("batchShare", &batchShare, in: 0...0.9)
+        table.boolean("feedback", &feedback)
+        table.integer("mostSlots", &mostSlots, in: 1...100_000)
+    }
+}
+
+extension Gate.Settings {
+    /// - Parameter measures: whether responses come directly from a server, so that the time to first token reflects its load.
+    package init(_ admission: AdmissionConfiguration, _ limits: LimitConfiguration, measures: Bool = false) {
+        self.init()
+        queueLimit = admission.queueRequests ?? limits.queueRequests
+        queueNanoseconds = nanoseconds(admission.queueSeconds ?? limits.queueSeconds)
+        batchShare = admission.batchShare ?? batchShare
+        mostSlots = admission.mostSlots ?? mostSlots
+        switch admission.feedback {
+        case true?: feedback = .on
+        case false?: feedback = .off
+        case nil: feedback = measures ? .whereUnknown : .off
+        }
+    }
+}
+
+/// A model's `start` section: how and for whom it is started on demand.
+extension Starter.Settings: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.order(first: ["command", "commandEnvironment"])
+        table.list("command", &command, atLeast: 1, atMost: 64, Self.argument)
+        table.written(if: true).list("sites", &sites, atMost: StartOffer.sitesAllowed, unique: true) {
+            $0.holds(StartOffer.any) ? StartOffer.any : $0.label()
+        }
+        table.list("groups", &groups, atMost: 64) { $0.group() }
+        table.number("nodeHoursPerDay", &nodeHoursPerDay, in: 0...1_000_000)
+        table.number("nodeHours", &nodeHours, in: 0...1_000_000)
+        table.seconds("expectedSeconds", &expectedSeconds, in: 1...604_800)
+        table.seconds("walltimeSeconds", &walltimeSeconds, in: FirstBackend.walltimeSecondsAllowed)
+        table.flag("keep", &isKept)
+        table.list("stop", &stop, atLeast: 1, atMost: 64, Self.argument)
+        table.seconds("idleSeconds", &idleSeconds, in: 1...2_592_000)
+        table.list("commandEnvironment", &commandEnvironment, atMost: 64) { $0.environmentVariable() }
+        guard let fields = table.reading else { return }
+        for (one, other) in [("stop", "idleSeconds"), ("idleSeconds", "stop")]
+        where fields[one].isPresent && !fields[other].isPresent {
+            fields[one].fail("stands without \(other); allowed: both or neither")
+        }
+        if fields["commandEnvironment"].isPresent, command == nil, stop == nil {
+            fields["commandEnvironment"].fail("stands without command and stop; allowed: beside one of them")
+        }
+    }
+
+    /// Checks the settings of a model that can only be started by a command.
+    package static func checkCommand(_ fields: ConfigurationFields) {
+        guard !fields["command"].isPresent else { return }
+        for key in ["keep", "stop"] where fields[key].isPresent {
+            fields[key].fail("stands without command, and nothing else starts this model; allowed: beside a command")
+        }
+    }
+
+    private static func argument(_ cursor: ConfigurationCursor) -> String {
+        cursor.string(length: 1...4096, allowed: "a program or one of its arguments")
+    }
+}
+
+extension ModelConfiguration {
+    /// A model behind Globus Compute or a FIRST gateway is started by its first request, which the site's own users may always send. Any other
+    /// server must be started externally, unless a command is given.
+    package var starter: Starter? {
+        if backend.startsByRequest { return Starter(start ?? Starter.Settings(), isConfigured: start != nil) }
+        return start.flatMap { $0.command == nil ? nil : Starter($0) }
+    }
+}
+
+extension BackendConfiguration {
+    /// Whether a first request makes a scheduler start the backend.
+    package var startsByRequest: Bool {
+        switch self {
+        case .globusCompute, .first: true
+        case .openAI, .simulated: false
+        }
+    }
+}

@@ -1,0 +1,101 @@
+import API
+import FoundationEssentials
+
+/// A request to invite a site.
+struct InviteRequest: Sendable, Equatable {
+    var site: String
+    /// How many nodes may join with the invitation.
+    var nodes = 1
+    var expiresInSeconds: Int64 = 86_400
+    /// The identity provider domains that the site may vouch for. If nil, a member keeps its domains and a new site gets none.
+    var domains: [String]?
+    /// Whether the invitation adds nodes to a site that is already a member.
+    var addsNodes = false
+    /// The `HOST:PORT` that the site should contact; nil for the inviting node's advertised mesh address.
+    var address: String?
+
+    static let nodesAllowed = 1...1000
+    static let expiresInSecondsAllowed: ClosedRange<Int64> = 60...2_592_000
+    static let domainsAllowed = 256
+    /// Maximum size of the request body.
+    static let bodyBytes = 32_768
+
+    init(site: String) { self.site = site }
+}
+
+/// A newly created invitation. Its token is shown only once.
+struct Invitation: Sendable {
+    var token: String
+    var site: String
+    var nodes: Int
+    var domains: [String]
+    /// Seconds since 1970.
+    var expiresAt: Int64
+    var address: String
+
+    init(token: String, site: String, nodes: Int, domains: [String], expiresAt: Int64, address: String) {
+        self.token = token
+        self.site = site
+        self.nodes = nodes
+        self.domains = domains
+        self.expiresAt = expiresAt
+        self.address = address
+    }
+}
+
+/// An invitation that is still valid, without its token.
+struct OpenInvitation: Sendable {
+    var id: String
+    var site: String
+    var nodes: Int
+    /// How many nodes have joined with it.
+    var used: Int
+    var createdBy: String
+    /// Seconds since 1970.
+    var expiresAt: Int64
+
+    init(id: String, site: String, nodes: Int, used: Int, createdBy: String, expiresAt: Int64) {
+        self.id = id
+        self.site = site
+        self.nodes = nodes
+        self.used = used
+        self.createdBy = createdBy
+        self.expiresAt = expiresAt
+    }
+}
+
+extension InviteRequest {
+    private struct Body: Decodable {
+        var site: String
+        var nodes: Int?
+        var expiresInSeconds: Int64?
+        var domains: [String]?
+        var addsNodes: Bool?
+        var address: String?
+    }
+
+    /// Parses and validates the body of `POST /mesh/federation/invites`.
+    init(json: [UInt8]) throws(APIError) {
+        guard let body = try? JSONDecoder().decode(Body.self, from: Data(json)) else {
+            throw APIError(400, code: "invalid_json", "the body is not a JSON object with a \"site\"")
+        }
+        func fail(_ name: String, _ message: String) -> APIError {
+            APIError(400, code: "invalid_parameter", parameter: name, message)
+        }
+        self.init(site: body.site)
+        nodes = body.nodes ?? nodes
+        expiresInSeconds = body.expiresInSeconds ?? expiresInSeconds
+        domains = body.domains.map { $0.map { $0.lowercased() } }
+        addsNodes = body.addsNodes ?? false
+        address = body.address
+        guard Self.nodesAllowed.contains(nodes) else {
+            throw fail("nodes", "nodes takes \(Self.nodesAllowed.lowerBound) to \(Self.nodesAllowed.upperBound)")
+        }
+        guard Self.expiresInSecondsAllowed.contains(expiresInSeconds) else {
+            throw fail("expiresInSeconds", "an invitation lasts 1 minute to 30 days")
+        }
+        guard (domains ?? []).count <= Self.domainsAllowed else {
+            throw fail("domains", "at most \(Self.domainsAllowed) domains")
+        }
+    }
+}

@@ -1,0 +1,93 @@
+import API
+import Base
+import Transport
+
+extension FederationCapability {
+    func registerInvites(in registry: inout Registry) {
+        registry.route(
+            "invites", .get, "/mesh/federation/invites", role: .operate, handler: listInvites,
+            .init(
+                .federation, "List open invitations", answer: ["invites": [.openInvitation]]))
+        registry.route(
+            "invites", .post, "/mesh/federation/invites", role: .operate, handler: inviteSite,
+            .init(
+                .federation, "Invite a site", text: "The invitation's token is returned in this response only.",
+                body: .init(schema: .invitation, example: #"{"site":"site-c","nodes":2,"domains":["example.org"]}"#),
+                answer: [
+                    "token": .text, "site": .text, "nodes": .integer, "domains": [.text], "expiresAt": .time,
+                    "address": .text,
+                ], status: 201))
+        registry.route(
+            "invite", .delete, "/mesh/federation/invites/{id}", role: .operate, handler: withdrawInvite,
+            .init(.federation, "Withdraw an invitation", answer: .openInvitation))
+    }
+
+    /// `POST /mesh/federation/invites`: invites a site. The token is returned only in this response.
+    func inviteSite(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: InviteRequest.bodyBytes)
+        let order = try InviteRequest(json: body)
+        let authority = try authority()
+        let made = try await authority.invite(order, by: call.actor)
+        await call.json(
+            JSONWriter.object {
+                $0.field("token", made.token)
+                $0.field("site", made.site)
+                $0.field("nodes", made.nodes)
+                $0.field("domains", made.domains)
+                $0.field("expiresAt", Timestamp.text(seconds: UInt64(max(0, made.expiresAt))))
+                $0.field("address", made.address)
+            }, status: 201)
+    }
+
+    private func authority() throws(APIError) -> Registrar {
+        guard let authority = role.inviting else {
+            throw APIError(
+                409, code: "not_an_authority",
+                "this node is no registration authority (trust.issuer is not in its configuration); ask one that is")
+        }
+        return authority
+    }
+
+    /// `GET /mesh/federation/invites`.
+    func listInvites(_ call: HTTPCall) async throws(APIError) {
+        let open = try await authority().openInvitations()
+        await call.json(
+            JSONWriter.object {
+                $0.key("invites")
+                $0.array { list in for one in open { list.object { one.write(to: &$0) } } }
+            })
+    }
+
+    /// `DELETE /mesh/federation/invites/{id}`.
+    func withdrawInvite(_ call: HTTPCall) async throws(APIError) {
+        let id = String(call.path.dropFirst("/mesh/federation/invites/".count))
+        guard let gone = try await authority().withdraw(id, by: call.actor) else {
+            throw APIError(404, code: "invite_not_found", "there is no invitation \(id.prefix(64)) that is still valid")
+        }
+        await call.json(JSONWriter.object { gone.write(to: &$0) })
+    }
+}
+
+extension OpenInvitation {
+    fileprivate func write(to writer: inout JSONWriter) {
+        writer.field("id", id)
+        writer.field("site", site)
+        writer.field("nodes", nodes)
+        writer.field("used", used)
+        writer.field("createdBy", createdBy)
+        writer.field("expiresAt", Timestamp.text(seconds: UInt64(max(0, expiresAt))))
+    }
+}
+
+extension Schema {
+    fileprivate static let openInvitation: Schema = [
+        "id": .text, "site": .text, "nodes": .integer, "used": .integer, "createdBy": .text, "expiresAt": .time,
+    ]
+
+    fileprivate static let invitation: Schema = [
+        "site": .text, "nodes": .optional(.count(InviteRequest.nodesAllowed)),
+        "expiresInSeconds": .optional(.seconds(InviteRequest.expiresInSecondsAllowed)),
+        "domains": .optional(.maybe([.text])),
+        "addsNodes": .optional(.boolean), "address": .optional(.maybe(.text)),
+    ]
+}

@@ -1,0 +1,68 @@
+import API
+import Configuration
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+/// The node's membership in its federation: invitations, joins, renewal of its certificate, and revocations.
+package struct FederationCapability: Capability {
+    package let node: NodeContext
+    package let keeper: TrustService
+    package let role: FederationRole
+    private let reachability: Reachability
+    private let meshPort: UInt16
+
+    /// - Parameters:
+    ///   - issuer: nil unless this node is a registration authority.
+    ///   - meshURL: the mesh port as other nodes reach it.
+    package init(
+        _ node: NodeContext, _ store: StatementStore, issuer: RegistrationAuthority?, recovery: Recovery, meshURL: String,
+        meshPort: UInt16
+    ) throws(CommandFailure) {
+        let environment = node.environment
+        (self.node, self.meshPort) = (node, meshPort)
+        keeper = TrustService(
+            trust: node.trust, router: node.api.router, mesh: node.mesh, workers: environment.workers, store: store,
+            issuer: issuer,
+            recovery: recovery, audit: environment.audit, log: environment.log)
+        reachability = Reachability(mesh: node.mesh, keeper: keeper)
+        role = try Self.role(
+            environment.configuration, keeper, issuer, environment.disk, environment.audit, node.api.router,
+            meshURL: meshURL,
+            log: environment.log)
+    }
+
+    package func register(in registry: inout Registry) {
+        registerFederation(in: &registry)
+        registerInvites(in: &registry)
+        registry.peerRoutes += keeper.routes
+        registry.metrics.append { await keeper.addMetrics(to: &$0) }
+        registry.healthReports.append { $0.isUnreachable = reachability.isUnreachable }
+        registry.readinessChecks.append { keeper.ownRevocation.map { "this node was revoked: \($0)" } }
+    }
+
+    /// Starts gossip too: the node's first record needs what its certificate says.
+    package func start() {
+        mesh.start(keeper.describe)
+        keeper.start()
+        reachability.start(on: workers[0], port: meshPort)
+    }
+
+    private static func role(
+        _ configuration: NodeConfiguration, _ keeper: TrustService, _ issuer: RegistrationAuthority?,
+        _ thread: StorageThread, _ audit: AuditLog, _ router: Router, meshURL: String, log: Logger
+    ) throws(CommandFailure) -> FederationRole {
+        try FederationRole(
+            configuration, issuer: issuer, ledger: keeper.ledger, meshURL: meshURL, thread: thread, log: log,
+            mesh: { router.view.mesh }, publish: { _ = await keeper.take([$0], from: nil) },
+            note: { kind, actor, subject, detail in
+                audit.record(kind, actor: actor, subject: subject, detail: detail)
+                let line = "\(kind.rawValue): \(subject), by \(actor): \(detail)"
+                // Rate-limited, because unauthenticated clients can cause any number of refusals.
+                if kind == .joinRefused { log.warnThrottled("join \(actor) \(detail)", line) } else { log.info(line) }
+            })
+    }
+}

@@ -1,0 +1,118 @@
+import API
+import Base
+import FoundationEssentials
+import Host
+import NodeCore
+import Storage
+import Transport
+
+/// `/mesh/federation`: membership, and the actions of the federation's operator.
+extension FederationCapability {
+    func registerFederation(in registry: inout Registry) {
+        registry.route(
+            "federation", .get, "/mesh/federation", role: .viewer, handler: showFederation,
+            .init(.federation, "Roots, members, admissions and revocations", answer: .federation))
+        registry.route(
+            "federationStatements", .post, "/mesh/federation/statements", role: .operate, handler: takeStatements,
+            .init(
+                .federation, "Submit statements signed by the federation's operator",
+                body: .init(type: "text/plain", schema: .text), answer: ["taken": .integer, "known": .integer]))
+        registry.route(
+            "federationRevoke", .post, "/mesh/federation/revoke", role: .operate, handler: revokeMember,
+            .init(
+                .federation, "Revoke a site, or one of its nodes",
+                body: .init(
+                    schema: ["site": .text, "node": .optional(.maybe(.text)), "reason": .text],
+                    example: #"{"site":"site-b","node":null,"reason":"key lost"}"#),
+                answer: ["revoked": .boolean, "site": .text, "node": .maybe(.text)]))
+        registry.route(
+            "federationRenew", .post, "/mesh/federation/renew", role: .operate, handler: renewCertificate,
+            .init(
+                .federation, "Renew this node's certificate now",
+                answer: ["renewed": .boolean, "issuedBy": .text, "certificateExpires": .time]))
+    }
+
+    /// Maximum size of a body of statements. One statement is at most 256 KiB, and a federation has many.
+    private static let statementBytes = 8 << 20
+    private static let maxRevocationBytes = 65_536
+
+    private struct RevocationRequest: Decodable {
+        var site: String
+        var node: String?
+        var reason: String
+    }
+
+    /// `GET /mesh/federation`.
+    func showFederation(_ call: HTTPCall) async throws(APIError) {
+        await call.json(await keeper.describeFederation())
+    }
+
+    /// `POST /mesh/federation/statements`: signed statements, one per line.
+    func takeStatements(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: Self.statementBytes)
+        let tokens = body.split(whereSeparator: { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }).map(Array.init)
+        guard !tokens.isEmpty else {
+            throw APIError(400, code: "no_statements", "send the signed statements, one per line")
+        }
+        do throws(FederationRefusal) {
+            let taken = try await keeper.takeStatements(tokens)
+            log.warning("\(taken) statements of the federation's operator brought by \(call.actor)")
+            await call.json(#"{"taken":\#(taken),"known":\#(tokens.count - taken)}"#)
+        } catch { throw APIError(error) }
+    }
+
+    /// `POST /mesh/federation/revoke`: `{"site","node","reason"}`.
+    func revokeMember(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: Self.maxRevocationBytes)
+        guard let order = try? JSONDecoder().decode(RevocationRequest.self, from: Data(body)) else {
+            throw APIError(
+                400, code: "invalid_json", #"send {"site":"NAME","node":"NAME" or null,"reason":"TEXT"}"#)
+        }
+        do throws(FederationRefusal) {
+            try await keeper.revoke(site: order.site, node: order.node, reason: order.reason)
+        } catch { throw APIError(error) }
+        audit.record(
+            .operator, actor: call.actor, subject: "\(order.site)\(order.node.map { "/\($0)" } ?? "")",
+            detail: "revocation: \(order.reason)")
+        log.warning("revocation of \(order.site)\(order.node.map { "/\($0)" } ?? "") by \(call.actor): \(order.reason)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("revoked", true)
+                $0.field("site", order.site)
+                $0.field("node", order.node)
+            })
+    }
+
+    /// `POST /mesh/federation/renew`.
+    func renewCertificate(_ call: HTTPCall) async throws(APIError) {
+        do throws(FederationRefusal) {
+            let renewed = try await keeper.renewCertificate()
+            log.info("renewal of this node's certificate by \(call.actor)")
+            await call.json(
+                JSONWriter.object {
+                    $0.field("renewed", true)
+                    $0.field("issuedBy", renewed.issuedBy)
+                    $0.field("certificateExpires", Timestamp.text(seconds: renewed.expires))
+                })
+        } catch { throw APIError(error) }
+    }
+
+}
+
+extension APIError {
+    init(_ refusal: FederationRefusal) {
+        self.init(
+            refusal.status, type: refusal.status < 500 ? "invalid_request_error" : "server_error", code: refusal.code,
+            refusal.message)
+    }
+}
+
+extension Schema {
+    fileprivate static let federation: Schema = [
+        "federation": .text, "at": .time, "self": ["site": .text, "node": .text, "revoked": .maybe(.text)], "ledger": .text,
+        "bundle": ["serial": .integer, "renewBefore": .maybe(.time), "roots": [.anything]],
+        "members": [["site": .text, "node": .text, "state": nodeState, "certificateExpires": .maybe(.time)]],
+        "admissions": [["site": .text, "domains": [.text]]],
+        "revocations": [["site": .text, "node": .maybe(.text), "revokedAt": .time, "reason": .text]], "statements": [.text],
+    ]
+}

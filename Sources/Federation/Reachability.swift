@@ -1,0 +1,73 @@
+import API
+import Base
+import Configuration
+import FoundationEssentials
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Transport
+
+/// Determines whether other nodes can connect to this one. Gossip alone hides a closed firewall, because it also works over this node's outbound
+/// connections.
+final class Reachability: Sendable {
+    private static let retryNanoseconds: UInt64 = 60_000_000_000
+
+    private let mesh: MeshShell
+    private let keeper: TrustService
+    private let hasFailed = Locked(false)
+
+    init(mesh: MeshShell, keeper: TrustService) {
+        self.mesh = mesh
+        self.keeper = keeper
+    }
+
+    /// Whether peers have tried to connect to this node and none has succeeded.
+    var isUnreachable: Bool { hasFailed.withLock { $0 } }
+
+    /// Offers this node's models to others as soon as a peer or relay has reached it.
+    func start(on worker: Worker, port: UInt16) {
+        worker.spawn { context in await self.watch(context.loop, port: port) }
+    }
+
+    private func watch(_ loop: Loop, port: UInt16) async {
+        let alarm = Alarm(loop: loop)
+        var askAt: UInt64?
+        while !isReached {
+            let now = loop.now
+            // Wait briefly before asking: most peers connect on their own right away.
+            askAt = peers.isEmpty ? nil : askAt ?? now + 200_000_000
+            if let due = askAt, now >= due {
+                askAt = now + Self.retryNanoseconds
+                Task { await self.askPeers(port: port) }
+            }
+            let isStarting = now &- keeper.startedAt < Self.retryNanoseconds
+            await alarm.sleep(nanoseconds: isStarting ? 50_000_000 : 1_000_000_000)
+        }
+        if hasFailed.withLock({ exchange(&$0, with: false) }) { keeper.log.info("other nodes reach this one now") }
+        await mesh.offerModels()
+    }
+
+    private var isReached: Bool {
+        keeper.trust.gate.wasCalled(byOtherThan: keeper.me)
+            || keeper.router.view.mesh[keeper.me]?.identity?.via?.isEmpty == false
+    }
+
+    private var peers: [NodeView] { keeper.router.view.mesh.nodes.filter { $0.id != keeper.me && $0.state == .alive } }
+
+    private func askPeers(port: UInt16) async {
+        for peer in peers.shuffled().prefix(3) where !isReached {
+            guard let address = peer.identity?.mesh,
+                let answer = try? await mesh.post(
+                    MeshPort.dialBackPath, to: peer.id, at: address, body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
+                    seconds: 10),
+                let said = try? JSONDecoder().decode(MeshPort.DialBackResponse.self, from: Data(answer.body)), !isReached
+            else { continue }
+            hasFailed.withLock { $0 = true }
+            keeper.log.warnThrottled(
+                "unreachable",
+                "other nodes cannot reach this one, so they are not offered its models: \(DialBack.advice); peer=\(peer.id) address=\(Quoting.cut(said.dialled))"
+            )
+        }
+    }
+}

@@ -1,0 +1,147 @@
+import Base
+import Configuration
+import Gossip
+import Host
+import NodeCore
+import Trust
+
+/// Makes a node a registration authority: an issuing certificate and its key. The files are reloaded when they change, so that the issuer can be
+/// replaced while the node runs.
+package final class RegistrationAuthority: Sendable {
+    private struct Loaded {
+        var issuer: Issuer?
+        /// The stamps of the two files when they were read.
+        var stamps: [FileStamp?]
+    }
+
+    private let files: CertificateConfiguration
+    private let federation: String
+    private let log: Logger
+    private let loaded: Locked<Loaded>
+
+    /// - Throws: Exit code 1, with one line that names the unusable file.
+    package init(_ files: CertificateConfiguration, federation: String, log: Logger) throws(CommandFailure) {
+        self.files = files
+        self.federation = federation
+        self.log = log
+        let stamps = FileStamp.of(files)
+        do throws(TrustError) {
+            let issuer = try Issuer(certificateFile: files.certificateFile, keyFile: files.keyFile)
+            guard issuer.federation == federation else {
+                throw TrustError(
+                    .unusableCertificate,
+                    "\(files.certificateFile) issues for the federation \(issuer.federation), not for \(federation)")
+            }
+            loaded = Locked(Loaded(issuer: issuer, stamps: stamps))
+        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+    }
+
+    /// The current issuer.
+    package var issuer: Issuer? { loaded.withLock { $0.issuer } }
+    var isReady: Bool { issuer.map { PeerGate.now < $0.certificate.notAfter } ?? false }
+
+    /// Reloads the files if they have changed. The previous issuer stays active while they do not match (only one was replaced so far), or while
+    /// nodes would not trust what they sign.
+    func reload(_ gate: PeerGate) {
+        let stamps = FileStamp.of(files)
+        let before = loaded.withLock { $0 }
+        guard stamps != before.stamps else { return }
+        do throws(TrustError) {
+            let fresh = try Issuer(certificateFile: files.certificateFile, keyFile: files.keyFile)
+            guard fresh.federation == federation else {
+                throw TrustError(.unusableCertificate, "it belongs to the federation \(fresh.federation)")
+            }
+            try Self.prove(fresh, gate)
+            loaded.withLock { $0 = Loaded(issuer: fresh, stamps: stamps) }
+            log.warning("certificates are issued by \(fresh.certificate.subject) from now on (\(Self.name(fresh)))")
+        } catch {
+            log.warnThrottled(
+                "issuer \(error.message)", "the issuer in \(files.certificateFile) does not take over yet: \(error)")
+        }
+    }
+
+    /// Issues a test certificate and verifies it as all nodes will.
+    private static func prove(_ issuer: Issuer, _ gate: PeerGate) throws(TrustError) {
+        let id = try SPIFFEID(federation: issuer.federation, site: "trial", node: "trial")
+        let leaf = try issuer.issue(id: id, publicKey: try PrivateKey.generate().publicKey(), validSeconds: 60)
+        do throws(PeerRefusal) {
+            _ = try gate.current.verify(leaf: leaf, intermediates: issuer.chain, now: PeerGate.now)
+        } catch { throw TrustError(.unusableCertificate, "nodes would refuse what it signs: \(error)") }
+    }
+
+    /// An issuer's abbreviated thumbprint.
+    package static func name(_ issuer: Issuer) -> String { String(Digest.hex(issuer.certificate.thumbprint).prefix(16)) }
+}
+
+extension FileStamp {
+    /// The stamps of a certificate file and its key file.
+    package static func of(_ files: CertificateConfiguration) -> [FileStamp?] {
+        [FileStamp(files.certificateFile), FileStamp(files.keyFile)]
+    }
+}
+
+/// The other registration authorities that this authority has seen, persisted in `stateDirectory/authorities` with one `SITE/NODE` per line. They
+/// may have revoked nodes while this one was down.
+final class KnownAuthorities: Sendable {
+    static let fileName = "authorities"
+
+    private let path: String
+    private let known: Locked<Set<NodeID>>
+
+    init(directory: String) {
+        path = "\(directory)/\(Self.fileName)"
+        let lines = String(decoding: (try? PublicFile.read(path)) ?? [], as: UTF8.self).split(separator: "\n")
+        known = Locked(Set(lines.compactMap { NodeID(String($0)) }))
+    }
+
+    var names: [String] { known.withLock { $0 }.map(\.description).sorted() }
+
+    /// Adds the authorities of a view, and drops those that were revoked or are ordinary nodes now.
+    func update(from mesh: MeshView, me: NodeID, ledger: TrustLedger) throws(TrustError) {
+        let before = known.withLock { $0 }
+        var after = before.filter {
+            ledger.revocation(site: $0.site, node: $0.node, notBefore: .min, now: PeerGate.now) == nil
+        }
+        for node in mesh.nodes where node.id != me && node.id.federation == nil && node.state == .alive {
+            guard let identity = node.identity else { continue }
+            if identity.issues == true { after.insert(node.id) } else { after.remove(node.id) }
+        }
+        guard after != before else { return }
+        known.withLock { [after] in $0 = after }
+        try PublicFile.write(path, Array((names.joined(separator: "\n") + "\n").utf8))
+    }
+}
+
+/// Limits how often a node may renew its certificate here, with one token bucket per node. Each renewal costs a signature and an audit log entry.
+final class RenewalLimiter: Sendable {
+    /// The burst size, and the refill rate per minute.
+    static let burst = 120.0
+    static let perMinute = 2.0
+    /// Maximum number of nodes tracked.
+    static let nodesKept = 8192
+
+    private struct Bucket {
+        var level: Double
+        /// Monotonic nanoseconds.
+        var at: UInt64
+    }
+
+    private let buckets = Locked<[NodeID: Bucket]>([:])
+
+    /// Whether one more renewal is allowed now; if so, counts it.
+    ///
+    /// - Parameter now: Monotonic nanoseconds.
+    func admits(_ node: NodeID, now: UInt64) -> Bool {
+        buckets.withLock { buckets in
+            if buckets.count >= Self.nodesKept, buckets[node] == nil { buckets.removeAll() }
+            var bucket = buckets[node] ?? Bucket(level: Self.burst, at: now)
+            let minutes = now > bucket.at ? Double(now - bucket.at) / 60e9 : 0
+            bucket.level = min(Self.burst, bucket.level + minutes * Self.perMinute)
+            bucket.at = now
+            let isAllowed = bucket.level >= 1
+            if isAllowed { bucket.level -= 1 }
+            buckets[node] = bucket
+            return isAllowed
+        }
+    }
+}

@@ -1,0 +1,165 @@
+import API
+import CLinux
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+import Trust
+
+/// Maintains this node's federation membership: receives and forwards the operator's statements, enforces revocations, and renews the node's
+/// certificate. Runs on one event loop and sends its messages over the gossip connections.
+package actor TrustService {
+    nonisolated let loop: Loop
+    package nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
+
+    nonisolated let trust: MeshTrust
+    nonisolated let router: Router
+    nonisolated let log: Logger
+    nonisolated let audit: AuditLog
+    nonisolated let issuer: RegistrationAuthority?
+    package nonisolated let recovery: Recovery
+    nonisolated let otherAuthorities: KnownAuthorities
+    package nonisolated let startedAt = mesh_monotonic_ns()
+    let mesh: MeshShell
+    let workers: [Worker]
+    let store: StatementStore
+    private lazy var alarm = Alarm(loop: loop)
+    var random = SystemRandomNumberGenerator()
+
+    /// The earliest time at which each peer may be queried again, in monotonic nanoseconds.
+    var quietUntil: [NodeID: UInt64] = [:]
+    var exchangesInFlight = 0
+
+    var renewal = RenewalState()
+    /// Rate-limits the renewals served to other nodes.
+    nonisolated let renewals = RenewalLimiter()
+    private var clocksDueAt = mesh_monotonic_ns() + Readiness.settlingNanoseconds
+    private var revocationLoggedAt: UInt64 = 0
+
+    nonisolated var ledger: TrustLedger { trust.ledger }
+    nonisolated var me: NodeID { trust.me }
+
+    /// - Parameter issuer: the registration authority that this node runs, if any.
+    init(
+        trust: MeshTrust, router: Router, mesh: MeshShell, workers: [Worker], store: StatementStore,
+        issuer: RegistrationAuthority?, recovery: Recovery, audit: AuditLog, log: Logger
+    ) {
+        self.recovery = recovery
+        otherAuthorities = KnownAuthorities(directory: recovery.stateDirectory)
+        self.trust = trust
+        self.router = router
+        self.mesh = mesh
+        self.workers = workers
+        self.store = store
+        self.issuer = issuer
+        self.audit = audit
+        self.log = log
+        loop = workers[0].loop
+    }
+
+    /// Seconds between maintenance passes.
+    private static let tickSeconds = 0.5
+
+    /// Starts the background task and returns immediately.
+    nonisolated func start() {
+        Task(executorPreference: loop) { await self.run() }
+    }
+
+    private func run() async {
+        while true {
+            issuer?.reload(trust.gate)
+            if ledger.expire(now: PeerGate.now) { await changed(bundle: false) }
+            exchangeWhereDifferent()
+            if issuer != nil { saveAuthorities() }
+            renewIfDue()
+            for worker in workers { await worker.endExpiredConnections(now: PeerGate.now) }
+            logOwnRevocation()
+            watchClocks()
+            await alarm.sleep(nanoseconds: UInt64((Self.tickSeconds * (0.8 + 0.4 * unit())) * 1e9))
+        }
+    }
+
+    /// A uniform random number in 0 ..< 1.
+    func unit() -> Double { Double.random(in: 0..<1, using: &random) }
+
+    /// Runs a maintenance pass now.
+    func wake() { alarm.ring() }
+
+    /// Fills in the trust fields of the identity that this node publishes.
+    nonisolated func describe(_ identity: inout Identity) {
+        let own = trust.current
+        identity.certificate = Base64.encode(own.certificate.der)
+        identity.certificateExpires = UInt64(max(0, own.certificate.notAfter))
+        identity.issuers = own.issuers.isEmpty ? nil : own.issuers.map { Base64.encode($0.der) }
+        identity.issues = issuer?.isReady == true ? true : nil
+        let digest = ledger.digest
+        identity.ledger = digest.isEmpty ? nil : digest
+        let serial = ledger.bundle.serial
+        identity.bundle = serial == 0 ? nil : serial
+    }
+
+    func publish() async { await mesh.update { self.describe(&$0) } }
+
+    /// Whether peers have had time to deliver the revocations issued while this node was down.
+    nonisolated var hasHeardOfRevocations: Bool {
+        recovery.addresses.isEmpty || mesh_monotonic_ns() - startedAt > Readiness.settlingNanoseconds
+    }
+
+    /// Whether a peer that is alive holds the same statements as this node.
+    nonisolated var agreesWithPeer: Bool {
+        let digest = ledger.digest
+        return router.view.mesh.nodes.contains { node in
+            guard node.id != me, node.id.federation == nil, node.state == .alive, let identity = node.identity else {
+                return false
+            }
+            return identity.ledger ?? "" == digest
+        }
+    }
+
+    private func saveAuthorities() {
+        do throws(TrustError) {
+            try otherAuthorities.update(from: router.view.mesh, me: me, ledger: ledger)
+        } catch { log.warning("cannot save the list of registration authorities; it is kept in memory only: \(error)") }
+    }
+
+    /// Logs skewed clocks once a minute. A node that reaches no peer checks its own clock, since a wrong one fails every handshake.
+    private func watchClocks() {
+        guard mesh_monotonic_ns() >= clocksDueAt else { return }
+        clocksDueAt = mesh_monotonic_ns() + 60_000_000_000
+        for (node, seconds) in trust.clocks.current {
+            log.warning(
+                "a clock is too far off for the mesh: correct it (timedatectl); node=\(node) aheadSeconds=\(seconds.rounded())"
+            )
+        }
+        guard !router.view.mesh.nodes.contains(where: { $0.id != me && $0.state == .alive }),
+            router.blocks.current == nil, let address = recovery.addresses.randomElement()
+        else { return }
+        Task(executorPreference: loop) { _ = await self.recover(at: address, request: nil) }
+    }
+
+    func recover(at address: HostPort, request: CertificateRequest?) async -> Result<Recovery.Answer, RenewalFailure> {
+        let result = await recovery.call(address, as: trust.current, request: request, on: workers[0])
+        if case .success(let answer) = result {
+            trust.clocks.note(me, aheadSeconds: Double(PeerGate.now) - Double(answer.at))
+        }
+        return result
+    }
+
+    // MARK: Revocation of this node
+
+    /// Why this node was revoked; nil if it was not.
+    nonisolated var ownRevocation: String? {
+        guard let refusal = trust.ownRefusal, case .revoked = refusal else { return nil }
+        return "\(refusal)"
+    }
+
+    private func logOwnRevocation() {
+        guard let refusal = ownRevocation else { return }
+        let now = mesh_monotonic_ns()
+        guard revocationLoggedAt == 0 || now > revocationLoggedAt + 60_000_000_000 else { return }
+        revocationLoggedAt = now
+        log.error("THIS NODE WAS REVOKED: all other nodes reject it; contact the federation's operator. \(refusal)")
+    }
+}

@@ -1,0 +1,168 @@
+import API
+import Base
+import CLinux
+import FoundationEssentials
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Synchronization
+import Transport
+import Trust
+
+/// Handles queries about site batches on the node that runs them.
+extension FirstCapability {
+    func answerOnSiteBatch(_ question: StoredObjectQuery, _ id: StoredObjectID, _ asker: StoredObjectRequester) async
+        -> MeshResponse
+    {
+        do throws(APIError) {
+            guard let batches = siteBatches else {
+                if question.verb == .list { return Self.answer([SiteBatchReport]()) }
+                throw question.verb == .begin
+                    ? APIError(noBatchesAt: question.arguments["cluster"] ?? router.me.site) : APIError(noBatch: question.id)
+            }
+            switch question.verb {
+            case .begin: return Self.answer(SiteBatchReport(try await begin(question, id, asker, batches)))
+            case .list: return Self.answer(try await own(asker, batches).map { SiteBatchReport($0) })
+            case .read: return Self.answer(SiteBatchReport(try await find(id, asker, batches)))
+            case .cancel:
+                return Self.answer(SiteBatchReport(try await batches.cancel(try await find(id, asker, batches))))
+            default: throw APIError(400, code: "bad_question", "a batch can only be started, read, listed or cancelled")
+            }
+        } catch { return MeshResponse(error.status, "application/json", Array(error.body.utf8)) }
+    }
+
+    private static func answer(_ value: some Encodable) -> MeshResponse {
+        guard let body = try? JSONEncoder().encode(value) else {
+            return .refusal(500, "internal_error", "cannot encode the batch's status")
+        }
+        return MeshResponse(200, "application/json", Array(body))
+    }
+
+    private func begin(
+        _ question: StoredObjectQuery, _ id: StoredObjectID, _ asker: StoredObjectRequester, _ batches: SiteBatches
+    ) async throws(APIError) -> SiteBatch {
+        let told = question.arguments
+        guard let input = told["input_file"], let model = told["model"] else {
+            throw APIError(400, code: "bad_question", "a batch needs an input file and a model")
+        }
+        try mayRunBatches(of: model, asker)
+        let order = SiteBatchRequest(inputFile: input, model: model, outputFolder: told["output_folder_path"])
+        let identity = asker.user
+        let project = told["project"]
+        guard project.map(Project.isName) ?? true else {
+            throw APIError(400, code: "bad_question", "invalid project name")
+        }
+        if !asker.isOurs { try await countPeer(asker, "\(id)", model: model, project: project) }
+        let begun = try await batches.begin(
+            order, id, of: ResourceOwner(subject: identity.subject, username: identity.username, proof: asker.proof),
+            token: asker.token, from: asker.entry, project: project, cluster: told["cluster"] ?? router.me.site,
+            framework: told["framework"] ?? "vllm")
+        // The ID already belongs to another user's batch.
+        guard asker.owns(begun.owner) else { throw APIError(noBatch: "\(id)") }
+        return begun
+    }
+
+    /// Charges this site's quotas for peers: one request now, and the tokens once they are known.
+    private func countPeer(_ asker: StoredObjectRequester, _ id: String, model: String, project: String?)
+        async throws(APIError)
+    {
+        let request = QuotaRequest(
+            user: RequestUser(asker.user, project: project), project: project, model: model, peer: asker.entry.siteName)
+        do throws(QuotaRefusal) {
+            let now = mesh_realtime_ns() / 1_000_000
+            let hold = try await router.quotas?.take(
+                request, .any, now: now, deadline: mesh_monotonic_ns() &+ QuotaRules.peerTimeoutNanoseconds)
+            hold?.settle(0)
+            router.quotas?.remember(hold, for: id)
+        } catch { throw APIError(error) }
+    }
+
+    /// Applies this site's own rules, whatever the entry node allowed.
+    private func mayRunBatches(of model: String, _ asker: StoredObjectRequester) throws(APIError) {
+        guard let local = router.view.routes[model]?.candidates.first(where: \.isLocal) else {
+            throw APIError(404, code: "model_not_found", "this node has no model \(model.prefix(200))")
+        }
+        let variant = local.variant
+        if !asker.isOurs, variant.policy == "local" || variant.highAssurance {
+            throw APIError(403, code: "access_denied", "\(model) is only available through its own site's nodes")
+        }
+        if let refusal = variant.access.refusal(of: asker.user, nowSeconds: wallSeconds()) {
+            throw APIError(403, code: "access_denied", "\(model) is not for you: \(refusal)")
+        }
+        if router.blocks.current?.model(model, nowSeconds: wallSeconds()) != nil {
+            throw APIError(403, code: "blocked", "\(model) is blocked by this node's operator")
+        }
+    }
+
+    private func own(_ asker: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError) -> [SiteBatch] {
+        do throws(StorageError) {
+            return try await batches.shelf.list(
+                subject: asker.user.subject, username: asker.user.username, proof: asker.proof
+            ).filter { asker.owns($0.owner) }
+        } catch { throw batches.unavailable(error) }
+    }
+
+    /// - Throws: 404, also for another user's batch, to hide its existence.
+    private func find(_ id: StoredObjectID, _ asker: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError)
+        -> SiteBatch
+    {
+        do throws(StorageError) {
+            if let found = try await batches.shelf.find("\(id)"), asker.owns(found.owner) { return found }
+        } catch { throw batches.unavailable(error) }
+        throw APIError(noBatch: "\(id)")
+    }
+}
+
+extension FirstCapability {
+    /// `POST /resource_server/api/meshnode/batch/{id}`: receives progress from MeshNode's batch function and tells it whether to continue.
+    func takeBatchReport(_ call: HTTPCall) async throws(APIError) {
+        let exchange = call.exchange
+        guard let id = StoredObjectID(String(exchange.path.dropFirst(SiteBatches.reportPath.utf8.count))),
+            id.kind == .siteBatch,
+            id.keeper == router.me, let batches = siteBatches
+        else {
+            api.callbackCounters.unknown.add(1, ordering: .relaxed)
+            return await exchange.refuse(404, "unknown_batch", "this node has no batch with this id")
+        }
+        guard let range = api.bearerToken(exchange.request) else {
+            api.callbackCounters.refused.add(1, ordering: .relaxed)
+            return await exchange.refuse(401, "wrong_batch_token", "the batch's token is missing")
+        }
+        let token = Array(exchange.headBytes[range])
+        let report: WireValue
+        do throws(HTTPSyntaxError) {
+            let body = try await exchange.readBody(limit: SiteBatches.reportBytes)
+            guard let value = try? WireJSON.parse(Array(exchange.headBytes[body])) else {
+                throw HTTPSyntaxError(status: 400, reason: "the body is not valid JSON")
+            }
+            report = value
+        } catch { return await exchange.refuse(error.status, "bad_request", error.reason) }
+        switch try await batches.hear("\(id)", token: token, report, refusal: refusal) {
+        case .goOn: await call.json(#"{"stop":false}"#)
+        case .stop: await call.json(#"{"stop":true}"#)
+        case .stranger:
+            api.callbackCounters.refused.add(1, ordering: .relaxed)
+            await exchange.refuse(401, "wrong_batch_token", "the batch's token is wrong")
+        }
+    }
+
+    /// Why a batch must stop; nil if it may continue. A batch can run for days, during which its user, site, model or static token may be blocked
+    /// or removed.
+    private func refusal(of batch: SiteBatch) -> String? {
+        let identity = UserIdentity(subject: batch.owner.subject, username: batch.owner.username)
+        let (entry, now) = (NodeID(batch.entry) ?? router.me, wallSeconds())
+        if let blocks = router.blocks.current,
+            let block = blocks.user(identity, nowSeconds: now) ?? blocks.model(batch.model, nowSeconds: now)
+                ?? (entry == router.me
+                    ? blocks.key(nil, of: identity, nowSeconds: now) : blocks.peer(entry, nowSeconds: now))
+        {
+            return block.message(at: router.me)
+        }
+        guard identity.isStatic, entry == router.me, let keys = api.keys else { return nil }
+        // If no token is stored, accept any token configured under that name.
+        if let known = keys.staticToken(identity.staticName), known.bytes == batch.token ?? known.bytes { return nil }
+        return "the token that created this batch is no longer valid"
+    }
+}

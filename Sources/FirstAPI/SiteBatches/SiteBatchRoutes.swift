@@ -1,0 +1,177 @@
+import API
+import Base
+import CLinux
+import FoundationEssentials
+import Gossip
+import NodeCore
+import Routing
+import Transport
+
+/// FIRST's batch routes, on the entry node.
+extension FirstCapability {
+    /// `POST /{cluster}/{framework}/v1/batches`.
+    func beginBatch(_ call: HTTPCall, at place: FirstPlace, _ needs: RequestNeeds) async throws(APIError) {
+        let body = try await call.body(limit: SiteBatchRequest.bytesAllowed)
+        let order = try SiteBatchRequest(body)
+        let (keeper, model) = try batchNode(of: order.model, at: place, needs, call.caller)
+        let id = StoredObjectID(.siteBatch, at: keeper)
+        var arguments = [
+            "input_file": order.inputFile, "model": model, "cluster": place.cluster, "framework": place.framework,
+        ]
+        arguments["output_folder_path"] = order.outputFolder
+        let project = try api.project(of: call)
+        arguments["project"] = project
+        // Require some remaining token quota. The site that runs the batch counts the actual usage once it is known.
+        let quotas = try await api.takeQuotas(call, model: model, project: project, .any)
+        let report: SiteBatchReport
+        do throws(APIError) { report = try await begin(id, arguments, call) } catch {
+            quotas?.settle(nil)
+            throw error
+        }
+        quotas?.settle(0)
+        router.quotas?.remember(quotas, for: "\(id)")
+        if keeper != router.me {
+            router.recordRemote(batch: "\(id)", of: call.caller, project: project, model: model, at: keeper)
+        }
+        await call.json(report.begun)
+    }
+
+    private func begin(_ id: StoredObjectID, _ arguments: [String: String], _ call: HTTPCall) async throws(APIError)
+        -> SiteBatchReport
+    {
+        do throws(APIError) {
+            return try Self.read(SiteBatchReport.self, try await api.ask(.begin, id, arguments: arguments, call))
+        } catch {
+            guard error.code == "keeper_unreachable" else { throw error }
+            // Retrying is safe: the same ID starts one batch, whether or not the first request arrived.
+            return try Self.read(SiteBatchReport.self, try await api.ask(.begin, id, arguments: arguments, call))
+        }
+    }
+
+    /// The node that submits a model's batches at a cluster, and the model's canonical ID.
+    private func batchNode(
+        of name: String, at place: FirstPlace, _ needs: RequestNeeds, _ caller: Caller?
+    ) throws(APIError) -> (NodeID, String) {
+        let site = try firstSite(place)
+        var needs = needs
+        var found: ModelRoutes?
+        do throws(APIError) { found = try api.resolve(name, &needs, caller) } catch {
+            if error.code != "model_not_found" { throw error }
+        }
+        let candidates = found?.candidates ?? []
+        let here = candidates.filter { $0.node.siteName == site }
+        guard let found, !here.isEmpty else {
+            let others = candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
+            throw APIError(noModel: name, at: place, others: Set(others.map(\.node.siteName)))
+        }
+        try api.checkKey(caller, model: found.id)
+        let able = here.filter { $0.variant.backend == "globusCompute" && $0.node.federation == nil }
+        guard let first = able.first else { throw APIError(noBatchesAt: place.cluster) }
+        let open = able.filter {
+            router.choice.policyExclusion(of: $0, for: needs) == nil && router.choice.block(on: $0, for: needs) == nil
+                && ($0.isLocal || $0.variant.policy != "local")
+        }
+        guard !open.isEmpty else {
+            let why = router.choice.policyExclusion(of: first, for: needs).map { ": \($0)" } ?? ""
+            throw APIError(403, code: "access_denied", "Permission denied to model '\(found.id)'\(why)")
+        }
+        guard let best = open.first(where: { $0.isLocal && !$0.isDown }) ?? open.first(where: { !$0.isDown }) else {
+            throw APIError(
+                503, type: "server_error", code: "cluster_under_maintenance", "\(place.cluster) is under maintenance",
+                retryAfterSeconds: 60)
+        }
+        return (best.node, found.id)
+    }
+
+    /// `GET /v1/batches`: lists the caller's batches at all sites. `X-Mesh-Missing` names the nodes that could not be queried.
+    func listBatches(_ call: HTTPCall) async throws(APIError) {
+        let wanted = call.exchange.query("status")
+        let (batches, missing) = await ownBatches(call)
+        var writer = JSONWriter()
+        writer.array { list in
+            for batch in batches where wanted == nil || batch.state.rawValue == wanted { batch.describe(&list) }
+        }
+        await call.exchange.respond(status: 200, contentType: "application/json", body: writer.text) {
+            $0.field("Cache-Control", "no-store")
+            if !missing.isEmpty { $0.field("X-Mesh-Missing", missing.joined(separator: ", ")) }
+            call.fields($0)
+        }
+    }
+
+    /// Time limit after which no further node is queried for batches.
+    private static let peerTimeoutNanoseconds: UInt64 = 2_000_000_000
+
+    /// The caller's batches, newest first, and the nodes that could not be queried.
+    ///
+    /// - Parameter site: nil for all sites.
+    func ownBatches(_ call: HTTPCall, at site: String? = nil) async -> (batches: [SiteBatchReport], missing: [String]) {
+        let candidates = router.view.routes.values.flatMap(\.candidates).filter {
+            $0.variant.backend == "globusCompute" && $0.node.federation == nil && (site == nil || $0.node.siteName == site)
+        }
+        let keepers = Dictionary(candidates.map { ($0.node, $0.nodeState) }, uniquingKeysWith: { first, _ in first })
+        var batches: [SiteBatchReport] = []
+        var missing: [String] = []
+        let loop = call.exchange.worker.loop
+        let end = loop.now &+ Self.peerTimeoutNanoseconds
+        for (keeper, state) in keepers.sorted(by: { "\($0.key)" < "\($1.key)" }) {
+            guard state == .alive || state == .suspect, loop.now < end else {
+                missing.append("\(keeper)")
+                continue
+            }
+            do throws(APIError) {
+                // The ID only selects the node to query.
+                let answer = try await api.ask(.list, StoredObjectID(.siteBatch, at: keeper), call)
+                batches += try Self.read([SiteBatchReport].self, answer)
+            } catch { missing.append("\(keeper)") }
+        }
+        return (batches.sorted { $0.createdAt > $1.createdAt }, missing)
+    }
+
+    /// Reads or cancels one of the caller's batches.
+    func siteBatch(_ verb: StoredObjectQuery.Verb, _ name: String, _ call: HTTPCall) async throws(APIError)
+        -> SiteBatchReport
+    {
+        guard let id = StoredObjectID(name), id.kind == .siteBatch else { throw APIError(noBatch: name) }
+        return try Self.read(SiteBatchReport.self, try await api.ask(verb, id, call))
+    }
+
+    /// Decodes the storing node's response, or throws the error that it holds.
+    private static func read<Value: Decodable>(_ type: Value.Type, _ answer: MeshResponse) throws(APIError) -> Value {
+        let body = Data(answer.body)
+        if answer.status == 200, let value = try? JSONDecoder().decode(type, from: body) { return value }
+        guard answer.status >= 400, let told = try? JSONDecoder().decode(ErrorBody.self, from: body).error else {
+            throw APIError(
+                502, type: "server_error", code: "bad_answer", "the node that stores the batch returned an invalid response")
+        }
+        throw APIError(answer.status, type: told.type, code: told.code, parameter: told.param, told.message)
+    }
+
+    private struct ErrorBody: Decodable {
+        struct Inner: Decodable {
+            var message: String
+            var type: String
+            var param: String?
+            var code: String?
+        }
+        var error: Inner
+    }
+}
+
+extension Router {
+    /// Records a batch that another node runs. Its token usage comes from that node when the accounts are reconciled.
+    fileprivate func recordRemote(batch id: String, of caller: Caller?, project: String?, model: String, at keeper: NodeID) {
+        guard let caller else { return }
+        take(
+            RequestRecord(
+                requestID: id, at: mesh_realtime_ns() / 1_000_000, user: caller.name,
+                subject: caller.user.identity.subject, key: caller.key?.id, project: project, model: model, variant: "",
+                route: .chat, entry: me, server: keeper, tokens: TokenCount(), milliseconds: 0, outcome: .answered,
+                status: 200))
+    }
+}
+
+extension APIError {
+    init(noBatch name: String) {
+        self.init(404, code: "batch_not_found", "The requested batch '\(name.prefix(200))' does not exist.")
+    }
+}

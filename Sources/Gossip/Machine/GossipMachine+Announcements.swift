@@ -1,0 +1,105 @@
+// Announcements: changed versions are pushed immediately. A peer that lacks them fetches the records and announces them in turn.
+
+/// A change to announce: the node that it concerns and the peer that it came from.
+struct PendingAnnouncement: Sendable {
+    let origin: UInt64
+    let from: NodeID?
+    /// Whether the identity changed: the node is draining, leaving, returning or refuting a claim.
+    var isUrgent: Bool
+}
+
+/// An announced version that a peer is about to send.
+struct Fetch: Sendable {
+    let expected: DigestEntry
+    /// The peer that announced the version.
+    let from: UInt64
+    let until: Instant
+    /// A fallback peer, which is asked if the record has not arrived by `until`.
+    var other: UInt64?
+}
+
+extension GossipMachine {
+    mutating func enqueueAnnouncement(_ item: PendingAnnouncement) {
+        newsAt = now
+        guard !hasLeft else { return }
+        if let index = news.firstIndex(where: { $0.origin == item.origin }) {
+            if item.isUrgent { news[index].isUrgent = true }
+        } else {
+            news.append(item)
+        }
+    }
+
+    mutating func enqueueAnnouncement(_ claim: Claim) {
+        guard !hasLeft, pendingClaims.count < WireLimits.entries else { return }
+        pendingClaims.removeAll { $0.node == claim.node }
+        pendingClaims.append(claim)
+    }
+
+    /// The earliest time for the next announcement, given the minimum interval and the per-tick peer limit.
+    var announceDueAt: Instant {
+        let spaced = announcedAt?.adding(seconds: settings.announceIntervalSeconds) ?? now
+        // Leave room for probing doubted nodes, and for urgent changes after many catalog changes. One announcement per round is always allowed.
+        let most = news.contains(where: \.isUrgent) ? settings.peersPerTick * 5 / 8 : settings.peersPerTick / 2
+        let hasRoom = begunInRound + settings.announceFanout <= most
+        return hasRoom || !hasAnnouncedInRound ? spaced : max(spaced, nextRoundAt)
+    }
+
+    /// Announces all pending changes to a few peers: the successor on the ring, so that every node is covered, and others at random (RingCast).
+    /// Each change is announced once; regular rounds repair any losses.
+    mutating func announceWhatIsDue() {
+        guard !news.isEmpty || !pendingClaims.isEmpty else { return }
+        guard announceDueAt <= now, !hasLeft else { return }
+        // Skip the peer that the changes came from, but only if there is nothing else to announce.
+        let sources = Set(news.map(\.from))
+        let source = sources.count == 1 && pendingClaims.isEmpty ? news.first?.from?.digestHash : nil
+        let audience = audience(besides: source)
+        guard !audience.isEmpty else {
+            news = []
+            pendingClaims = []
+            return
+        }
+        let entries = news.prefix(WireLimits.entries).compactMap { nodes.digest(of: $0.origin) }
+        // Room is left for the claims about the receiver.
+        let claims = Array(pendingClaims.prefix(WireLimits.claims - 1))
+        news.removeFirst(min(news.count, WireLimits.entries))
+        pendingClaims.removeFirst(claims.count)
+        announcedAt = now
+        hasAnnouncedInRound = true
+        for hash in audience { exchange(with: hash, .announce(entries), .announce, claims: claims) }
+    }
+
+    private mutating func audience(besides source: UInt64?) -> [UInt64] {
+        // The active view may be a round old, so skip peers that are no longer alive.
+        let neighbours = usesActiveView && !active.isEmpty ? active.neighbours : nodes.neighbours(of: myHash)
+        let near = neighbours.filter { $0 != source && nodes.state(of: $0) == .alive }
+        let isWide = nodes.live.count > settings.widerAbove
+        // In a large mesh, send in both directions on the ring, so that nodes missed by the random picks are reached from two sides.
+        let sure = isWide && near.count > 1 ? [near[0], near[near.count - 1]] : Array(near.prefix(1))
+        let accused = pendingClaims.map(\.node.digestHash)
+        let others = partners().filter { $0 != source && !sure.contains($0) && !accused.contains($0) }
+        return sure + random.pick(settings.announceFanout + (isWide ? 1 : 0) - sure.count, of: others)
+    }
+
+    /// Retries overdue fetches with their fallback peers.
+    mutating func retryOverdueFetches() {
+        guard let due = fetchDueAt, due <= now else { return }
+        fetchDueAt = fetches.values.filter { $0.other != nil && $0.until > now }.map(\.until).min()
+        var wants: [UInt64: [DigestEntry]] = [:]
+        for (origin, fetch) in fetches where fetch.until <= now {
+            fetches[origin] = nil
+            guard let other = fetch.other, held(of: origin).isBehind(fetch.expected), !hasLeft else { continue }
+            wants[other, default: []].append(held(of: origin))
+            fetches[origin] = Fetch(
+                expected: fetch.expected, from: other, until: now.adding(seconds: settings.fetchPatienceSeconds))
+        }
+        for peer in wants.keys.sorted() {
+            let asked = (wants[peer] ?? []).sorted { $0.origin < $1.origin }
+            exchange(with: peer, .delta(Delta(wants: asked)), .transfer)
+        }
+    }
+
+    mutating func forgetOldFetches() {
+        guard !fetches.isEmpty else { return }
+        fetches = fetches.filter { $0.value.until > now }
+    }
+}

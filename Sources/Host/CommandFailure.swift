@@ -1,0 +1,52 @@
+import FoundationEssentials
+import Glibc
+
+/// A command's failure: a one-line message and an exit code, 2 for invalid input or usage and 1 otherwise.
+package struct CommandFailure: Error, Sendable {
+    package let exitCode: Int32
+    package let message: String
+
+    package init(exitCode: Int32, message: String) {
+        self.exitCode = exitCode
+        self.message = message
+    }
+}
+
+/// Writes to standard output and standard error. If the reader closes standard output, the program exits quietly, as `head` expects.
+package enum Output {
+    /// Writes a line for the user to standard error, which keeps standard output machine-readable.
+    package static func note(_ text: String) {
+        let bytes = Array("meshnode: \(text)\n".utf8)
+        _ = Glibc.write(2, bytes, bytes.count)
+    }
+
+    package static func write(_ text: String) { write(Array(text.utf8)[...]) }
+
+    package static func write(_ bytes: ArraySlice<UInt8>) {
+        var position = 0
+        while position < bytes.count {
+            let written = bytes.withUnsafeBytes { Glibc.write(1, $0.baseAddress.map { $0 + position }, $0.count - position) }
+            if written < 0 {
+                if errno == EINTR { continue }
+                Exit.leave(errno == EPIPE ? 0 : 1)
+            }
+            position += written
+        }
+    }
+}
+
+/// An error in OpenAI's format.
+package struct ErrorBody: Decodable {
+    package struct Inner: Decodable { var message: String }
+    package var error: Inner
+
+    package static func message(_ body: [UInt8]) -> String? {
+        (try? JSONDecoder().decode(ErrorBody.self, from: Data(body)))?.error.message
+    }
+}
+
+extension CommandFailure {
+    package static func system(_ verb: String, _ path: String) -> CommandFailure {
+        CommandFailure(exitCode: 1, message: "cannot \(verb) \(path): \(String(cString: strerror(errno)))")
+    }
+}

@@ -1,0 +1,58 @@
+import Base
+import CLinux
+import Glibc
+import Synchronization
+
+/// The program's version.
+package enum Version {
+    package static let text = "0.1.0"
+    /// The version's date, for the manual pages.
+    package static let date = "2026-12-19"
+}
+
+package enum Exit {
+    /// Exits immediately, skipping exit handlers. Threads may still be using curl, OpenSSL and other libraries, and cleaning those up under them
+    /// occasionally crashes.
+    package static func leave(_ code: Int32) -> Never {
+        LogOutput.shared.flush()
+        fflush(nil)
+        _exit(code)
+    }
+}
+
+/// Reads environment variables. An empty variable counts as unset.
+package enum Environment {
+    package static func value(_ name: String) -> String? {
+        guard let value = getenv(name), value.pointee != 0 else { return nil }
+        return String(cString: value)
+    }
+}
+
+/// Reads standard input to its end, or until a size limit is exceeded.
+package enum StandardInput {
+    package static func read(atMost limit: Int) -> [UInt8] {
+        var bytes: [UInt8] = []
+        var chunk = [UInt8](repeating: 0, count: 4096)
+        while bytes.count <= limit {
+            let count = Glibc.read(0, &chunk, chunk.count)
+            if count < 0, errno == EINTR { continue }
+            guard count > 0 else { break }
+            bytes += chunk[..<count]
+        }
+        return bytes
+    }
+}
+
+/// A thread-safe flag that is raised once.
+package final class Flag: Sendable {
+    private let value = Atomic<Bool>(false)
+
+    package init() {}
+    package func raise() { value.store(true, ordering: .releasing) }
+    package var isRaised: Bool { value.load(ordering: .acquiring) }
+}
+
+package func nanoseconds(_ seconds: Double) -> UInt64 { UInt64(max(0, seconds) * 1e9) }
+
+/// Seconds since 1970.
+package func wallSeconds() -> UInt64 { mesh_realtime_ns() / 1_000_000_000 }

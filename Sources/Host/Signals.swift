@@ -1,0 +1,53 @@
+import CLinux
+import Glibc
+
+/// Synchronous signal handling: signals are blocked in every thread and received by the main thread.
+package enum Signals {
+    private static let taken: [Int32] = [SIGINT, SIGTERM, SIGHUP, SIGCHLD]
+
+    /// Blocks the signals. Call this before any thread is created, so that all threads inherit the mask.
+    package static func block() {
+        var set = sigset_t()
+        sigemptyset(&set)
+        for signal in taken { sigaddset(&set, signal) }
+        pthread_sigmask(SIG_BLOCK, &set, nil)
+        signal(SIGPIPE, SIG_IGN)
+        // If SIGCHLD were inherited as ignored, the kernel would discard our children's exit statuses.
+        signal(SIGCHLD, SIG_DFL)
+    }
+
+    /// Unblocks the signals, so that they immediately end a command that waits for a user or another machine.
+    package static func unblock() {
+        var set = sigset_t()
+        sigemptyset(&set)
+        for signal in taken { sigaddset(&set, signal) }
+        pthread_sigmask(SIG_UNBLOCK, &set, nil)
+    }
+
+    /// The next signal; nil after `milliseconds` without one.
+    package static func wait(milliseconds: Int? = nil) -> Int32? {
+        var set = sigset_t()
+        sigemptyset(&set)
+        for signal in taken { sigaddset(&set, signal) }
+        guard let milliseconds else {
+            var signal: Int32 = 0
+            return sigwait(&set, &signal) == 0 ? signal : nil
+        }
+        var limit = timespec(tv_sec: milliseconds / 1000, tv_nsec: milliseconds % 1000 * 1_000_000)
+        let signal = sigtimedwait(&set, nil, &limit)
+        return signal > 0 ? signal : nil
+    }
+}
+
+extension Signals {
+    /// Runs `work` and blocks the main thread until it has finished and `isDone` is true, for at most three seconds.
+    package static func finish(until isDone: () -> Bool = { true }, _ work: @escaping @Sendable () async -> Void) {
+        let flag = Flag()
+        Task {
+            await work()
+            flag.raise()
+        }
+        let limit = mesh_monotonic_ns() + 3_000_000_000
+        while !(flag.isRaised && isDone()), mesh_monotonic_ns() < limit { _ = wait(milliseconds: 5) }
+    }
+}

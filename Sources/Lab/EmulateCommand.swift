@@ -1,0 +1,75 @@
+import Client
+import Emulation
+import Glibc
+import Host
+import Transport
+import Trust
+
+/// `meshnode emulate inference`: runs a simulated inference server, which marks every response as simulated.
+package enum EmulateCommand {
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let speed = invocation.simulatedServer
+        var settings = SimulatedServerSettings(model: invocation.text(.model) ?? "simulated")
+        settings.address = invocation.text(.address) ?? "127.0.0.1"
+        settings.port = UInt16(invocation.integer(.port) ?? 0)
+        settings.firstState =
+            invocation.text(.firstState).flatMap { SimulatedServerSettings.FirstState(rawValue: $0) } ?? .running
+        settings.timeToFirstTokenSeconds = speed.timeToFirstTokenSeconds
+        settings.tokensPerSecond = speed.tokensPerSecond
+        settings.slots = speed.slots
+        settings.startupSeconds = speed.startupSeconds
+        settings.failureRate = speed.failureRate
+        settings.contextTokens = speed.contextTokens
+        let handle: SimulatedServerHandle
+        do throws(TransportError) {
+            handle = try SimulatedServer.start(settings)
+        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        Output.write("simulated inference server of \(settings.model) at \(handle.address)\n")
+        if let path = invocation.text(.readyFile) {
+            do {
+                try SecretFile.write(path, Array("\(handle.address)\n".utf8))
+            } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        }
+        while let signal = Signals.wait() {
+            if signal == SIGINT || signal == SIGTERM { break }
+        }
+    }
+}
+
+/// `meshnode emulate globus`: emulates Globus Auth, Groups and Compute, and marks every response as emulated.
+package enum EmulateGlobusCommand {
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let path = invocation.text(.emulationConfig) ?? ""
+        var settings: GlobusEmulationSettings
+        do throws(TransportError) {
+            settings = try GlobusEmulationSettings(configuration: try read(path), path: path)
+        } catch { throw CommandFailure(exitCode: 2, message: error.message) }
+        settings.address = invocation.text(.address) ?? "127.0.0.1"
+        settings.port = UInt16(invocation.integer(.port) ?? 0)
+        settings.seed = invocation.integer(.seed).map { UInt64($0) } ?? UInt64.random(in: 0...UInt64(Int.max))
+        let handle: GlobusEmulationHandle
+        do throws(TransportError) {
+            handle = try GlobusEmulation.start(settings)
+        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        Output.write(
+            "globus emulation at \(handle.address) (not Globus: people, tokens and tasks are made up; seed \(settings.seed))\n"
+        )
+        if let path = invocation.text(.readyFile) {
+            do {
+                try SecretFile.write(path, Array("\(handle.address)\n".utf8))
+            } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        }
+        while let signal = Signals.wait() {
+            if signal == SIGINT || signal == SIGTERM { break }
+        }
+        handle.stopAndWait()
+        Output.write("globus emulation ended\n")
+    }
+
+    /// Reads the configuration. Its secrets are fictitious, so the file's permissions are not checked.
+    private static func read(_ path: String) throws(TransportError) -> [UInt8] {
+        do {
+            return try PublicFile.read(path)
+        } catch { throw TransportError(.system, "\(path): \(error)") }
+    }
+}

@@ -1,0 +1,195 @@
+import Base
+import Client
+import Configuration
+import Federation
+import FoundationEssentials
+import Host
+import Storage
+import Trust
+
+/// `meshnode federation members`: lists the federation's members, their certificates, and revocations.
+enum MembersCommand {
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let body = try NodeClient(invocation).get("/mesh/federation")
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let answer = try decode(FederationAnswer.self, body)
+        var out = "federation \(Quoting.cut(answer.federation)), seen from \(answer.own.site)/\(answer.own.node)\n"
+        if let revoked = answer.own.revoked { out += "! this node was revoked: \(Quoting.cut(revoked))\n" }
+        var members = Table(["SITE", "NODE", "STATE", "CERTIFICATE UNTIL", "ISSUES", "BUNDLE", "STATEMENTS"])
+        for member in answer.members {
+            members.add([
+                member.site, member.node, member.state, member.certificateExpires ?? "-", member.issues ? "yes" : "no",
+                member.bundle == answer.bundle.serial ? "same" : "other",
+                (member.ledger ?? "") == answer.ledger ? "same" : "other",
+            ])
+        }
+        out += "\n" + members.text
+        if !answer.revocations.isEmpty {
+            var table = Table(["REVOKED", "SINCE", "FORGOTTEN", "REASON"])
+            for entry in answer.revocations {
+                table.add([
+                    entry.site + (entry.node.map { "/\($0)" } ?? ""), entry.revokedAt,
+                    entry.node == nil ? "after a new invitation" : entry.expires, entry.reason,
+                ])
+            }
+            out += "\n" + table.text
+        }
+        Output.write(out)
+    }
+}
+
+/// `meshnode federation renew`: has a node renew its certificate now.
+enum RenewCommand {
+    private struct Renewed: Decodable {
+        var issuedBy: String
+        var certificateExpires: String
+    }
+
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let body = try NodeClient(invocation).get("/mesh/federation/renew", method: "POST", json: [])
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let renewed = try decode(Renewed.self, body)
+        Output.write(
+            "renewed by \(Quoting.cut(renewed.issuedBy)), valid until \(Quoting.cut(renewed.certificateExpires))\n")
+    }
+}
+
+/// `meshnode federation invite SITE`: creates an invitation token for a facility. Only the token goes to standard output.
+enum InviteCommand {
+    private struct InviteRequest: Encodable {
+        var site: String
+        var nodes: Int?
+        var expiresInSeconds: Int64?
+        var domains: [String]?
+        var addsNodes: Bool
+        var address: String?
+    }
+
+    private struct Answer: Decodable {
+        var token: String
+        var site: String
+        var nodes: Int
+        var domains: [String]
+        var expiresAt: String
+    }
+
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let order = InviteRequest(
+            site: invocation.positional(CommandSpecification.invitedSite) ?? "", nodes: invocation.integer(.nodes),
+            expiresInSeconds: invocation.text(.expires).flatMap { Lifetime.seconds($0) },
+            domains: invocation.list(.vouchedDomain),
+            addsNodes: invocation.flag(.addNodes), address: invocation.text(.inviteAddress))
+        let body = try NodeClient(invocation).get(
+            "/mesh/federation/invites", method: "POST", json: Array(try encode(order).utf8))
+        let made = try decode(Answer.self, body)
+        if let address = (try? InviteToken(made.token))?.address, WebAddress("https://\(address)")?.isLoopback == true {
+            Output.note(
+                "warning: the invitation names the loopback address \(address), which no other machine reaches: set listen.mesh or advertise.mesh, or give \(OptionSpecification.inviteAddress.name)"
+            )
+        }
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        guard Names.isVisible(made.token) else {
+            throw CommandFailure(exitCode: 1, message: "the node returned no valid token")
+        }
+        let count = made.nodes == 1 ? "one node" : "\(made.nodes) nodes"
+        let domains = made.domains.isEmpty ? "no users" : "users of \(made.domains.joined(separator: ", "))"
+        Output.note(
+            "invites \(count) of \(Quoting.cut(made.site)), which may vouch for \(Quoting.cut(domains)), until \(Quoting.cut(made.expiresAt)); "
+                + "give it to the facility by a channel that nobody else reads; there: meshnode federation join -")
+        Output.write(made.token + "\n")
+    }
+
+    private struct InviteList: Decodable {
+        struct Invite: Decodable {
+            var id: String
+            var site: String
+            var nodes: Int
+            var used: Int
+            var createdBy: String
+            var expiresAt: String
+        }
+        var invites: [Invite]
+    }
+
+    /// `meshnode federation invites [--withdraw ID]`: lists or withdraws open invitations.
+    static func list(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let client = try NodeClient(invocation)
+        let path = "/mesh/federation/invites"
+        if let id = invocation.text(.withdrawn) {
+            let body = try client.get("\(path)/\(percentEncoded(id))", method: "DELETE")
+            let gone = try decode(InviteList.Invite.self, body)
+            return Output.write(
+                invocation.flag(.json)
+                    ? String(decoding: body, as: UTF8.self) + "\n"
+                    : "withdrew the invitation for \(Quoting.cut(gone.site))\n")
+        }
+        let body = try client.get(path)
+        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        var table = Table(["ID", "SITE", "NODES", "JOINED", "BY", "UNTIL"])
+        for invite in try decode(InviteList.self, body).invites {
+            table.add([
+                invite.id, invite.site, "\(invite.nodes)", "\(invite.used)", invite.createdBy, invite.expiresAt,
+            ])
+        }
+        Output.write(table.isEmpty ? "no invitation is open\n" : table.text)
+    }
+}
+
+/// `meshnode federation revoke SITE|SITE/NODE --reason TEXT`: revokes a site or node across the federation within seconds.
+enum RevokeCommand {
+    private struct RevokeRequest: Encodable {
+        var site: String
+        var node: String?
+        var reason: String
+    }
+
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        Signals.unblock()
+        let whom = invocation.positional(CommandSpecification.member) ?? ""
+        let parts = whom.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        guard (1...2).contains(parts.count), parts.allSatisfy({ !$0.isEmpty }) else {
+            throw CommandFailure(
+                exitCode: 2, message: "\(Quoting.excerpt(whom)) is not a site or node name; allowed: SITE or SITE/NODE")
+        }
+        guard let reason = invocation.text(.reason) else {
+            throw CommandFailure(
+                exitCode: 2, message: "federation revoke: --reason TEXT is missing: the reason, visible to all members")
+        }
+        let order = RevokeRequest(
+            site: parts[0], node: parts.count > 1 ? parts[1] : nil, reason: reason)
+        if let directory = invocation.text(.directory) {
+            try revoke(order, directory, invocation)
+        } else {
+            _ = try NodeClient(invocation).get(
+                "/mesh/federation/revoke", method: "POST", json: Array(try encode(order).utf8))
+        }
+        if invocation.flag(.json) { return Output.write(#"{"revoked":true}"# + "\n") }
+        Output.write("revoked \(Quoting.cut(whom)): its connections end and its certificates are refused everywhere\n")
+    }
+
+    /// Signs the revocation locally with the federation's issuer and submits it to the node, which propagates it.
+    private static func revoke(_ order: RevokeRequest, _ directory: String, _ invocation: Invocation) throws(CommandFailure)
+    {
+        let client = try NodeClient(invocation)
+        let answer = try FederationAnswer.fetch(client)
+        let statements = answer.statements.compactMap { try? Statement(unverified: Array($0.utf8)) }
+        let serial = statements.filter { $0.isAbout(site: order.site) }.map(\.serial).max() ?? 0
+        let now = FederationAuthority.currentSeconds()
+        let token: [UInt8]
+        do throws(TrustError) {
+            let issuer = try Issuer(certificateFile: directory + "/issuer.pem", keyFile: directory + "/issuer.key")
+            // No certificate can outlive its issuer.
+            let revocation = Revocation(
+                site: order.site, node: order.node, revokedAt: UInt64(max(0, now)),
+                expires: UInt64(
+                    max(issuer.certificate.notAfter, now + 1) + Int64(TrustConfiguration.maximumRenewalDays) * 86_400),
+                reason: order.reason)
+            token = try issuer.sign(.revocation(revocation), now: now, previous: serial)
+        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        _ = try client.get("/mesh/federation/statements", method: "POST", json: token + [UInt8(ascii: "\n")])
+    }
+}

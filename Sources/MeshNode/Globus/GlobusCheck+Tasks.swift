@@ -1,0 +1,228 @@
+import Backends
+import Base
+import Client
+import Configuration
+import Globus
+import Host
+import Routing
+
+/// Checks that run tasks on the endpoints.
+extension GlobusCheck {
+    /// Runs our function in probe mode, which reports that it runs and whether it can reach this node.
+    func probe(_ model: Model) async throws(CheckFailure) -> String {
+        let callback = model.backend.settings.callbackURL
+        let target = callbackJSON(model.backend.settings, name: "probe", token: "none")
+        let (value, waited) = try await result(
+            of: #"{"version":1,"probe":true,"callback":\#(target)}"#, function: try function(of: model), model)
+        guard value["status"]?.text == "ready" else { throw unexpectedResult(value) }
+        let python = value["python"]?.text ?? "?"
+        let reached: String
+        switch value["callback"]?.text {
+        case "reachable": reached = "\(callback) accepts connections from there"
+        case nil: reached = "the connection back to the node was not tested"
+        case let why?: reached = "the node is NOT reached from there, so responses are not streamed: \(why) (\(callback))"
+        }
+        return "Python \(python) on \(value["host"]?.text ?? "?"), submitted after \(waited); \(reached)"
+    }
+
+    private func callbackJSON(_ settings: GlobusBackendSettings, name: String, token: String) -> String {
+        guard WebAddress(settings.callbackURL).map({ $0.port > 0 }) == true else { return "null" }
+        func text(_ value: String?) -> String { value.map(Quoting.json) ?? "null" }
+        return #"{"url":\#(text(settings.callbackURL + GlobusBackend.answerPath + name)),"token":"\#(token)","#
+            + #""ca":\#(text(settings.callbackCA)),"proxy":\#(text(settings.callbackProxy)),"connectSeconds":5}"#
+    }
+
+    /// Generates one token with a model. Our function delivers it to the running node like any response.
+    func infer(_ model: Model) async throws(CheckFailure) -> String {
+        let (path, body) = request(model)
+        let (value, waited): (WireValue, String)
+        switch model.globus.style {
+        case .meshnode:
+            let check = CallbackCheck(directory: site.configuration.stateDirectory)
+            defer { check.remove() }
+            let isAwaited = try await check.announce()
+            let callback = callbackJSON(model.backend.settings, name: check.name, token: check.secret)
+            let order =
+                #"{"version":1,"task":"check","request":{"path":"/v1/\#(path)","body":\#(Quoting.json(body)),"stream":false,"#
+                + #""headers":{}},"server":\#(model.backend.settings.serverJSON),"callback":\#(callback),"timeouts":{"connectSeconds":10,"#
+                + #""firstByteSeconds":\#(taskSeconds),"stallSeconds":\#(taskSeconds),"totalSeconds":\#(taskSeconds)},"#
+                + #""resultBytes":1048576}"#
+            (value, waited) = try await result(of: order, function: try function(of: model), model)
+            if ["streamed", "aborted"].contains(value["status"]?.text) {
+                return try await judge(check, value, model, isAwaited: isAwaited) + ", submitted after \(waited)"
+            }
+        case .first:
+            let arguments: String
+            do throws(WireError) {
+                arguments = try FIRSTPayload.arguments(
+                    body: Array(body.utf8), endpoint: path, port: model.backend.settings.apiPort)
+            } catch { throw CheckFailure(error.message) }
+            (value, waited) = try await result(
+                arguments: arguments, function: try function(of: model), model.backend.settings)
+            return "FIRST's function brought \(try firstAnswer(value)) bytes, submitted after \(waited)"
+        }
+        guard value["status"]?.text == "returned" else { throw unexpectedResult(value) }
+        let (status, text) = (value["http"]?.integer ?? 0, value["body"]?.text ?? "")
+        guard (200..<300).contains(status) else {
+            throw CheckFailure(
+                "the inference server answers \(status)\(ErrorBody.message(Array(text.utf8)).map { ": \($0)" } ?? "")",
+                advice:
+                    "is \(Quoting.excerpt(model.name)) the model's name there? see upstreamModel and server of the backend")
+        }
+        return "the inference server answers \(status), \(text.utf8.count) bytes, submitted after \(waited); NOT streamed: "
+            + (value["why"]?.text ?? "the node has no fixed port")
+    }
+
+    /// Evaluates a response that the function sent to the callback URL.
+    private func judge(_ check: CallbackCheck, _ value: WireValue, _ model: Model, isAwaited: Bool)
+        async throws(CheckFailure) -> String
+    {
+        let url = model.backend.settings.callbackURL
+        guard isAwaited, let arrival = await check.arrival() else {
+            throw CheckFailure(
+                "the answer went to \(url) and did not reach this node" + (value["why"]?.text.map { ": \($0)" } ?? ""),
+                advice: isAwaited
+                    ? "set globusCompute.callbackURL to this node's own API port, as compute nodes reach it"
+                    : "no node runs with this state directory: start it, and run this as its user on its machine")
+        }
+        guard arrival.isEmpty else {
+            throw CheckFailure(arrival, advice: "see server.keyEnvironment of the model's backend")
+        }
+        guard let status = value["http"]?.integer else {
+            throw CheckFailure("the answer was cut: \(value["why"]?.text ?? "")")
+        }
+        guard (200..<300).contains(status) else {
+            throw CheckFailure(
+                "the inference server answers \(status)",
+                advice:
+                    "is \(Quoting.excerpt(model.name)) the model's name there? see upstreamModel and server of the backend")
+        }
+        return "the inference server answers \(status), and the answer was streamed to this node"
+    }
+
+    /// Runs the status function as the node does.
+    func status(_ order: StatusRequest, _ model: Model) async throws(CheckFailure) -> String {
+        var settings = model.backend.settings
+        if order.endpoint != settings.endpoint { (settings.endpoint, settings.endpointConfig) = (order.endpoint, nil) }
+        settings.resourceSpecification = nil
+        let (value, _) = try await result(
+            arguments: "[\(order.requestJSON)]", function: try registered(order.function()), settings)
+        let errors = (value["errors"]?.items ?? []).compactMap(\.text).joined(separator: "; ")
+        // The previous step has started the model.
+        guard let found = value["models"]?.items?.first(where: { [model.name, model.model.id].contains($0["id"]?.text) })
+        else {
+            throw CheckFailure(
+                "no job of this model was found\(errors.isEmpty ? "" : ": \(errors)")",
+                advice:
+                    "set engine.label in the endpoint's template to \(GlobusSite.jobLabel(of: model.model.id)), or set status.order"
+            )
+        }
+        let job = found["job"]?.text.map { ", job \($0)" } ?? ""
+        let left = found["walltimeRemainingSeconds"]?.integer.map { ", \($0 / 60) minutes of walltime left" } ?? ""
+        return "\(found["state"]?.text ?? "unknown")\(job)\(left)"
+    }
+
+    /// Runs our batch function with an empty request. Its error shows that it runs.
+    func runBatchFunction(
+        _ function: String?, at endpoint: String, _ batch: GlobusComputeBackend.Batch, _ model: Model
+    ) async throws(CheckFailure) -> String {
+        var settings = model.backend.settings
+        settings.resourceSpecification = nil
+        if batch.endpoint != nil {
+            (settings.endpoint, settings.endpointConfig, settings.userRuntime) = (endpoint, batch.endpointConfig, nil)
+        }
+        _ = try await result(arguments: "[{}]", function: try registered(function), settings, mayRaise: true)
+        return "the batch function runs"
+    }
+
+    private func request(_ model: Model) -> (path: String, body: String) {
+        let name = Quoting.json(model.name)
+        let capabilities = model.model.description.capabilities ?? [.chat]
+        if capabilities.contains(.chat) {
+            return ("chat/completions", #"{"model":\#(name),"max_tokens":1,"messages":[{"role":"user","content":"Hello"}]}"#)
+        }
+        if capabilities.contains(.completions) {
+            return ("completions", #"{"model":\#(name),"max_tokens":1,"prompt":"Hello"}"#)
+        }
+        return ("embeddings", #"{"model":\#(name),"input":"Hello"}"#)
+    }
+
+    private func firstAnswer(_ value: WireValue) throws(CheckFailure) -> Int {
+        let answer: FIRSTResult
+        do throws(WireError) {
+            answer = try FIRSTResult(value)
+        } catch { throw CheckFailure(error.message) }
+        guard case .whole(let text) = answer else {
+            throw CheckFailure("it streamed a response that should not be streamed")
+        }
+        return text.utf8.count
+    }
+
+    private func function(of model: Model) throws(CheckFailure) -> String {
+        try registered(model.backend.function)
+    }
+
+    private func registered(_ function: String?) throws(CheckFailure) -> String {
+        if let function { return function }
+        throw CheckFailure(
+            "our function is not registered yet", advice: "run: meshnode globus register --config FILE (or start the node)")
+    }
+
+    // MARK: One task
+
+    private func result(of order: String, function: String, _ model: Model) async throws(CheckFailure) -> (WireValue, String)
+    {
+        try await result(arguments: "[\(order)]", function: function, model.backend.settings)
+    }
+
+    /// - Parameter arguments: JSON array of the positional arguments.
+    /// - Returns: the result, and how long the task waited for its submission.
+    private func result(
+        arguments: String, function: String, _ settings: GlobusBackendSettings, mayRaise: Bool = false
+    ) async throws(CheckFailure) -> (WireValue, String) {
+        let task: ComputeTask
+        do throws(ComputeFailure) {
+            task = try site.service.submit(
+                ComputeTaskRequest(
+                    endpoint: settings.endpoint, function: function,
+                    arguments: TaskArguments.encode(rawArgumentsJSON: arguments), endpointConfig: settings.endpointConfig,
+                    resourceSpecification: settings.resourceSpecification, userRuntime: settings.userRuntime,
+                    deadlineSeconds: taskSeconds))
+        } catch { throw failure(error, settings.endpoint) }
+        switch await task.outcome() {
+        case .result(let serialized, _):
+            do throws(WireError) {
+                let waited = task.waitedForSubmission.map { "\(short(Double($0 / .milliseconds(100)) / 10)) s" } ?? "?"
+                return (try TaskResult.decode(serialized), waited)
+            } catch { throw CheckFailure("the result cannot be read: \(error.message)") }
+        case .failed(let text, _):
+            let remote = RemoteFailure(exceptionText: text)
+            if mayRaise, remote.kind == .raised { return (.string(remote.summary), "") }
+            var advice: String?
+            if remote.kind == .jobFailed { advice = "check account, partition and worker_init in the endpoint's template" }
+            if remote.kind == .notPermitted { advice = "have the endpoint's owner put \(function) into allowed_functions" }
+            if remote.kind == .serializerRefused {
+                advice = "allow JSONData and PureSourceTextInspect in the endpoint's engine"
+            }
+            if remote.summary.contains("Invalid header") {
+                advice = "the endpoint's agent is older than 3.3.0; run: meshnode globus register --old-workers --force"
+            }
+            throw CheckFailure("the task failed: \(remote.summary)", advice: advice)
+        case .deadline:
+            throw CheckFailure(
+                "no result within \(short(taskSeconds)) s",
+                advice: "does the endpoint's scheduler give it a node? --timeout-seconds waits longer")
+        case .lost(let why): throw CheckFailure(why)
+        case .refused(let refusal): throw failure(refusal, settings.endpoint)
+        case .released: throw CheckFailure("the task was given up")
+        }
+    }
+
+    private func unexpectedResult(_ value: WireValue) -> CheckFailure {
+        guard value["status"]?.text == "failed" else { return CheckFailure("the function returned an unexpected result") }
+        let code = value["code"]?.text ?? ""
+        let advice =
+            code.hasPrefix("upstream") ? "does the inference server run there? see server of the model's backend" : nil
+        return CheckFailure(value["message"]?.text ?? "the function failed: \(code)", advice: advice)
+    }
+}

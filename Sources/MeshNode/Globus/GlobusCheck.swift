@@ -1,0 +1,226 @@
+import Backends
+import CLinux
+import Client
+import Configuration
+import Globus
+import Routing
+import Transport
+
+/// Checks in turn everything that a request through Globus Compute needs: the client's token, each endpoint's state and allowed functions, a
+/// no-op task, one token from each model through the callback, and the status and batch functions.
+struct GlobusCheck: Sendable {
+    let site: GlobusSite
+    let compute: GlobusComputeConfiguration
+    let models: [Model]
+    /// Timeout of one task. A site may first have to start a compute node for it.
+    let taskSeconds: Double
+
+    /// A model behind Globus Compute, as configured and as the node would run it.
+    struct Model: Sendable {
+        let model: ModelConfiguration
+        let globus: GlobusComputeBackend
+        let backend: GlobusBackend
+        var name: String { globus.upstreamModel ?? model.id }
+    }
+
+    /// Runs all steps, skipping those that depend on a failed one.
+    ///
+    /// - Parameter report: called with the result of each step.
+    /// - Returns: whether all steps succeeded.
+    func run(_ report: (CheckStep) -> Void) -> Bool {
+        guard step("token", "client \(compute.clientID)", report, { () async throws(CheckFailure) in try await token() })
+        else { return false }
+        var seen: Set<String> = []
+        var failed: Set<String> = []
+        if let login = site.configuration.authentication.globus,
+            !step("scope", "client \(login.clientID)", report, { () async throws(CheckFailure) in try await scope(login) })
+        {
+            failed.insert("scope")
+        }
+        for model in models {
+            let endpoint = model.globus.endpoint
+            func attempt(_ name: String, _ of: String, _ body: @escaping @Sendable () async throws(CheckFailure) -> String) {
+                guard !failed.contains(endpoint) else { return }
+                if !step(name, of, report, body) { failed.insert(endpoint) }
+            }
+            if seen.insert(endpoint).inserted {
+                let wanted = functions(at: endpoint)
+                attempt("endpoint", endpoint) { () async throws(CheckFailure) in try await state(of: endpoint) }
+                attempt("functions", endpoint) { () async throws(CheckFailure) in try await allowance(of: endpoint, wanted) }
+            }
+            // Each configuration of a templated endpoint is a process of its own.
+            if model.globus.style == .meshnode, seen.insert("\(endpoint) \(model.globus.endpointConfig ?? "")").inserted {
+                attempt("task", endpoint) { () async throws(CheckFailure) in try await probe(model) }
+            }
+            attempt("inference", model.model.id) { () async throws(CheckFailure) in try await infer(model) }
+            if let order = site.status([(model.model.id, model.name, model.globus)]) {
+                attempt("status", model.model.id) { () async throws(CheckFailure) in try await status(order, model) }
+            }
+            guard let batch = model.globus.batch else { continue }
+            let place = batch.endpoint ?? endpoint
+            guard seen.insert("batches \(place)").inserted else { continue }
+            let function = batch.function ?? site.store.identifier(of: .batch)
+            let isAllowed = step("batches", place, report) { () async throws(CheckFailure) in
+                let allowed = try await allowance(of: place, function.map { [$0] } ?? [])
+                guard batch.style == .meshnode else {
+                    return "\(allowed); FIRST's function was not run: it would load the model"
+                }
+                return "\(allowed); \(try await runBatchFunction(function, at: place, batch, model))"
+            }
+            if !isAllowed { failed.insert("batches \(place)") }
+        }
+        return failed.isEmpty
+    }
+
+    private func step(
+        _ name: String, _ of: String, _ report: (CheckStep) -> Void,
+        _ body: @escaping @Sendable () async throws(CheckFailure) -> String
+    ) -> Bool {
+        let began = mesh_monotonic_ns()
+        func done(_ ok: Bool, _ says: String, _ advice: String?) -> Bool {
+            let milliseconds = ((mesh_monotonic_ns() - began) + 500_000) / 1_000_000
+            report(CheckStep(step: name, of: of, ok: ok, seconds: Double(milliseconds) / 1000, says: says, advice: advice))
+            return ok
+        }
+        do throws(CheckFailure) {
+            return done(true, try Blocking.run(body), nil)
+        } catch { return done(false, error.says, error.advice) }
+    }
+
+    /// The functions that the models of an endpoint need.
+    private func functions(at endpoint: String) -> [String] {
+        models.filter { $0.globus.endpoint == endpoint }.compactMap(\.backend.function).reduce(into: []) {
+            if !$0.contains($1) { $0.append($1) }
+        }
+    }
+}
+
+/// Checks against the Globus services.
+extension GlobusCheck {
+    /// The Globus identity that submits this node's tasks.
+    private var identity: String { "\(compute.clientID)@clients.auth.globus.org" }
+
+    /// The scope of users' tokens, and whether it lets the node read their groups.
+    func scope(_ login: GlobusConfiguration) async throws(CheckFailure) -> String {
+        let secret = SecretSource(file: login.secretFile, environment: login.secretEnvironment)
+        let registration = ClientRegistration(
+            client: GlobusClient(clientID: login.clientID, secret: secret.read), services: login.reach.services,
+            web: WebClient(login.reach.webSettings(try? site.configuration.proxy?.httpProxy())))
+        let found: ClientRegistration.Scope?
+        do throws(GlobusError) { found = try await registration.scope(named: login.requiredScope) } catch {
+            throw CheckFailure(error.message, advice: "check clientId and the secret of authentication.globus")
+        }
+        let advice = "run: meshnode globus setup --client-id \(login.clientID) --secret-file \(login.secretFile ?? "FILE")"
+        guard let found else { throw CheckFailure("the scope \(login.requiredScope) does not exist", advice: advice) }
+        let names = found.dependencies.map { $0.id == ClientRegistration.groupsScopeID ? "Globus Groups" : $0.id }
+        let says = "\(login.requiredScope) depends on \(names.isEmpty ? "nothing" : names.joined(separator: ", "))"
+        guard found.readsGroups || !login.groups else {
+            throw CheckFailure("\(says), so users' groups cannot be read", advice: advice)
+        }
+        return says
+    }
+
+    func token() async throws(CheckFailure) -> String {
+        do throws(GlobusError) {
+            _ = try await site.token.token()
+            return "Globus Auth knows this client and its secret; endpoints see the identity \(identity)"
+        } catch {
+            let auth = compute.services.services.auth
+            let advice: String? =
+                switch error.code {
+                case .unauthorized, .badRequest, .configuration:
+                    "check clientId and the secret of globusCompute: \(compute.secretPlace)"
+                case .unreachable: "can this machine reach \(auth)? globusCompute.services.proxy sets a proxy"
+                default: nil
+                }
+            throw CheckFailure(error.message, advice: advice)
+        }
+    }
+
+    func state(of endpoint: String) async throws(CheckFailure) -> String {
+        let status: EndpointStatus
+        do throws(ComputeFailure) {
+            status = try await site.service.status(of: endpoint)
+        } catch { throw failure(error, endpoint) }
+        guard status.isOnline else {
+            throw CheckFailure("it is offline", advice: "start it on its machine: globus-compute-endpoint start NAME")
+        }
+        var words = ["online"]
+        if let managers = status.managers { words.append(managers == 1 ? "1 node" : "\(managers) nodes") }
+        if let workers = status.totalWorkers {
+            words.append("\(status.idleWorkers.map { "\($0) of " } ?? "")\(workers) workers idle")
+        }
+        if let waiting = status.pendingTasks, waiting > 0 { words.append("\(waiting) tasks wait") }
+        return words.joined(separator: ", ")
+    }
+
+    func allowance(of endpoint: String, _ wanted: [String]) async throws(CheckFailure) -> String {
+        let allowed: (restricted: Bool, functions: [String])
+        do throws(ComputeFailure) {
+            allowed = try await site.service.allowedFunctions(of: endpoint)
+        } catch { throw failure(error, endpoint) }
+        let known = wanted.isEmpty ? "" : "; ours: \(wanted.joined(separator: ", "))"
+        guard allowed.restricted else { return "any function may run\(known)" }
+        let missing = wanted.filter { !allowed.functions.contains($0.lowercased()) }
+        guard missing.isEmpty else {
+            throw CheckFailure(
+                "its site does not allow \(missing.joined(separator: ", "))",
+                advice: "have the endpoint's owner put these ids into allowed_functions of its configuration")
+        }
+        return "\(allowed.functions.count) functions may run\(known)"
+    }
+
+    /// Adds advice to a Globus Compute failure.
+    func failure(_ failure: ComputeFailure, _ endpoint: String) -> CheckFailure {
+        let advice: String? =
+            switch failure.code {
+            case .endpointNotFound: "check the endpoint's UUID in the configuration: \(endpoint)"
+            case .functionNotFound: "register the function again: meshnode globus register --force --config FILE"
+            case .functionNotPermitted: "have the endpoint's owner put the function's id into allowed_functions"
+            case .forbidden, .endpointStartFailed:
+                "the endpoint sees the identity \(identity): start it with this client's GLOBUS_COMPUTE_CLIENT_ID and GLOBUS_COMPUTE_CLIENT_SECRET, "
+                    + "or have its owner map the identity; globus-compute-endpoint render-user-config checks its template"
+            case .unauthorized: "check clientId and the secret of globusCompute: \(compute.secretPlace)"
+            case .unavailable: "can this machine reach \(compute.services.services.compute)?"
+            case .rateLimited, .quotaExceeded:
+                "the nodes of a site share their client's limit: divide requestsPerTenSeconds among them"
+            default: nil
+            }
+        return CheckFailure(failure.detail.map { "\(failure.message) (\($0))" } ?? failure.message, advice: advice)
+    }
+}
+
+extension GlobusComputeConfiguration {
+    /// Describes where the client's secret is stored, for messages.
+    var secretPlace: String { secretFile ?? secretEnvironment.map { "the variable \($0)" } ?? "nowhere" }
+}
+
+/// The result of one step of `meshnode globus check`.
+struct CheckStep: Encodable, Equatable, Sendable {
+    /// `token`, `scope`, `endpoint`, `functions`, `task`, `status`, `inference`, `batches`.
+    var step: String
+    /// The name of the client, endpoint or model that was checked.
+    var of: String
+    var ok: Bool
+    var seconds: Double
+    /// The result, as text.
+    var says: String
+    /// What to do if the step failed.
+    var advice: String?
+
+    /// The human-readable form: one line, and a second one if there is advice.
+    var text: String {
+        let milliseconds = Int((seconds * 1000).rounded())
+        let digits = String(milliseconds % 1000)
+        let time = "\(milliseconds / 1000).\(String(repeating: "0", count: 3 - digits.count))\(digits) s"
+        func fitted(_ text: String, behind head: String) -> String {
+            head
+                + text.wrapped(at: Width.columns.map { $0 - head.count }).joined(separator: "\n" + "".padded(to: head.count))
+                + "\n"
+        }
+        let line = fitted(
+            "\(Quoting.cut(of)): \(Quoting.cut(says, scalars: 1800))",
+            behind: "\(ok ? "ok    " : "FAILED") \(step.padded(to: 10)) \(time.padded(to: 8)) ")
+        return line + (advice.map { fitted(Quoting.cut($0, scalars: 500), behind: "       → ") } ?? "")
+    }
+}

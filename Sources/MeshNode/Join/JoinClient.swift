@@ -1,0 +1,231 @@
+import CLinux
+import Client
+import Configuration
+import Federation
+import Host
+import NodeCore
+import Routing
+import Transport
+import Trust
+
+/// Asks a registration authority to admit this node.
+///
+/// No secret is sent until the server has presented a federation certificate that chains to the root pinned in the invitation.
+struct JoinClient: Sendable {
+    let token: InviteToken
+    let request: CertificateRequest
+    let node: String
+    /// The node's host names and addresses, besides the local address of the connection to the federation.
+    let names: [String]
+    /// The outbound proxy, if one is needed.
+    let proxy: HTTPProxy?
+
+    /// The verified result of a join.
+    struct Outcome: Sendable {
+        let answer: JoinResponse
+        /// The ledger built from the invitation's root and the response's statements.
+        let ledger: TrustLedger
+        /// This machine's local address on the connection to the federation.
+        let localAddress: String
+    }
+
+    /// Timeout of the whole join.
+    private static let seconds: UInt64 = 20
+    private static let bundleBytes = 1 << 18
+
+    /// Performs the join and blocks until it ends. Call this on the main thread only.
+    func run() throws(JoinFailure) -> Outcome {
+        let worker: Worker
+        do throws(TransportError) {
+            worker = try Worker(index: 0)
+        } catch { throw JoinFailure(error.message) }
+        worker.start()
+        defer { worker.stop() }
+        let result = Blocking.run { () async -> Result<Outcome, JoinFailure> in
+            await worker.run { context in
+                do throws(JoinFailure) {
+                    return .success(try await join(context))
+                } catch { return .failure(error) }
+            }
+        }
+        return try result.get()
+    }
+
+    private func join(_ worker: WorkerContext) async throws(JoinFailure) -> Outcome {
+        guard let target = HostPort(token.address) else {
+            throw JoinFailure("invalid address \(Quoting.excerpt(token.address)) in the invitation: expected HOST:PORT")
+        }
+        let upstream = Upstream(
+            target: target, tls: try Self.context(), way: proxy?.way(to: target.host) ?? .direct)
+        let deadline = mesh_monotonic_ns() &+ Self.seconds * 1_000_000_000
+        var local = ""
+        // 1) Fetch the federation's trust bundle and verify it against the invitation's pin.
+        let first = try await ask(worker, upstream, EnrolmentRoutes.bundlePath, [], Self.bundleBytes, deadline) { stream in
+            local = stream.localAddress?.host ?? ""
+        }
+        let ledger = try JoinCheck(token: token).ledger(first)
+        // 2) Send the secret, but only after verifying the peer of whichever connection carries it.
+        var wanted = names
+        if !local.isEmpty, !wanted.contains(local) { wanted.append(local) }
+        let body = JoinJSON.encode(
+            JoinRequest(
+                secret: Base64.encodeURL(token.secret), request: Base64.encode(request.der), node: node, names: wanted))
+        let second = try await ask(
+            worker, upstream, EnrolmentRoutes.joinPath, body, EnrolmentRoutes.answerBytes, deadline
+        ) { (stream) throws(TransportError) in try JoinCheck(token: token).server(stream, ledger) }
+        let answer = try JoinCheck(token: token).answer(second, ledger, request: request, node: node)
+        return Outcome(answer: answer, ledger: ledger, localAddress: local)
+    }
+
+    private func ask(
+        _ worker: WorkerContext, _ upstream: Upstream, _ path: StaticString, _ body: [UInt8], _ limit: Int,
+        _ deadline: UInt64,
+        check: (Stream) throws(TransportError) -> Void
+    ) async throws(JoinFailure) -> BufferedHTTPResponse {
+        while true {
+            let answer = try await askOnce(worker, upstream, path, body, limit, deadline, check: check)
+            // Many nodes of a site may join at once from one address, so wait and retry when rate-limited.
+            guard answer.status == 429, worker.loop.now &+ Self.pauseNanoseconds < deadline else { return answer }
+            await Alarm(loop: worker.loop).sleep(nanoseconds: Self.pauseNanoseconds)
+        }
+    }
+
+    /// Delay before retrying a rate-limited request.
+    private static let pauseNanoseconds: UInt64 = 1_000_000_000
+
+    private func askOnce(
+        _ worker: WorkerContext, _ upstream: Upstream, _ path: StaticString, _ body: [UInt8], _ limit: Int,
+        _ deadline: UInt64, check: (Stream) throws(TransportError) -> Void
+    ) async throws(JoinFailure) -> BufferedHTTPResponse {
+        do throws(TransportError) {
+            return try await worker.pool.request(
+                upstream, method: body.isEmpty ? "GET" : "POST", target: path.description,
+                fields: [("Content-Type", "application/json")], body: body, limit: limit, deadline: deadline,
+                checkPeer: check)
+        } catch {
+            switch error.code {
+            case .revoked: throw JoinFailure(error.message)
+            case .tls, .handshakeCut:
+                throw JoinFailure(
+                    "no secure connection with \(token.address): \(error.message); is it the mesh port of a MeshNode?",
+                    isWorthARetry: true)
+            default:
+                throw JoinFailure("cannot reach \(token.address): \(error.message)", isWorthARetry: true)
+            }
+        }
+    }
+
+}
+
+extension JoinClient {
+    static func context() throws(JoinFailure) -> TLSContext {
+        do throws(TransportError) { return try .enrolment() } catch { throw JoinFailure(error.message) }
+    }
+}
+
+/// Validates everything from the registration authority against the invitation.
+struct JoinCheck {
+    let token: InviteToken
+
+    /// A ledger of the roots that can be verified from the invitation's pinned root.
+    func ledger(_ answer: BufferedHTTPResponse) throws(JoinFailure) -> TrustLedger {
+        guard answer.status == 200 else { throw refusal(answer) }
+        guard let bundle = JoinJSON.decode(JoinBundle.self, answer.body) else {
+            throw JoinFailure("\(token.address) answers, but not as a MeshNode of this version does")
+        }
+        let roots: [Certificate]
+        do throws(TrustError) {
+            roots = try EncodedCertificates.decode(bundle.roots, atMost: JoinResponse.rootsAllowed)
+        } catch { throw JoinFailure("\(token.address) sent roots that cannot be read: \(error)") }
+        guard bundle.federation == token.federation else {
+            throw JoinFailure(
+                "the invitation is for the federation \(token.federation); the node at \(token.address) belongs to "
+                    + "\(Quoting.excerpt(bundle.federation)): nothing was sent to it")
+        }
+        guard let root = roots.first(where: { $0.thumbprint == token.pin.bytes }) else {
+            throw JoinFailure(
+                "the node at \(token.address) does not have the root that the invitation names: nothing was sent to it; the "
+                    + "invitation is for another federation or too old, or somebody is impersonating that node")
+        }
+        let ledger = TrustLedger(federation: token.federation, roots: [root])
+        if let statement = bundle.statement {
+            _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now)
+        }
+        return ledger
+    }
+
+    /// Checks that a connection leads to the registration authority that made the invitation.
+    ///
+    /// - Throws: `.revoked` if it does not.
+    func server(_ stream: Stream, _ ledger: TrustLedger) throws(TransportError) {
+        guard let shown = stream.peerIdentity as? PeerCertificates else {
+            throw TransportError(.revoked, "\(token.address) showed no certificate")
+        }
+        do throws(TrustError) {
+            var chain = [try Certificate(der: shown.leaf)]
+            for der in shown.intermediates { chain.append(try Certificate(der: der)) }
+            try verify(chain, ledger, expected: (token.authoritySite, token.authorityNode))
+        } catch {
+            throw TransportError(
+                .revoked, "the node at \(token.address) is not to be trusted: nothing secret was sent to it: \(error)")
+        }
+    }
+
+    /// Checks that the join response is valid and matches the request.
+    func answer(
+        _ answer: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest, node: String
+    ) throws(JoinFailure) -> JoinResponse {
+        guard answer.status == 200 else { throw refusal(answer) }
+        guard let given = JoinJSON.decode(JoinResponse.self, answer.body) else {
+            throw JoinFailure("\(token.address) answers, but not as a MeshNode of this version does")
+        }
+        guard given.federation == token.federation, given.site == token.site else {
+            throw JoinFailure("\(token.address) returned a federation or site that differs from the invitation's")
+        }
+        try take(given, ledger, key: request.publicKey)
+        return given
+    }
+
+    /// Validates a join response against the trusted roots and our own key.
+    func take(_ given: JoinResponse, _ ledger: TrustLedger, key: PublicKey) throws(JoinFailure) {
+        guard given.statements.count <= JoinResponse.statementsAllowed, given.seeds.count <= JoinResponse.seedsAllowed,
+            given.seeds.allSatisfy({ HostAndPort($0) != nil }), Names.isLabel(given.site), Names.isLabel(given.node)
+        else { throw JoinFailure("the response is not valid for this version of meshnode") }
+        // Skip statements that do not verify against the roots. The node gets the valid ones from its peers.
+        for statement in given.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
+        do throws(TrustError) {
+            let chain = try EncodedCertificates.decode(given.certificates, atMost: JoinResponse.certificatesAllowed)
+            guard let leaf = chain.first, leaf.publicKey.subjectPublicKeyInfo == key.subjectPublicKeyInfo else {
+                throw TrustError(.unusableCertificate, "it is for another key than this node's")
+            }
+            try verify(chain, ledger, expected: (given.site, given.node))
+        } catch { throw JoinFailure("the certificate that was given cannot be used: \(error)") }
+    }
+
+    private func verify(
+        _ chain: [Certificate], _ ledger: TrustLedger, expected: (site: String, node: String)?
+    ) throws(TrustError) {
+        do throws(PeerRefusal) {
+            _ = try PeerVerifier(federation: token.federation, roots: ledger.bundle.roots).verify(
+                chain: chain, now: PeerGate.now, expected: expected)
+        } catch { throw TrustError(.unusableCertificate, "\(error)") }
+    }
+
+    private func refusal(_ answer: BufferedHTTPResponse) -> JoinFailure {
+        let said = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 400) }
+        return JoinFailure(
+            "\(token.address): \(said ?? "it answered \(answer.status)")", isWorthARetry: [429, 503].contains(answer.status))
+    }
+}
+
+/// Why a join failed, as reported to the facility.
+struct JoinFailure: Error, Sendable {
+    let message: String
+    /// Whether the same command may succeed later.
+    let isWorthARetry: Bool
+
+    init(_ message: String, isWorthARetry: Bool = false) {
+        self.message = message
+        self.isWorthARetry = isWorthARetry
+    }
+}

@@ -1,0 +1,255 @@
+import CLinux
+import Client
+import Configuration
+import Glibc
+import Host
+import Transport
+import Trust
+
+/// The configuration file that `join` writes. It is small and commented, serves the detected models, and explains what is missing.
+struct NodeFile {
+    var federation: String
+    var site: String
+    var node: String
+    var addresses: NodeAddresses
+    var seeds: [String]
+    var carriers: [String] = []
+    var proxy: ProxyConfiguration?
+    var findings: Findings
+    /// SHA-256 of the operator's first token.
+    var operatorDigest: String
+    /// Whether this is the first node, which admits the others.
+    var isAuthority = false
+
+    /// Renders JSON5. Relative paths are resolved against the file's folder.
+    func render() -> String {
+        var out = ConfigurationWriter()
+        out.comment("The node \(node) of the site \(site) in the federation \(federation), as join has set it up.")
+        out.comment("meshnode check validates this file; docs/reference/configuration.md explains every field.")
+        out.object(nil) { out in
+            out.field("federation", .text(federation))
+            out.field("site", .text(site))
+            out.field("node", .text(node))
+            renderAddresses(&out)
+            renderTrust(&out)
+            renderUsers(&out)
+            renderGlobus(&out)
+            renderModels(&out)
+        }
+        return out.text
+    }
+
+    private func renderAddresses(_ out: inout ConfigurationWriter) {
+        out.line()
+        out.comment("Listen addresses: api for this site's users, mesh for other nodes (allow inbound TCP to that port).")
+        out.object("listen") { out in
+            out.field("api", .text(addresses.api.description))
+            out.field("mesh", .text(addresses.mesh.description))
+        }
+        if addresses.advertisedAPI != nil || addresses.advertisedMesh != nil {
+            out.object("advertise") { out in
+                out.field("api", addresses.advertisedAPI.map { .text($0) })
+                out.field("mesh", addresses.advertisedMesh.map { .text("https://\($0)") })
+            }
+        }
+        if addresses.api.isLoopback {
+            out.comment("To offer the API beyond this machine, listen on another address and give it a certificate:")
+            out.comment("tls: { certificateFile: \"api.pem\", keyFile: \"api.key\" },")
+        } else {
+            out.comment("The API port presents the node's own certificate, which chains to the federation's root (ca.pem);")
+            out.comment("use a publicly trusted one if users connect from elsewhere.")
+            out.object("tls") { out in
+                out.field("certificateFile", .text("node.pem"))
+                out.field("keyFile", .text("node.key"))
+            }
+        }
+        out.line()
+        out.comment("Nodes to contact to join the mesh.")
+        out.field("seeds", .texts(seeds))
+        if !carriers.isEmpty {
+            out.comment("This site accepts no inbound connections: these nodes relay them, and cannot read them.")
+            out.field("carriers", .texts(carriers))
+        }
+        out.settings(of: proxy) { $1.section("proxy", &$0) }
+    }
+
+    private func renderTrust(_ out: inout ConfigurationWriter) {
+        out.line()
+        out.comment("Trusted roots and this node's own certificate. The certificate renews itself while the node runs.")
+        out.object("trust") { out in
+            out.field("caFile", .text("ca.pem"))
+            out.field("certificateFile", .text("node.pem"))
+            out.field("keyFile", .text("node.key"))
+            guard isAuthority else { return }
+            out.comment(
+                "This node admits other nodes to the federation (meshnode federation invite), and renews their certificates."
+            )
+            out.object("issuer") { out in
+                out.field("certificateFile", .text("issuer.pem"))
+                out.field("keyFile", .text("issuer.key"))
+            }
+        }
+        out.field("stateDirectory", .text("state"))
+    }
+
+    private func renderUsers(_ out: inout ConfigurationWriter) {
+        out.line()
+        out.comment("Who may call this node's API. The operator's token is in operator.token: keep it secret.")
+        out.comment("For this site's users: authentication.globus, docs/access.md. Users of other sites need nothing here.")
+        out.list("tokens", [operatorDigest]) { out, digest in
+            out.field("name", .text("operator"))
+            out.field("role", .text("operator"))
+            out.field("sha256", .text(digest))
+        }
+    }
+
+    private func renderGlobus(_ out: inout ConfigurationWriter) {
+        guard findings.globusClient != nil || findings.scheduler != nil else { return }
+        out.line()
+        if let scheduler = findings.scheduler {
+            out.comment(
+                "\(scheduler) was detected: models that run as its jobs are reached through Globus Compute (docs/globus.md)."
+            )
+        }
+        if let client = findings.globusClient {
+            out.comment("Credentials for Globus were found in the environment:")
+            out.comment("globusCompute: { clientId: \"\(client.id)\", secretEnvironment: \"\(client.secretVariable)\" },")
+        }
+    }
+
+    private func renderModels(_ out: inout ConfigurationWriter) {
+        out.line()
+        out.comment(
+            "What this site offers to the federation. policy: \"local\" keeps a model for requests that came to this node;")
+        out.comment("access: { … } says who may use it (docs/access.md); slots bounds how many requests run at once.")
+        let offered = Self.models(findings)
+        if offered.isEmpty {
+            out.comment("No inference server was found on this machine. One is offered like this:")
+            out.comment("{ id: \"llama-8b\", backend: { kind: \"openai\", url: \"http://127.0.0.1:8000/v1\" } },")
+        }
+        for server in findings.servers where server.models == nil {
+            out.comment("\(server.url): \(server.obstacle ?? "its models are not known"). It is offered like this:")
+            out.comment("{ id: \"MODEL\", backend: { kind: \"openai\", url: \(Quoting.json(server.url)) } },")
+        }
+        out.list("models", offered) { out, model in
+            out.field("id", .text(model.id))
+            out.object("backend") { out in
+                out.field("kind", .text("openai"))
+                out.field("url", .text(model.url))
+            }
+        }
+    }
+
+    /// Each model once, from the first server that has it.
+    static func models(_ findings: Findings) -> [(id: String, url: String)] {
+        var seen: Set<String> = []
+        return findings.servers.flatMap { server in
+            (server.models ?? []).filter { seen.insert($0).inserted }.map { (id: $0, url: server.url) }
+        }
+    }
+}
+
+/// The listen addresses and advertised addresses of a new node.
+struct NodeAddresses: Sendable, Equatable {
+    var api: ListenAddress
+    var mesh: ListenAddress
+    /// Set only if they differ from the listen addresses.
+    var advertisedAPI: String?
+    var advertisedMesh: HostAndPort?
+
+    static let defaultAPIPort = 8101
+    static let defaultMeshPort = 8201
+    /// How many ports are tried, from the default upwards, to find a free one.
+    private static let portsTried = 100
+
+    /// - Parameter local: this machine's local address on the route to the federation.
+    init(_ invocation: Invocation, local: String) throws(CommandFailure) {
+        if let mesh = invocation.text(.advertiseMesh) { advertisedMesh = HostAndPort(mesh) }
+        if let api = invocation.text(.advertiseAPI) {
+            guard let url = WebAddress(api), url.path.isEmpty || url.path == "/" else {
+                throw CommandFailure(
+                    exitCode: 2,
+                    message: "--advertise-api: \(Quoting.excerpt(api)) is not a URL of the form http(s)://HOST[:PORT]")
+            }
+            advertisedAPI = api
+        }
+        if let given = invocation.text(.listenMesh).flatMap({ ListenAddress($0) }) {
+            mesh = given
+        } else {
+            // If the advertised address is not this machine's own, listen on all interfaces.
+            let isOwn = advertisedMesh.map { $0.host == local } ?? true
+            let address = isOwn ? local : (local.contains(":") ? "::" : "0.0.0.0")
+            let wanted = advertisedMesh?.port ?? Self.defaultMeshPort
+            mesh = ListenAddress(
+                address: address, port: advertisedMesh == nil ? Self.freePort(address, from: wanted) : wanted)
+        }
+        if mesh.isWildcard, advertisedMesh == nil { advertisedMesh = HostAndPort(host: local, port: mesh.port) }
+        if let given = invocation.text(.listenAPI).flatMap({ ListenAddress($0) }) {
+            api = given
+        } else {
+            api = ListenAddress(address: "127.0.0.1", port: Self.freePort("127.0.0.1", from: Self.defaultAPIPort))
+        }
+        if api.isWildcard, advertisedAPI == nil {
+            advertisedAPI = "https://\(HostAndPort(host: local, port: api.port))"
+        }
+    }
+
+    /// The names for the node's certificate, besides the local address on the route to the federation.
+    static func names(_ invocation: Invocation) -> [String] {
+        var names: [String] = []
+        if let mesh = invocation.text(.advertiseMesh).flatMap({ HostAndPort($0) }) { names.append(mesh.host) }
+        if let api = invocation.text(.advertiseAPI).flatMap({ WebAddress($0) }), !names.contains(api.host) {
+            names.append(api.host)
+        }
+        if let mesh = invocation.text(.listenMesh).flatMap({ ListenAddress($0) }), !mesh.isWildcard,
+            !names.contains(mesh.address)
+        {
+            names.append(mesh.address)
+        }
+        return names
+    }
+
+    /// The source address of this machine's outbound connections. No packet is sent to find it.
+    static var outward: String {
+        let descriptor = socket(AF_INET, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+        guard descriptor >= 0 else { return "127.0.0.1" }
+        defer { close(descriptor) }
+        var address = sockaddr_in()
+        address.sin_family = sa_family_t(AF_INET)
+        // TEST-NET-1 (RFC 5737) follows the default route and belongs to nobody.
+        address.sin_addr.s_addr = UInt32(0xc000_0201).bigEndian
+        address.sin_port = UInt16(9).bigEndian
+        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
+        let isKnown = withUnsafeMutablePointer(to: &address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                connect(descriptor, $0, length) == 0 && getsockname(descriptor, $0, &length) == 0
+            }
+        }
+        let bytes = withUnsafeBytes(of: address.sin_addr.s_addr) { Array($0) }
+        return isKnown ? bytes.map(String.init).joined(separator: ".") : "127.0.0.1"
+    }
+
+    /// The first free port from `wanted` upwards.
+    private static func freePort(_ address: String, from wanted: Int) -> Int {
+        (wanted..<wanted + portsTried).first { isFree(address, $0) } ?? wanted
+    }
+
+    private static func isFree(_ address: String, _ port: Int) -> Bool {
+        guard let bytes = AddressBytes.parse(address), bytes.count == 4 else { return true }
+        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+        guard descriptor >= 0 else { return true }
+        defer { close(descriptor) }
+        var one: Int32 = 1
+        setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &one, socklen_t(MemoryLayout<Int32>.size))
+        var wanted = sockaddr_in()
+        wanted.sin_family = sa_family_t(AF_INET)
+        wanted.sin_port = UInt16(port).bigEndian
+        withUnsafeMutableBytes(of: &wanted.sin_addr.s_addr) { $0.copyBytes(from: bytes) }
+        let result = withUnsafePointer(to: &wanted) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+            }
+        }
+        return result == 0
+    }
+}

@@ -1,0 +1,194 @@
+import Base
+import Client
+import Configuration
+import Federation
+import Glibc
+import Host
+import Transport
+import Trust
+
+/// The last step of joining or founding a federation: writes the configuration, checks it, and prints a report.
+struct NodeSetup {
+    let folder: JoinFolder
+    let answer: JoinResponse
+    let addresses: NodeAddresses
+    let findings: Findings
+    let carriers: [String]
+    let proxy: ProxyConfiguration?
+    var isAuthority = false
+
+    /// The machine-readable report.
+    struct Report: Encodable {
+        var federation: String
+        var site: String
+        var node: String
+        var directory: String
+        var configuration: String
+        var certificateExpires: String
+        var api: String
+        var mesh: String
+        var models: [String]
+        var operatorTokenFile: String
+        var systemdUnit: String?
+        var start: String
+    }
+
+    /// Writes the configuration after all other files, and validates it as `meshnode check` does.
+    ///
+    /// - Throws: exit code 1 if a file cannot be written, or exit code 2 with the validation errors.
+    func finish(_ invocation: Invocation) throws(CommandFailure) {
+        let unit = SystemdUnit(federation: answer.federation, site: answer.site, node: answer.node, folder: folder)
+        do throws(TrustError) {
+            let digest = Digest.hex(Digest.sha256(Array(try folder.operatorToken().utf8)))
+            let file = NodeFile(
+                federation: answer.federation, site: answer.site, node: answer.node, addresses: addresses,
+                seeds: answer.seeds, carriers: carriers, proxy: proxy, findings: findings, operatorDigest: digest,
+                isAuthority: isAuthority)
+            if invocation.flag(.systemd) { try PublicFile.write(unit.path, Array(unit.render().utf8)) }
+            try SecretFile.write(folder.configurationFile, Array(file.render().utf8))
+        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        do throws(ConfigurationErrors) {
+            _ = try NodeConfiguration.load(path: folder.configurationFile, validatingFiles: true)
+        } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+        try PackagedService.handOver(folder)
+        if PackagedService.isInstalled, folder.path != PackagedService.directory {
+            Output.note(
+                "the package's service runs the node in \(PackagedService.directory), not this one: \(isAuthority ? "--node-directory" : "--directory") sets a node up there"
+            )
+        }
+        if isAuthority, invocation.text(.listenMesh) == nil, addresses.advertisedMesh == nil, addresses.mesh.isLoopback {
+            Output.note(
+                "warning: this machine has no default route, so the mesh port is on loopback, where no other machine reaches it: set listen.mesh in node.json5"
+            )
+        }
+        let report = report(unit, invocation)
+        Output.write(invocation.flag(.json) ? try encode(report) : text(report))
+    }
+
+    private func report(_ unit: SystemdUnit, _ invocation: Invocation) -> Report {
+        let leaf = (try? EncodedCertificates.decode(answer.certificates, atMost: JoinResponse.certificatesAllowed))?.first
+        let scheme = addresses.api.isLoopback ? "http" : "https"
+        return Report(
+            federation: answer.federation, site: answer.site, node: answer.node, directory: folder.path,
+            configuration: folder.configurationFile, certificateExpires: Timestamp.text(seconds: leaf?.notAfter ?? 0),
+            api: addresses.advertisedAPI ?? "\(scheme)://\(addresses.api)",
+            mesh: "https://\(addresses.advertisedMesh?.description ?? addresses.mesh.description)",
+            models: NodeFile.models(findings).map(\.id), operatorTokenFile: folder.operatorTokenFile,
+            systemdUnit: invocation.flag(.systemd) ? unit.path : nil,
+            start: invocation.flag(.systemd) ? unit.command : folder.startCommand)
+    }
+
+    /// The command for this program: its bare name if it was invoked that way, otherwise its path.
+    fileprivate static var program: String {
+        let called = CommandLine.arguments.first ?? ""
+        return called.contains("/") || called.isEmpty ? ChildProcess.ownPath : called
+    }
+
+    private func text(_ report: Report) -> String {
+        var out = isAuthority ? "founded" : "joined"
+        out += " \(report.federation) as \(report.site)/\(report.node); the certificate lasts until "
+        out += "\(report.certificateExpires) and renews itself\n"
+        var table = Table(["", ""])
+        for server in findings.servers {
+            let what = server.models.map { $0.isEmpty ? "no models" : $0.joined(separator: ", ") } ?? server.obstacle ?? ""
+            table.add(["  found \(server.url)", what])
+        }
+        if findings.servers.isEmpty {
+            table.add(["  no inference server found", "add it under models in node.json5"])
+        }
+        if let scheduler = findings.scheduler { table.add(["  found \(scheduler)", "see docs/globus.md for its jobs"]) }
+        if findings.globusClient != nil { table.add(["  found credentials for Globus", "see globusCompute in node.json5"]) }
+        table.add(["  mesh port", report.mesh])
+        table.add(["  API", report.api])
+        table.add(["  configuration", "\(report.configuration), checked"])
+        table.add(["  operator's token", report.operatorTokenFile])
+        if !isAuthority { table.add(["  once it runs", "meshnode status says whether other sites reach it"]) }
+        out += table.text.split(separator: "\n", omittingEmptySubsequences: true).map { "\($0)\n" }.joined()
+        return out + "start it:\n  \(report.start)\n"
+    }
+}
+
+extension NodeSetup {
+    /// The outbound proxy from the standard environment variables.
+    static func environmentProxy() -> ProxyConfiguration? {
+        let named = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"].lazy.compactMap { Environment.value($0) }
+        guard let url = named.first.map(Self.withScheme), let address = WebAddress(url), address.scheme == "http",
+            address.path.isEmpty || address.path == "/"
+        else { return nil }
+        let exempt = Environment.value("NO_PROXY") ?? Environment.value("no_proxy") ?? ""
+        let hosts = exempt.split(separator: ",").map { $0.filter { !$0.isWhitespace } }.filter {
+            HTTPProxy.Bypass($0) != nil
+        }
+        return ProxyConfiguration(
+            url: "http://\(HostAndPort(host: address.host, port: address.port))",
+            noProxy: hosts.isEmpty ? nil : Array(hosts.prefix(ProxyConfiguration.noProxyAllowed)))
+    }
+
+    private static func withScheme(_ url: String) -> String { url.contains("://") ? url : "http://\(url)" }
+}
+
+extension JoinFolder {
+    var startCommand: String {
+        path == PackagedService.directory && PackagedService.isInstalled
+            ? PackagedService.startCommand : "\(NodeSetup.program) serve --config \(configurationFile)"
+    }
+}
+
+/// A systemd unit for a node: a system unit if root creates it, otherwise a user unit.
+struct SystemdUnit {
+    let federation: String
+    let site: String
+    let node: String
+    let folder: JoinFolder
+    let isSystemUnit = geteuid() == 0
+
+    var name: String { "meshnode-\(site)-\(node).service" }
+    var path: String { "\(folder.path)/\(name)" }
+
+    /// The command that enables and starts the unit.
+    var command: String {
+        isSystemUnit ? "systemctl enable --now \(path)" : "systemctl --user enable --now \(path)"
+    }
+
+    /// Renders the unit file (systemd.service(5)). The node finishes its in-flight requests and exits within 30 s of SIGTERM.
+    func render() -> String {
+        """
+        [Unit]
+        Description=MeshNode \(site)/\(node) of \(federation)
+        Documentation=file:\(folder.configurationFile.replacing("%", with: "%%"))
+        Wants=network-online.target
+        After=network-online.target
+
+        [Service]
+        Type=notify
+        ExecStart=\(Self.quoted(ChildProcess.ownPath)) serve --config \(Self.quoted(folder.configurationFile))
+        ExecReload=\(Self.quoted(ChildProcess.ownPath)) check \(Self.quoted(folder.configurationFile))
+        ExecReload=/bin/kill -HUP $MAINPID
+        Restart=on-failure
+        RestartSec=5
+        TimeoutStopSec=45
+        WatchdogSec=60
+        LimitNOFILE=65536
+        NoNewPrivileges=yes
+        UMask=0077
+
+        [Install]
+        WantedBy=\(isSystemUnit ? "multi-user.target" : "default.target")
+
+        """
+    }
+
+    /// Quotes an argument for systemd and escapes specifiers and variables.
+    private static func quoted(_ text: String) -> String {
+        var out = "\""
+        for character in text {
+            switch character {
+            case "\"", "\\": out += "\\" + String(character)
+            case "%": out += "%%"
+            case "$": out += "$$"
+            default: out.append(character)
+            }
+        }
+        return out + "\""
+    }
+}

@@ -1,0 +1,43 @@
+import API
+import Access
+import Backends
+import Batches
+import Federation
+import FirstAPI
+import Host
+import NodeCore
+import Operations
+import Quotas
+import Usage
+
+/// Every capability of a node. A new one is added here, and to Package.swift.
+struct CapabilityList: Sendable {
+    let federation: FederationCapability
+    let mesh: MeshCapability
+    let backends: BackendsCapability
+    /// In the order of starting, reloading and stopping: gossip starts first, new access rules apply before new models are served, and usage
+    /// is written after the last backend has stopped.
+    let all: [any Capability]
+    /// The routes that every node has, plus everything that the capabilities register.
+    private(set) var registry = Registry()
+
+    init(_ parts: NodeParts) throws(CommandFailure) {
+        let node = parts.node
+        federation = try parts.federation()
+        mesh = MeshCapability(node: node)
+        backends = try BackendsCapability(node, parts.local, onNodeTime: parts.recorder.accounts.note)
+        all = [
+            federation,
+            mesh,
+            AccessCapability(node, parts.access),
+            QuotasCapability(node: node, keeper: parts.quotas),
+            backends,
+            UsageCapability(node, parts.recorder),
+            BatchesCapability(node),
+            FirstCapability(node: node, siteBatches: parts.siteBatches()),
+            OperationsCapability(node),
+        ]
+        node.api.register(in: &registry)
+        for capability in all { capability.register(in: &registry) }
+    }
+}

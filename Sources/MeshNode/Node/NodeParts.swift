@@ -1,0 +1,175 @@
+import API
+import Access
+import Backends
+import Base
+import CLinux
+import Configuration
+import Federation
+import FirstAPI
+import Gossip
+import Host
+import NodeCore
+import Quotas
+import Routing
+import Storage
+import Transport
+import Trust
+import Usage
+
+/// The core of a node, and the parts of capabilities that the router needs before they exist.
+struct NodeParts {
+    let node: NodeContext
+    let ports: Ports
+    let access: NodeAccess
+    let local: LocalBackends
+    let quotas: QuotaService
+    let recorder: UsageRecorder
+    private let statements: StatementStore
+    private let issuer: RegistrationAuthority?
+    private let recovery: Recovery
+
+    /// Opens files and sockets; sends nothing.
+    ///
+    /// - Throws: a failure with exit code 1 and one line that names the unusable resource.
+    init(_ environment: NodeEnvironment) throws(CommandFailure) {
+        let (configuration, log) = (environment.configuration, environment.log)
+        access = try NodeAccess(environment)
+        let (trust, statements) = try MeshTrust.open(configuration, log) { [blocks = access.blocks.blocks] in
+            try MeshTrust.admit($0, blocks)
+        }
+        self.statements = statements
+        issuer = try configuration.trust.issuer.map { (files) throws(CommandFailure) in
+            try RegistrationAuthority(files, federation: configuration.federation, log: log)
+        }
+        let links = try MeshLinks(configuration, tls: trust.clientTLS)
+        quotas = QuotaService(configuration, loop: environment.workers[0].loop, log: log)
+        ports = try Ports(environment)
+        local = try LocalBackends(environment, apiURL: ports.apiURL, proxy: links.proxy)
+        let choice = Choice()
+        recorder = try UsageRecorder(environment, choice: choice, proxy: links.proxy)
+        let router = Self.router(environment, choice, trust, access, quotas, recorder)
+        let (memory, remembered) = MeshMemoryWriter.open(
+            directory: configuration.stateDirectory, me: environment.me, thread: environment.disk, log: log)
+        recovery = Recovery(configuration, remembered: remembered, way: links.way)
+        let expectsOthers = !(configuration.seeds.isEmpty && remembered.isEmpty && configuration.outbound == nil)
+        let generations = GenerationStore(directory: configuration.stateDirectory, log: log)
+        let machine = GossipMachine(
+            federation: configuration.federation, me: environment.me, generation: try generations.next(),
+            settings: configuration.gossip, seeds: configuration.seeds.map(\.description), remembered: remembered,
+            random: UInt64.random(in: 0 ... .max), now: Instant(nanoseconds: mesh_monotonic_ns()), wallSeconds: wallSeconds()
+        )
+        let identity = Identity(
+            api: ports.apiURL, mesh: ports.meshURL, certificate: Base64.encode(trust.current.certificate.der),
+            certificateExpires: UInt64(max(0, trust.current.certificate.notAfter)), software: Version.text,
+            scope: access.login?.scope, via: configuration.outbound == nil ? nil : [])
+        let mesh = MeshShell(
+            MeshShell.Parts(
+                machine: machine, authority: RecordSigner(trust), router: router, local: local.backends.models,
+                identity: identity,
+                generationStore: generations, memory: memory, links: links, audit: environment.audit, log: log,
+                makeDirect: { [globus = local.globus] in globus?.direct($1, $2, of: $0.site) },
+                vouches: { [ledger = trust.ledger] in ledger.admission(of: $0)?.domains },
+                narrowing: configuration.access.vouching, linkedFederations: configuration.links.map(\.link),
+                withholdsModels: expectsOthers),
+            loop: environment.workers[0].loop)
+        let api = Self.api(environment, router, ports, access, recorder, expectsOthers: expectsOthers)
+        node = NodeContext(environment: environment, api: api, mesh: mesh, trust: trust, links: links)
+    }
+
+    private static func router(
+        _ environment: NodeEnvironment, _ choice: Choice, _ trust: MeshTrust, _ access: NodeAccess, _ quotas: QuotaService,
+        _ recorder: UsageRecorder
+    ) -> Router {
+        let (configuration, me, log) = (environment.configuration, environment.me, environment.log)
+        return Router(
+            me: me, choice: choice, timeouts: ForwardTimeouts(configuration), receipts: recorder.ring,
+            directUses: DirectUses { use, site in
+                log.info(
+                    "direct: \(use.requestID) of \(use.user) for \(use.model) goes to the endpoint of \(site), whose node is away"
+                )
+            },
+            asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
+            blocks: access.blocks.blocks, policies: configuration.routing,
+            quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
+            tells: { log.info($0) }, signsRecords: recorder.requests != nil, journal: recorder.journal,
+            tracer: recorder.tracer(configuration.tracing), seed: UInt64.random(in: 0 ... .max))
+    }
+
+    private static func api(
+        _ environment: NodeEnvironment, _ router: Router, _ ports: Ports, _ access: NodeAccess, _ recorder: UsageRecorder,
+        expectsOthers: Bool
+    ) -> NodeAPI {
+        let (configuration, workers, log) = (environment.configuration, environment.workers, environment.log)
+        let settings = NodeAPI.Settings(
+            federation: configuration.federation, software: Version.text, apiURL: ports.apiURL,
+            bodyLimit: configuration.limits.bodyBytes, data: configuration.data)
+        return NodeAPI(
+            settings, access.identification(configuration, apiURL: ports.apiURL), router: router,
+            expectsOthers: expectsOthers,
+            responses: ResponseStore.open(configuration, on: environment.disk, loop: workers[0].loop, log: log),
+            idempotency: configuration.idempotency.keptSeconds > 0
+                ? IdempotentRequests(configuration.idempotency, workers: workers, bodies: ports.bodyBudget) : nil,
+            audit: environment.audit, log: log, onRefusal: { recorder.requestLog.take($0) })
+    }
+
+    func federation() throws(CommandFailure) -> FederationCapability {
+        try FederationCapability(
+            node, statements, issuer: issuer, recovery: recovery, meshURL: ports.meshURL,
+            meshPort: ports.sockets.mesh[0].address.port)
+    }
+
+    /// Batches on the site's own files, which FIRST's routes hand to a Globus Compute endpoint.
+    func siteBatches() -> SiteBatches? {
+        local.globus?.batches(
+            on: node.environment.disk, log: node.environment.log,
+            takesRecord: { [journal = recorder.journal] in journal.put($0) },
+            quotas: node.api.router.quotas)
+    }
+
+    /// Builds the mesh port's handler, which serves other nodes' inference requests, gossip, and the capabilities' peer routes.
+    func meshPort(_ federation: FederationCapability, routes: [MeshRoute]) -> MeshPort {
+        let (configuration, log, audit) = (node.environment.configuration, node.environment.log, node.environment.audit)
+        let (router, mesh, trust, links, keeper) = (node.api.router, node.mesh, node.trust, node.links, federation.keeper)
+        let gate = trust.gate
+        let ledger = trust.ledger
+        let linked = configuration.links.map(\.link)
+        // A site of this federation vouches through its admission; one of a linked federation, through the link.
+        let identities = IdentityVerifier(
+            site: configuration.site, federation: configuration.federation,
+            vouches: { node in
+                guard let other = node.federation else { return ledger.admission(of: node.site)?.domains }
+                return linked.first { $0.federation == other }?.vouches
+            }, narrowing: configuration.access.vouching, counters: router.counters
+        ) {
+            gate.certificate(of: $0, keyID: $1)
+        }
+        return MeshPort(
+            router: router, models: local.served, identities: identities, carrier: links.desk, data: configuration.data,
+            federation: configuration.federation, linked: linked,
+            bodyLimit: configuration.limits.bodyBytes, keepAlive: links.keepAlive,
+            gossip: { await mesh.exchange(from: $0, $1, isShort: $2) },
+            log: { error, address in
+                // This node is shutting down.
+                if error.code == .cancelled { return }
+                let host = address?.host ?? "unknown"
+                guard error.wasRejected else {
+                    return log.warnThrottled(
+                        "mesh \(host) \(error.message)", "mesh connection from \(host) came to nothing: \(error.message)")
+                }
+                audit.record(.refusal, actor: host, subject: "mesh connection", detail: error.message)
+                // Log once a minute per reason and host, so that a client that retries every second cannot fill the log.
+                log.warnThrottled(
+                    "mesh \(host) \(error.message)",
+                    "mesh connection from \(address?.description ?? "unknown") refused: \(error.message)")
+            },
+            routes: routes,
+            audit: { peer, use in
+                log.warning(
+                    "direct: \(peer) submitted \(use.requestID) of \(use.user) for \(use.model) at \(use.at) in our absence")
+            },
+            refusals: { audit.record(.refusal, actor: "\($0)", subject: "mesh port", detail: $1) },
+            enrolment: federation.role.enrolment,
+            recovery: { await keeper.recovery.answer($0, keeper) },
+            dialBack: DialBack(securedBy: trust.clientTLS, way: links.way), trustRound: { gate.round })
+    }
+}

@@ -1,0 +1,113 @@
+import API
+import Configuration
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Transport
+
+/// The node's listening sockets, and the limits that all connections share.
+struct Ports: Sendable {
+    /// Grace period in which a client may send one more request on a kept-alive connection, in nanoseconds. The client cannot know yet that the
+    /// node is stopping.
+    static let drainGrace: UInt64 = 1_000_000_000
+
+    private let environment: NodeEnvironment
+    let sockets: ListeningSockets
+    /// The advertised URLs of the ports.
+    let apiURL: String
+    let meshURL: String
+    let bodyBudget: BodyBudget
+    private let connectionLimit: Limit
+    private let apiSecurity: TLSSource
+    private let apiCertificate: APICertificate?
+
+    private var configuration: NodeConfiguration { environment.configuration }
+
+    init(_ environment: NodeEnvironment) throws(CommandFailure) {
+        let configuration = environment.configuration
+        let security = TLSSource(try Self.apiTLS(configuration))
+        (self.environment, apiSecurity) = (environment, security)
+        apiCertificate = configuration.tls.map {
+            APICertificate($0, security, loop: environment.workers[0].loop, log: environment.log)
+        }
+        sockets = try ListeningSockets(configuration, count: environment.workers.count)
+        apiURL = configuration.advertise.api ?? "\(configuration.tls == nil ? "http" : "https")://\(sockets.api[0].address)"
+        meshURL = configuration.advertise.mesh ?? "https://\(sockets.mesh[0].address)"
+        bodyBudget = BodyBudget(bytes: configuration.limits.heldBodiesBytes)
+        connectionLimit = Limit(configuration.limits.connections)
+    }
+
+    static func apiTLS(_ configuration: NodeConfiguration) throws(CommandFailure) -> TLSContext? {
+        guard let tls = configuration.tls else { return nil }
+        do throws(TransportError) {
+            return try APICertificate.context(tls)
+        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+    }
+
+    /// Starts accepting connections from other nodes.
+    func openMesh(_ port: MeshPort, securedBy tls: TLSSource) -> HTTPService {
+        let service = service(port, tls)
+        open([(sockets.mesh, service)], once: { true })
+        return service
+    }
+
+    /// Starts accepting client connections as soon as `condition` is true. Until then they wait in the kernel's backlog.
+    func openAPI(_ server: APIServer, once condition: @escaping @Sendable () -> Bool) {
+        func clients(_ handler: any HTTPHandler) -> HTTPService {
+            service(handler, apiSecurity, drainGrace: Self.drainGrace, admits: Self.admission(configuration))
+        }
+        let users: any HTTPHandler = sockets.admin.isEmpty ? server : UsersPort(server: server)
+        open([(sockets.api, clients(users)), (sockets.admin, clients(server))], once: condition)
+        apiCertificate?.start()
+    }
+
+    func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void {
+        let context = try Self.apiTLS(next)
+        return {
+            connectionLimit.value = next.limits.connections
+            bodyBudget.limit.value = next.limits.heldBodiesBytes
+            if let files = next.tls, let context { apiCertificate?.use(files, context) }
+        }
+    }
+
+    private func service(
+        _ handler: any HTTPHandler, _ secured: TLSSource, drainGrace: UInt64 = 0,
+        admits: (@Sendable (SocketAddress) -> Bool)? = nil
+    ) -> HTTPService {
+        var timeouts = HTTPServerTimeouts()
+        timeouts.head = nanoseconds(configuration.timeouts.headSeconds)
+        timeouts.body = nanoseconds(configuration.timeouts.bodySeconds)
+        timeouts.idle = nanoseconds(configuration.timeouts.idleSeconds)
+        timeouts.write = nanoseconds(configuration.timeouts.writeSeconds)
+        timeouts.drainGrace = drainGrace
+        let proxies = configuration.trustedProxies
+        return HTTPService(
+            handler: handler, securedBy: secured, timeouts: timeouts, maximumConnections: connectionLimit,
+            bodyBudget: bodyBudget, admits: admits, isShared: { address in proxies.contains { $0.contains(address.host) } },
+            onShortage: { [log = environment.log] in
+                log.warnThrottled(
+                    "descriptors",
+                    "file descriptors are scarce, so idle connections are closed: raise LimitNOFILE or ulimit -Hn; limit=\(Descriptors.limit)"
+                )
+            })
+    }
+
+    /// Starts accepting connections on every loop as soon as `condition` holds.
+    private func open(_ services: [([ListeningSocket], HTTPService)], once condition: @escaping @Sendable () -> Bool) {
+        for worker in environment.workers {
+            worker.spawn { context in
+                let alarm = Alarm(loop: context.loop)
+                while !condition() { await alarm.sleep(nanoseconds: 10_000_000) }
+                for (sockets, service) in services { for socket in sockets { await worker.serve(socket, service) } }
+            }
+        }
+    }
+
+    /// Accepts plain HTTP only from loopback and from the trusted proxies.
+    private static func admission(_ configuration: NodeConfiguration) -> (@Sendable (SocketAddress) -> Bool)? {
+        guard configuration.tls == nil, !configuration.trustedProxies.isEmpty else { return nil }
+        let proxies = configuration.trustedProxies
+        return { address in address.isLoopback || proxies.contains { $0.contains(address.host) } }
+    }
+}

@@ -1,0 +1,58 @@
+import API
+import Backends
+import CLinux
+import Configuration
+import FirstAPI
+import Host
+import Routing
+import Storage
+
+/// Batches on this site's own file system.
+extension GlobusSite {
+    static let batchesFile = "site-batches.db"
+
+    /// Returns nil if no model supports batches or their database cannot be opened.
+    func batches(
+        on thread: StorageThread, log: Logger, takesRecord: @escaping @Sendable (RequestRecord) -> Void,
+        quotas: QuotaRules?
+    ) -> SiteBatches? {
+        var places: [String: SiteBatchTarget] = [:]
+        for model in configuration.models {
+            guard case .globusCompute(let globus) = model.backend, let batch = globus.batch else { continue }
+            places[model.id] = place(of: model, globus, batch)
+        }
+        guard !places.isEmpty else { return nil }
+        do throws(StorageError) {
+            let opened = try SiteBatchStore.open(
+                configuration.stateDirectory + "/" + Self.batchesFile, thread: thread,
+                now: mesh_realtime_ns() / 1_000_000_000)
+            if let aside = opened.damagedFile {
+                log.warning("the batch database was damaged; it was set aside as \(aside)")
+            }
+            return SiteBatches(
+                shelf: opened.shelf, service: service, places: places, log: { log.log($0, $1) },
+                takesRecord: takesRecord, quotas: quotas)
+        } catch {
+            log.warning("batches on this site's files are disabled: \(error.message)")
+            return nil
+        }
+    }
+
+    private func place(
+        of model: ModelConfiguration, _ globus: GlobusComputeBackend, _ batch: GlobusComputeBackend.Batch
+    ) -> SiteBatchTarget {
+        let settings = settings(
+            endpoint: batch.endpoint ?? globus.endpoint, style: batch.style == .first ? .first : .meshnode)
+        let (given, store) = (batch.function, store)
+        var place = SiteBatchTarget(
+            endpoint: settings.endpoint, style: settings.style, function: { given ?? store.identifier(of: .batch) },
+            upstreamModel: globus.upstreamModel ?? model.id, paths: SitePaths(directories: batch.directories),
+            maxActivePerUser: batch.perUser, serverJSON: Self.serverJSON(globus), callbackURL: settings.callbackURL)
+        // Each endpoint configuration has its own process, so reuse the model's for batches.
+        place.endpointConfig = batch.endpoint == nil ? globus.endpointConfig : batch.endpointConfig
+        place.userRuntime = batch.endpoint == nil ? globus.userRuntime : nil
+        place.callbackCA = settings.callbackCA
+        place.callbackProxy = settings.callbackProxy
+        return place
+    }
+}

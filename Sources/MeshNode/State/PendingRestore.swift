@@ -1,0 +1,59 @@
+import CLinux
+import Glibc
+import Host
+import Storage
+import Trust
+
+/// A backup that is staged while the node runs, and replaces its state at the next start.
+enum PendingRestore {
+    static let folder = "waiting-restore"
+    private static let refusedPrefix = "refused-restore-"
+
+    /// Stages a verified backup, replacing any that is already staged.
+    static func lay(_ backup: String, _ manifest: BackupManifest, in directory: String) throws(CommandFailure) {
+        for name in manifest.stateNames where StateDirectory.isDatabase(name) {
+            try Restore.check("\(backup)/state/\(name)")
+        }
+        let waiting = "\(directory)/\(folder)"
+        drop(in: directory)
+        _ = try Backup(directory: "\(backup)/state", files: [], node: manifest.node).write(to: waiting, at: manifest.at)
+        var owner = stat()
+        if geteuid() == 0, stat(directory, &owner) == 0 { changeOwner(waiting, in: AT_FDCWD, to: owner) }
+    }
+
+    static func drop(in directory: String) { removeTree("\(directory)/\(folder)") }
+
+    /// Restores the staged backup, if any. One that cannot be restored is moved aside, and the state stays unchanged.
+    ///
+    /// - Parameter directory: The state directory, locked by this process, with its databases not yet open.
+    static func run(in directory: String, log: Logger) {
+        let waiting = "\(directory)/\(folder)"
+        guard access(waiting, F_OK) == 0 else { return }
+        do throws(CommandFailure) {
+            let manifest = try BackupManifest.checked(waiting)
+            let outcome = try Restore(backup: waiting, manifest: manifest, directory: directory).run()
+            removeTree(waiting)
+            log.warning(
+                "the state is that of \(manifest.at) now, as was asked for; what was there is in \(outcome.aside ?? "no place")"
+            )
+            for loss in outcome.lost { log.warning("restored: \(loss)") }
+        } catch {
+            let aside = "\(directory)/\(refusedPrefix)\(mesh_realtime_ns() / 1_000_000)"
+            _ = rename(waiting, aside)
+            log.error(
+                "the staged backup is not restored, and was moved to \(aside); the state is as it was: \(error.message)")
+        }
+    }
+
+    /// Hands files staged by root to the node's user: contents first, and without following symbolic links.
+    private static func changeOwner(_ name: String, in folder: Int32, to owner: stat) {
+        let descriptor = openat(folder, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+        if descriptor >= 0 {
+            for inner in DirectoryNames.all(in: "/proc/self/fd/\(descriptor)") {
+                changeOwner(inner, in: descriptor, to: owner)
+            }
+            close(descriptor)
+        }
+        _ = fchownat(folder, name, owner.st_uid, owner.st_gid, AT_SYMLINK_NOFOLLOW)
+    }
+}

@@ -1,0 +1,121 @@
+import Gossip
+import Host
+import Routing
+
+/// Logs gossip events for operators. Events that a peer can trigger repeatedly are logged once per minute.
+struct GossipLog: Sendable {
+    let me: NodeID
+    let log: Logger
+
+    func note(_ change: Change) {
+        switch change {
+        case .nodeState(let node, let from, let to):
+            guard node != me else { return }
+            let message =
+                "node \(node) is \(to.rawValue)" + (from.map { " (was \($0.rawValue))" } ?? ", heard of for the first time")
+            if to == .alive || to == .left { log.info(message) } else { log.warning(message) }
+        case .record(let node, let kind): log.debug("\(kind) of \(node) is new")
+        case .forgotten(let node): log.info("node \(node) is forgotten")
+        }
+    }
+
+    func note(_ notice: Notice) {
+        switch notice {
+        case .refused(let refusal, let peer, let origin):
+            log.warnThrottled(
+                "record \(refusal) \(peer)",
+                "record of \(origin.map { "\($0)" } ?? "unknown") by way of \(peer) refused: \(refusal.rawValue)")
+        case .seedIsSelf(let address): log.debug("seed \(address) is this node")
+        case .wrongNode(let expected, let found):
+            log.warnThrottled("wrong \(expected)", "\(found) answers where \(expected) should be")
+        case .generationRaised(let from, let to):
+            log.warning("generation raised from \(from) to \(to): another node has our name, or our state was set back")
+        case .notPublished(let kind, let reason): log.error("our \(kind) could not be signed: \(reason)")
+        case .greylisted(let peer, let score):
+            log.warning(
+                "\(peer) is greylisted and ignored for a while: it sent data that no honest node sends (\(score) points)")
+        case .equivocated(let node, let kind):
+            log.warnThrottled(
+                "equivocation \(node)",
+                "\(node) signed two different records (\(kind)) of one version: a copy of it runs, or its key was stolen")
+        case .doubting(let doubting):
+            log.warning(doubting ? "more than half of the mesh looks dead: doubting ourselves first" : "no longer in doubt")
+        case .paused(let seconds): log.warning("this process stood still for \(Int(seconds)) s")
+        }
+    }
+
+    /// Logs the failure of an exchange that this node started.
+    func failed(_ contact: Contact, _ error: String, isRefusal: Bool) {
+        let who = contact.node.map { "\($0)" } ?? "seed"
+        if isRefusal {
+            log.warnThrottled("link \(contact.address)", "link to \(who) at \(contact.address) refused: \(error)")
+        } else {
+            log.debug("gossip with \(who) at \(contact.address) failed: \(error)")
+        }
+    }
+
+    func notUnderstood(_ peer: NodeID, _ error: CodecError) {
+        log.warnThrottled("gossip from \(peer)", "gossip from \(peer) is not understood: \(error)")
+    }
+}
+
+/// The gossip metrics for `/metrics`.
+package struct GossipMetrics: Sendable {
+    var counters: Counters
+    /// Bytes of all signed records held.
+    var recordBytes: Int
+    var tombstones: Int
+    /// The number of nodes in each state, including this one.
+    var nodes: [Gossip.NodeState: Int]
+
+    func add(to page: inout MetricsPage) {
+        for (name, help, value) in totals { page.counter(name, help, value) }
+        page.family(.counter, "meshnode_gossip_refusals_total", "Records refused, by cause.") { series in
+            for cause in RecordRefusal.allCases { series.add(["cause": cause.rawValue], counters.refusals[cause] ?? 0) }
+        }
+        page.gauge("meshnode_gossip_record_bytes", "Bytes of all signed records held.", recordBytes)
+        page.gauge("meshnode_gossip_graves", "Nodes that died or left, whose records are refused.", tombstones)
+        page.family(
+            .gauge, "meshnode_gossip_nodes", "Nodes of the federation, by state."
+        ) { series in
+            for state in Gossip.NodeState.allCases { series.add(["state": state.rawValue], nodes[state] ?? 0) }
+        }
+    }
+
+    private var totals: [(String, String, UInt64)] {
+        [
+            ("meshnode_gossip_exchanges_total", "Gossip exchanges begun.", counters.exchangesBegun),
+            ("meshnode_gossip_exchanges_failed_total", "Gossip exchanges that failed.", counters.exchangesFailed),
+            ("meshnode_gossip_exchanges_answered_total", "Gossip exchanges of peers answered.", counters.exchangesAnswered),
+            (
+                "meshnode_gossip_exchanges_put_off_total",
+                "Gossip exchanges deferred because the budget or the round was exhausted.", counters.exchangesDeferred
+            ),
+            (
+                "meshnode_gossip_requests_refused_total", "Gossip exchanges of peers rejected by the rate limit.",
+                counters.requestsRefused
+            ),
+            (
+                "meshnode_gossip_replies_cut_total",
+                "Replies cut to an acknowledgement, or omitted, because the budget was exhausted.",
+                counters.repliesCut
+            ),
+            (
+                "meshnode_gossip_deltas_cut_total", "Messages that did not hold all the records asked for.",
+                counters.deltasCut
+            ),
+            (
+                "meshnode_gossip_greylisted_total", "Times that a peer was greylisted, so that its messages are ignored.",
+                counters.peersGreylisted
+            ),
+            ("meshnode_gossip_sent_bytes_total", "Bytes of gossip sent, with their HTTP heads.", counters.bytesSent),
+            (
+                "meshnode_gossip_received_bytes_total", "Bytes of gossip received, with their HTTP heads.",
+                counters.bytesReceived
+            ),
+            ("meshnode_gossip_records_total", "Records of other nodes accepted.", counters.recordsAccepted),
+            ("meshnode_gossip_records_opened_total", "Records whose signatures were checked.", counters.recordsOpened),
+            ("meshnode_gossip_records_sent_total", "Records sent, other nodes' among them.", counters.recordsSent),
+        ]
+    }
+}

@@ -1,0 +1,57 @@
+import API
+import Configuration
+import Gossip
+import Host
+import Routing
+import Transport
+
+/// Keeps the node connected: to the nodes of its federation, to its relays, and to linked federations.
+package struct MeshCapability: Capability {
+    package let node: NodeContext
+
+    package init(node: NodeContext) {
+        self.node = node
+    }
+
+    private var links: MeshLinks { node.links }
+
+    package func register(in registry: inout Registry) { registry.metrics.append(addMetrics) }
+
+    private func addMetrics(to page: inout MetricsPage) async {
+        await mesh.metrics.add(to: &page)
+        links.metrics.add(to: &page)
+    }
+
+    package func start() {
+        FederationLinks(configuration.links, trust: node.trust, links: links, mesh: mesh, log: log, loop: workers[0].loop)
+            .start()
+    }
+
+    /// Starts keeping links to other nodes warm and, if this node accepts no inbound connections, maintains reverse connections to its relays.
+    package func maintainLinks(_ meshService: HTTPService) {
+        let log = log
+        let keeper = LinkWarmer(router: router, warmth: links.warmth) { log.debug($0) }
+        for worker in workers { keeper.start(on: worker) }
+        guard let outbound = configuration.outbound else { return }
+        var settings = ReverseConnectionPool.Settings()
+        settings.perCarrier = outbound.parkedPerCarrier
+        settings.keepAlive = links.keepAlive
+        let mesh = mesh
+        let parker = ReverseConnectionPool(
+            me: router.me,
+            carriers: outbound.carriers.map { links.upstream(at: HostPort(host: $0.host, port: UInt16($0.port))) },
+            settings: settings, workers: workers, service: meshService,
+            changed: { carriers in
+                log.info(
+                    "calls come by way of \(carriers.isEmpty ? "nobody just now" : carriers.map(\.description).joined(separator: ", "))"
+                )
+                await mesh.update { $0.via = carriers }
+            }, log: { log.warnThrottled("park \($0.prefix(120))", $0) })
+        if outbound.carriers.count == 1 {
+            log.warning(
+                "calls come by one carrier alone: name a second in `carriers`, so that the loss of one stops nothing")
+        }
+        links.metrics.watch(parker)
+        parker.start()
+    }
+}

@@ -1,0 +1,114 @@
+import Configuration
+import Gossip
+import Host
+import Routing
+import Transport
+
+/// Creates the upstreams for other nodes' mesh ports: direct, through the proxy, or through relays.
+package struct MeshLinks: Sendable {
+    package let me: NodeID
+    package let tls: TLSSource
+    /// The outbound proxy, if one is configured.
+    package let proxy: HTTPProxy?
+    /// This node's relay state, or nil if it is not a relay.
+    package let desk: RelayBroker?
+    let handshakes: HandshakeCounters
+    let metrics: LinkMetrics
+    /// Keep-alive interval of a link, in nanoseconds.
+    package let keepAlive: UInt64
+
+    package init(_ configuration: NodeConfiguration, tls: TLSSource) throws(CommandFailure) {
+        me = NodeID(site: configuration.site, node: configuration.node)
+        self.tls = tls
+        handshakes = HandshakeCounters()
+        proxy = try configuration.proxy?.httpProxy()
+        let keepAlive = nanoseconds(configuration.timeouts.linkKeepAliveSeconds)
+        self.keepAlive = keepAlive
+        desk = configuration.carrier.map { carrier in
+            RelayBroker(
+                RelayNodeSettings(
+                    parkedPerNode: carrier.parkedPerNode, splices: carrier.splices, idle: nanoseconds(carrier.idleSeconds),
+                    keepAlive: keepAlive))
+        }
+        metrics = LinkMetrics(handshakes: handshakes, desk: desk)
+    }
+
+    /// - Parameter address: `host:port`, or a URL as in identity records. Anything else yields nil.
+    package func upstream(at address: String) -> Upstream? {
+        let bare = address.hasPrefix("https://") ? String(address.dropFirst(8)) : address
+        return HostPort(bare.hasSuffix("/") ? String(bare.dropLast()) : bare).map { upstream(at: $0) }
+    }
+
+    package func upstream(at target: HostPort) -> Upstream {
+        let way = way(to: target.host)
+        return Upstream(target: target, securedBy: tls, settings: settings(way), way: way, handshakes: handshakes)
+    }
+
+    /// How to reach a host: through the proxy if one covers it, otherwise directly.
+    package func way(to host: String) -> DialPath { proxy?.way(to: host) ?? .direct }
+
+    /// - Parameter known: the node's previous upstream. It is reused, with its connections, if the node is still reached through relays.
+    package func upstream(to place: MeshLocation, known: Upstream? = nil) -> Upstream? {
+        guard let named = place.carriers else { return upstream(at: place.address) }
+        let carriers = named.compactMap { carrier in
+            upstream(at: carrier.address).map { RelayDialler.Carrier(node: carrier.node, upstream: $0) }
+        }
+        if let known, case .over(let dialer) = known.way, let carried = dialer as? RelayDialler {
+            carried.setCarriers(carriers)
+            return known
+        }
+        let way = DialPath.over(RelayDialler(to: place.node, me: me, carriers: carriers, desk: desk))
+        var settings = settings(way)
+        settings.connectTimeout = RelayDialler.connectNanoseconds
+        return Upstream(
+            target: HostPort(host: "\(place.node.node).\(place.node.site)", port: 443), securedBy: tls, settings: settings,
+            way: way, handshakes: handshakes)
+    }
+
+    private func settings(_ way: DialPath) -> Upstream.Settings {
+        var settings = Upstream.Settings()
+        settings.isKeptWarm = true
+        // Must not exceed the shortest idle timeout of the proxies and firewalls in between.
+        settings.idleLife = min(settings.idleLife, keepAlive * 2)
+        return settings
+    }
+
+    /// The settings for keeping links warm.
+    var warmth: ConnectionPool.KeepWarmPolicy {
+        var warmth = ConnectionPool.KeepWarmPolicy()
+        warmth.pingAfter = keepAlive
+        return warmth
+    }
+}
+
+/// Caches one gossip upstream per address, because the pool keys its connections by upstream.
+struct PeerUpstreams {
+    private let links: MeshLinks
+    private var byAddress: [String: Upstream] = [:]
+    private var carried: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:]
+
+    /// The cache limit, needed because addresses come from peers' records.
+    private static let kept = 8192
+
+    init(_ links: MeshLinks) { self.links = links }
+
+    /// - Parameter view: shows which nodes are reached through relays.
+    /// - Returns: nil if the address is invalid.
+    mutating func upstream(for contact: Contact, in view: RoutingView) -> Upstream? {
+        if let node = contact.node, let place = view.mesh.place(of: node), place.carriers != nil { return carried(place) }
+        if let known = byAddress[contact.address] { return known }
+        guard let made = links.upstream(at: contact.address) else { return nil }
+        if byAddress.count >= Self.kept { byAddress.removeAll() }
+        byAddress[contact.address] = made
+        return made
+    }
+
+    private mutating func carried(_ place: MeshLocation) -> Upstream? {
+        let known = carried[place.node]
+        if let known, known.place == place { return known.upstream }
+        guard let made = links.upstream(to: place, known: known?.upstream) else { return nil }
+        if carried.count >= Self.kept { carried.removeAll() }
+        carried[place.node] = (place, made)
+        return made
+    }
+}

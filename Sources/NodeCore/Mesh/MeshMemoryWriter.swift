@@ -1,0 +1,121 @@
+import CLinux
+import Configuration
+import Gossip
+import Host
+import Routing
+import Storage
+import Synchronization
+
+/// Saves the last known mesh off the event loop: changes every 30 seconds, and everything at shutdown.
+///
+/// A disk failure is logged once and the node continues, because this data only helps it to find its peers again.
+package final class MeshMemoryWriter {
+    private let writer: Writer
+    private var kept: [NodeID: KnownPeerStore.Node] = [:]
+    private var nextAt: UInt64 = 0
+    private var seen: RoutingView?
+
+    package static let fileName = "mesh.db"
+    /// Maximum number of saved addresses that are tried when no seed responds.
+    static let addressesRemembered = 64
+    private static let pauseSeconds: UInt64 = 30
+    /// Interval between checks that find nothing to write.
+    private static let checkSeconds: UInt64 = 5
+    /// An unchanged node is written again once its saved last-heard time is this old.
+    private static let heardSeconds: Int64 = 3600
+
+    /// Performs the writes, and logs once when they start to fail and once when they recover.
+    private final class Writer: Sendable {
+        private let memory: KnownPeerStore
+        private let log: Logger
+        private let failed = Atomic<Bool>(false)
+
+        init(_ memory: KnownPeerStore, _ log: Logger) {
+            self.memory = memory
+            self.log = log
+        }
+
+        func write(_ nodes: [KnownPeerStore.Node], _ now: Int64) async {
+            do throws(StorageError) {
+                try await memory.keep(nodes, now: now)
+                if failed.exchange(false, ordering: .relaxed) { log.info("the last known mesh is kept again") }
+            } catch {
+                guard !failed.exchange(true, ordering: .relaxed) else { return }
+                log.warning("the last known mesh cannot be kept, a restart will need its seeds: \(error.message)")
+            }
+        }
+    }
+
+    private init(_ writer: Writer) { self.writer = writer }
+
+    /// - Returns: the writer, or nil if the database cannot be opened, and the addresses to try when no seed responds.
+    package static func open(
+        directory: String, me: NodeID, thread: StorageThread, log: Logger
+    ) -> (keeper: MeshMemoryWriter?, remembered: [String]) {
+        do throws(StorageError) {
+            let opened = try KnownPeerStore.open(
+                directory + "/" + fileName, thread: thread, now: Int64(mesh_realtime_ns() / 1_000_000_000))
+            if let aside = opened.damagedFile {
+                log.warning("the last known mesh was damaged; it is set aside as \(aside)")
+            }
+            let others = opened.nodes.filter { $0.site != me.site || $0.node != me.node }
+            return (MeshMemoryWriter(Writer(opened.memory, log)), others.prefix(addressesRemembered).map(\.address))
+        } catch {
+            log.warning("the last known mesh cannot be kept, this node needs its seeds: \(error.message)")
+            return (nil, [])
+        }
+    }
+
+    /// Writes the changes if a write is due. Never blocks.
+    package func keep(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) {
+        // A clock that was set back must not delay the write.
+        guard view !== seen, nowSeconds >= nextAt || nextAt > nowSeconds + Self.pauseSeconds else { return }
+        seen = view
+        nextAt = nowSeconds + Self.checkSeconds
+        let now = Int64(nowSeconds)
+        let changed = take(view.mesh, me, now) { old, new in
+            old.address != new.address || old.generation != new.generation || old.state != new.state
+                || new.heardAt - old.heardAt >= Self.heardSeconds
+        }
+        guard !changed.isEmpty else { return }
+        nextAt = nowSeconds + Self.pauseSeconds
+        let writer = writer
+        Task { await writer.write(changed, now) }
+    }
+
+    /// Writes everything that is known, and returns when it is on disk.
+    func keepNow(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) async {
+        let now = Int64(nowSeconds)
+        let changed = take(view.mesh, me, now) { $0 != $1 }
+        await writer.write(changed, now)
+    }
+
+    /// The nodes that differ from their saved rows.
+    private func take(
+        _ mesh: MeshView, _ me: NodeID, _ now: Int64, where differs: (KnownPeerStore.Node, KnownPeerStore.Node) -> Bool
+    ) -> [KnownPeerStore.Node] {
+        var changed: [KnownPeerStore.Node] = []
+        var found: [NodeID: KnownPeerStore.Node] = [:]
+        for node in mesh.nodes where node.id != me {
+            guard let row = row(node, mesh.at, now) else { continue }
+            if let old = kept[node.id], !differs(old, row) {
+                found[node.id] = old
+            } else {
+                found[node.id] = row
+                changed.append(row)
+            }
+        }
+        kept = found
+        return changed
+    }
+
+    /// Returns nil for a node that accepts no inbound connections. Such a node is found through others.
+    private func row(_ node: NodeView, _ at: Instant, _ now: Int64) -> KnownPeerStore.Node? {
+        guard let identity = node.identity, identity.via?.isEmpty ?? true,
+            let address = HostAndPort(meshURL: identity.mesh)?.description
+        else { return nil }
+        return KnownPeerStore.Node(
+            site: node.id.site, node: node.id.node, address: address, generation: node.generation,
+            state: node.state.rawValue, heardAt: now - Int64(max(0, at.seconds(since: node.heardAt))))
+    }
+}

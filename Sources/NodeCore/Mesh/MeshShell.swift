@@ -1,0 +1,298 @@
+import CLinux
+import Gossip
+import Host
+import Routing
+import Storage
+import Transport
+import Trust
+
+/// The I/O shell of the gossip state machine: sends its exchanges, feeds it the replies, and builds routing views from the changes.
+///
+/// It runs on one event loop with its own connections, so that gossip and requests do not delay each other. An idle tick costs the same in a mesh
+/// of any size.
+package actor MeshShell {
+    package nonisolated let loop: Loop
+    package nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
+
+    /// The dependencies of the shell.
+    package struct Parts {
+        let machine: GossipMachine
+        package let authority: RecordSigner
+        package let router: Router
+        package let local: [LocalModel]
+        let identity: Identity
+        let generationStore: GenerationStore
+        /// If nil, nothing is saved across restarts.
+        package let memory: MeshMemoryWriter?
+        package let links: MeshLinks
+        package let audit: AuditLog
+        package let log: Logger
+        let makeDirect: @Sendable (NodeID, Variant, DirectOffer) -> LocalModel?
+        /// Returns the user domains that a site may vouch for by its admission.
+        package let vouches: @Sendable (String) -> [String]?
+        let narrowing: [String: [String]]
+        let linkedFederations: [LinkedFederation]
+        /// Whether to offer no models to other nodes until `offerModels` is called.
+        let withholdsModels: Bool
+
+        package init(
+            machine: GossipMachine, authority: RecordSigner, router: Router, local: [LocalModel], identity: Identity,
+            generationStore: GenerationStore, memory: MeshMemoryWriter?, links: MeshLinks, audit: AuditLog, log: Logger,
+            makeDirect: @escaping @Sendable (NodeID, Variant, DirectOffer) -> LocalModel?,
+            vouches: @escaping @Sendable (String) -> [String]?, narrowing: [String: [String]],
+            linkedFederations: [LinkedFederation], withholdsModels: Bool
+        ) {
+            self.machine = machine
+            self.authority = authority
+            self.router = router
+            self.local = local
+            self.identity = identity
+            self.generationStore = generationStore
+            self.memory = memory
+            self.links = links
+            self.audit = audit
+            self.log = log
+            self.makeDirect = makeDirect
+            self.vouches = vouches
+            self.narrowing = narrowing
+            self.linkedFederations = linkedFederations
+            self.withholdsModels = withholdsModels
+        }
+    }
+
+    var machine: GossipMachine
+    package let authority: RecordSigner
+    package let router: Router
+    package var local: [LocalModel]
+    let generationStore: GenerationStore
+    package let memory: MeshMemoryWriter?
+    package nonisolated let log: Logger
+    let gossipLog: GossipLog
+    /// The exchanges that continue after their timeout, with their addresses.
+    var lateExchanges: [ExchangeID: String] = [:]
+    package let audit: AuditLog
+    package let vouches: @Sendable (String) -> [String]?
+    let narrowing: [String: [String]]
+    let linkedFederations: [LinkedFederation]
+
+    package lazy var pool = ConnectionPool(loop: loop)
+    private lazy var alarm = Alarm(loop: loop)
+    /// When the run loop wakes next, or 0 while it is awake.
+    private var wakesAt: UInt64 = 0
+    private var isRunning = false
+
+    package var identity: Identity
+    var upstreams: PeerUpstreams
+    var builder: RoutingViewBuilder
+    var pace = ViewRefreshSchedule()
+    /// The versions of the load records whose audit heads were recorded.
+    var witnessed: [NodeID: Gossip.Version] = [:]
+    package var linked: [LinkedNode] = []
+    private var admitted: [String]?
+    /// The blocks that our published catalog reflects.
+    var publishedBlocks: [String] = []
+    var withholdsModels: Bool
+    var withheldCatalog: Catalog?
+    var usesQuietUntil = Instant(nanoseconds: 0)
+
+    /// Maximum interval between samples of our own load. The state machine decides what is worth publishing.
+    private static let longestSleep: UInt64 = 500_000_000
+
+    package init(_ parts: Parts, loop: Loop) {
+        machine = parts.machine
+        authority = parts.authority
+        router = parts.router
+        local = parts.local
+        identity = parts.identity
+        generationStore = parts.generationStore
+        memory = parts.memory
+        audit = parts.audit
+        log = parts.log
+        gossipLog = GossipLog(me: parts.machine.me, log: parts.log)
+        vouches = parts.vouches
+        withholdsModels = parts.withholdsModels
+        narrowing = parts.narrowing
+        linkedFederations = parts.linkedFederations
+        upstreams = PeerUpstreams(parts.links)
+        self.loop = loop
+        let links = parts.links
+        builder = RoutingViewBuilder(
+            me: parts.machine.me, local: parts.local, makeUpstream: { links.upstream(to: $0, known: $1) },
+            makeDirect: parts.makeDirect, federation: parts.machine.federation, vouches: parts.vouches)
+    }
+
+    package var now: Instant { Instant(nanoseconds: mesh_monotonic_ns()) }
+    var wallSeconds: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
+
+    /// Starts gossip and returns immediately.
+    ///
+    /// - Parameter describe: completes this node's identity record.
+    package nonisolated func start(_ describe: @escaping @Sendable (inout Identity) -> Void = { _ in }) {
+        Task(executorPreference: loop) { await self.run(describe) }
+    }
+
+    private func run(_ describe: @Sendable (inout Identity) -> Void) async {
+        isRunning = true
+        describe(&identity)
+        perform(publish(.identity(identity)))
+        publishCatalog()
+        while isRunning {
+            publishLoad()
+            if blocksShown != publishedBlocks { publishCatalog() }
+            checkAdmission()
+            perform(machine.onTick(now: now, wallSeconds: wallSeconds, authority: authority))
+            refreshView()
+            memory?.keep(router.view, me: machine.me, nowSeconds: wallSeconds)
+            reportDirectUses()
+            await sleep()
+        }
+    }
+
+    private func sleep() async {
+        let now = mesh_monotonic_ns()
+        let next = min(nextWork, now &+ Self.longestSleep)
+        wakesAt = max(next, now &+ 1_000_000)
+        await alarm.sleep(nanoseconds: wakesAt &- now)
+        wakesAt = 0
+    }
+
+    private var nextWork: UInt64 {
+        min(machine.nextTick.nanoseconds, pace.dueAt(nodes: router.view.mesh.nodes.count))
+    }
+
+    /// Call this after anything that may have made the next work due earlier.
+    func wakeForWork() {
+        if wakesAt > 0, nextWork < wakesAt { alarm.ring() }
+    }
+
+    /// Refreshes the view if our site's vouching rights have changed, because they decide where our users can be served.
+    private func checkAdmission() {
+        let now = vouches(machine.me.site)
+        guard now != admitted else { return }
+        admitted = now
+        pace.note(.now)
+    }
+
+    /// Announces that this node leaves, so that nobody waits for it. Each announcement times out after one second.
+    package func leave() async {
+        isRunning = false
+        alarm.ring()
+        await memory?.keepNow(router.view, me: machine.me, nowSeconds: wallSeconds)
+        let directives = machine.leave(now: now, wallSeconds: wallSeconds, authority: authority)
+        for case .exchange(let id, let contact, let message, _) in directives {
+            await send(id, contact, message, timeoutSeconds: 1, lateSeconds: 0)
+        }
+    }
+}
+
+/// Publishing this node's own records.
+extension MeshShell {
+    package func publish(_ body: RecordBody) -> [Directive] {
+        machine.publish(body, now: now, wallSeconds: wallSeconds, authority: authority)
+    }
+
+    /// Publishes the load once every model's server has been probed. Until then the slots are a guess, and no value is better than a wrong one.
+    func publishLoad() {
+        guard local.allSatisfy({ $0.variant.state != .unknown }) else { return }
+        let head = audit.head
+        let told = AuditHead(sequence: head.sequence, hash: head.hash.hex)
+        perform(publish(.load(Load(models: local.map(\.loadReport), audit: told))))
+    }
+
+    /// The active blocks that our catalog depends on. They expire with time.
+    var blocksShown: [String] { router.blocks.current?.publishedKey(nowSeconds: wallSeconds) ?? [] }
+
+    /// Publishes the catalog after the models have changed.
+    package func publishCatalog() {
+        publishedBlocks = blocksShown
+        let blocks = router.blocks.current
+        let seconds = wallSeconds
+        let models = local.map { blocks?.published($0.variant, nowSeconds: seconds) ?? $0.variant }
+        let offered = linkedFederations.offered(of: models)
+        var catalog = Catalog(models: models, vouching: narrowing.isEmpty ? nil : narrowing, linked: offered)
+        withheldCatalog = withholdsModels ? catalog : nil
+        for index in models.indices where withholdsModels {
+            catalog.models[index].state = .unknown
+            catalog.models[index].stateReason = "no other node has reached its node yet"
+        }
+        // Limit the number of state reasons, so that they cannot push a large catalog over its size limit.
+        for index in models.indices.filter({ catalog.models[$0].stateReason != nil }).dropFirst(16) {
+            catalog.models[index].stateReason = nil
+        }
+        perform(publish(.catalog(catalog)))
+        publishLoad()
+        showOwnChange()
+    }
+
+    /// Starts offering the models, once other nodes can reach this one.
+    package func offerModels() {
+        guard withholdsModels else { return }
+        withholdsModels = false
+        publishCatalog()
+    }
+
+    /// Replaces the offered models.
+    package func serve(_ models: [LocalModel]) {
+        local = models
+        builder.local = models
+        publishCatalog()
+    }
+
+    /// Tells the federation to stop or resume sending us requests.
+    package func setDraining(_ draining: Bool) { update { $0.draining = draining } }
+
+    /// Changes this node's identity record and publishes it.
+    package func update(_ change: @Sendable (inout Identity) -> Void) {
+        change(&identity)
+        perform(publish(.identity(identity)))
+        showOwnChange()
+    }
+
+    /// Replaces the nodes of linked federations.
+    func setLinked(_ nodes: [LinkedNode]) {
+        linked = nodes
+        showOwnChange()
+    }
+
+    /// Removes nodes that are no longer trusted from gossip and routing.
+    package func forget(where isWithdrawn: @Sendable (NodeID, Identity) -> Bool) {
+        perform(machine.forget(where: isWithdrawn, now: now, wallSeconds: wallSeconds))
+        showOwnChange()
+    }
+
+    /// Applies a local change immediately, so that its author sees it in the next response.
+    private func showOwnChange() {
+        pace.note(.now)
+        refreshView()
+        wakeForWork()
+    }
+
+    // MARK: Building the routing view
+
+    /// Builds a new view if one is due.
+    func refreshView() {
+        let now = mesh_monotonic_ns()
+        guard pace.dueAt(nodes: router.view.mesh.nodes.count) <= now else { return }
+        pace.made(at: now)
+        var view = machine.view
+        if let withheldCatalog, let own = view.nodes.firstIndex(where: { $0.id == machine.me }) {
+            view.nodes[own].withheldCatalog = withheldCatalog
+        }
+        witness(view)
+        router.setView(builder.build(view, linked: linked, now: now))
+    }
+
+    /// Records the audit log heads that other nodes publish.
+    private func witness(_ view: MeshView) {
+        for node in view.nodes where node.id != machine.me && witnessed[node.id] != node.loadVersion {
+            witnessed[node.id] = node.loadVersion
+            guard let head = node.load?.audit, let hash = SHA256Digest(hex: head.hash), head.sequence > 0 else { continue }
+            audit.witness(
+                site: node.id.site, node: node.id.node, head: ChainHead(sequence: head.sequence, hash: hash))
+        }
+        if witnessed.count > 2 * view.nodes.count + 16 {
+            let known = Set(view.nodes.map(\.id))
+            witnessed = witnessed.filter { known.contains($0.key) }
+        }
+    }
+}

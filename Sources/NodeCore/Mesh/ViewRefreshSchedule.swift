@@ -1,0 +1,57 @@
+import Gossip
+
+/// Decides when routing gets a new view of the mesh: promptly for changes that users notice, and for load changes at a rate that depends on the
+/// mesh's size.
+///
+/// A view is always rebuilt in full. In a mesh of a thousand nodes, loads change a hundred times a second, and none of those changes is worth a
+/// millisecond of work: a load that matters also arrives with each response from its site.
+struct ViewRefreshSchedule: Equatable {
+    /// How urgently a change must become visible. Later cases are more urgent.
+    enum Need: Int, Comparable {
+        case none
+        /// A load change.
+        case load
+        /// A change in membership or in the models offered.
+        case soon
+        /// A change made by this node itself.
+        case now
+
+        static func < (a: Need, b: Need) -> Bool { a.rawValue < b.rawValue }
+    }
+
+    /// Minimum interval between views, in nanoseconds.
+    static let minimumViewInterval: UInt64 = 100_000_000
+    /// Interval between views for load changes only, in nanoseconds per node of the mesh.
+    static let loadIntervalPerNode: UInt64 = 1_000_000
+    /// Maximum age of a view's last-heard times, in nanoseconds, unless five load intervals are longer.
+    static let longestPause: UInt64 = 5_000_000_000
+
+    private(set) var need = Need.now
+    private var madeAt: UInt64?
+
+    mutating func note(_ need: Need) { self.need = max(self.need, need) }
+
+    mutating func note(_ change: Change) {
+        switch change {
+        case .record(_, .load): note(.load)
+        case .record, .nodeState, .forgotten: note(.soon)
+        }
+    }
+
+    /// When the next view is due, in monotonic nanoseconds.
+    func dueAt(nodes: Int) -> UInt64 {
+        guard let madeAt else { return 0 }
+        let loadPause = max(Self.minimumViewInterval, Self.loadIntervalPerNode * UInt64(nodes))
+        switch need {
+        case .now: return 0
+        case .soon: return madeAt &+ Self.minimumViewInterval
+        case .load: return madeAt &+ loadPause
+        case .none: return madeAt &+ max(Self.longestPause, 5 * loadPause)
+        }
+    }
+
+    mutating func made(at now: UInt64) {
+        need = .none
+        madeAt = now
+    }
+}

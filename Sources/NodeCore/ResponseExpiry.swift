@@ -1,0 +1,59 @@
+import CLinux
+import Configuration
+import Host
+import Storage
+import Transport
+
+extension ResponseStore {
+    package static let fileName = "responses.db"
+
+    /// Opens the store for responses that users ask to have stored. Returns nil if it is disabled or cannot be opened.
+    package static func open(
+        _ configuration: NodeConfiguration, on thread: StorageThread, loop: Loop, log: Logger
+    ) -> ResponseStore? {
+        guard let limits = configuration.responses.shelf else { return nil }
+        do throws(StorageError) {
+            let opened = try ResponseStore.open(
+                configuration.stateDirectory + "/" + fileName, thread: thread, limits: limits,
+                now: mesh_realtime_ns() / 1_000_000_000)
+            if let aside = opened.damagedFile {
+                log.warning("the responses kept so far were damaged; they are set aside as \(aside)")
+            }
+            ResponseExpiry(opened.shelf, loop: loop, log: log).start()
+            return opened.shelf
+        } catch {
+            log.warning("responses cannot be kept: \(error.message)")
+            return nil
+        }
+    }
+}
+
+/// Periodically deletes expired stored responses, even if nobody requests them.
+actor ResponseExpiry {
+    nonisolated let loop: Loop
+    nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
+
+    private let shelf: ResponseStore
+    private let log: Logger
+    private lazy var alarm = Alarm(loop: loop)
+
+    private static let tickNanoseconds: UInt64 = 600_000_000_000
+
+    init(_ shelf: ResponseStore, loop: Loop, log: Logger) {
+        self.shelf = shelf
+        self.loop = loop
+        self.log = log
+    }
+
+    /// Starts the periodic cleanup in the background.
+    nonisolated func start() { Task(executorPreference: loop) { await self.run() } }
+
+    private func run() async {
+        while true {
+            await alarm.sleep(nanoseconds: Self.tickNanoseconds)
+            do throws(StorageError) {
+                try await shelf.expire(now: mesh_realtime_ns() / 1_000_000_000)
+            } catch { log.warnThrottled("expired responses", "old responses cannot be deleted: \(error.message)") }
+        }
+    }
+}

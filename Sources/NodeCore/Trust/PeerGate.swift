@@ -1,0 +1,214 @@
+import Base
+import CLinux
+import Gossip
+import Synchronization
+import Transport
+import Trust
+
+/// Decides which peers are admitted. Holds the current verifier, which changes with the ledger, and the certificates it has verified.
+package final class PeerGate: Sendable {
+    package let federation: String
+    package let ledger: TrustLedger
+    private let admits: @Sendable (NodeID) throws -> Void
+    private let verifier: Locked<PeerVerifier>
+    /// Roots of linked federations, by name.
+    private let linked = Locked<[String: TrustBundle]>([:])
+    private let proven = VerifiedCertificates()
+    /// Newly revoked nodes that are being notified; we may still connect to them.
+    private let notifying = Locked<Set<NodeID>>([])
+    /// Up to two nodes that have connected to us. One may be `doctor`, using this node's own certificate.
+    private let callers = Locked<Set<NodeID>>([])
+    /// Incremented on each ledger change, so that earlier checks are repeated.
+    private let rounds = Atomic<UInt64>(0)
+
+    /// - Parameter admits: Throws if this node's operator has blocked an otherwise trusted peer.
+    init(_ ledger: TrustLedger, admits: @escaping @Sendable (NodeID) throws -> Void = { _ in }) {
+        self.admits = admits
+        self.ledger = ledger
+        federation = ledger.federation
+        verifier = Locked(Self.verifier(ledger, [:]))
+    }
+
+    package static var now: Int64 { Int64(mesh_realtime_ns() / 1_000_000_000) }
+
+    private static func verifier(_ ledger: TrustLedger, _ linked: [String: TrustBundle]) -> PeerVerifier {
+        PeerVerifier(federation: ledger.federation, bundle: ledger.bundle, linked: linked) { identity, certificate in
+            ledger.refusal(of: identity, certificate, now: now)
+        }
+    }
+
+    /// The current verifier.
+    package var current: PeerVerifier { verifier.withLock { $0 } }
+    package var round: UInt64 { rounds.load(ordering: .acquiring) }
+
+    /// Rebuilds the verifier after a ledger change, and drops the certificates that are no longer valid.
+    package func refresh() {
+        // Build under the lock, so that concurrent refreshes cannot leave the older state in effect.
+        let fresh = verifier.withLock { verifier in
+            verifier = Self.verifier(ledger, linked.withLock { $0 })
+            return verifier
+        }
+        rounds.add(1, ordering: .releasing)
+        proven.keep { node, entry in
+            let identity = try? fresh.verify(
+                leaf: entry.leaf, intermediates: entry.intermediates, now: Self.now, expected: (node.site, node.node))
+            return identity?.federation == node.federation ?? ledger.federation
+        }
+    }
+
+    /// Replaces the roots of linked federations, keyed by name.
+    package func link(_ bundles: [String: TrustBundle]) {
+        linked.withLock { $0 = bundles }
+        refresh()
+    }
+
+    /// Allows outgoing connections to revoked nodes so that they can be notified, until `endRevocationNotice`.
+    package func beginRevocationNotice(to nodes: [NodeID]) { notifying.withLock { $0.formUnion(nodes) } }
+    package func endRevocationNotice(to nodes: [NodeID]) { notifying.withLock { $0.subtract(nodes) } }
+
+    /// Verifies the peer of one handshake.
+    ///
+    /// - Parameter isDialled: Whether we initiated the connection.
+    /// - Throws: `PeerRefusal`; for a revoked peer, a `TransportError` with that code, so that the peer is notified.
+    package func admit(_ shown: PeerCertificates, isDialled: Bool) throws -> NodeID {
+        let leaf = try Certificate(der: shown.leaf)
+        let intermediates = try shown.intermediates.map { try Certificate(der: $0) }
+        let node: NodeID
+        do throws(PeerRefusal) {
+            let identity = try current.verify(leaf: leaf, intermediates: intermediates, now: Self.now)
+            let isOurs = identity.federation == federation
+            node = NodeID(federation: isOurs ? nil : identity.federation, site: identity.site, node: identity.node)
+            proven.add(leaf, intermediates: intermediates, of: node)
+        } catch {
+            guard case .revoked = error else { throw error }
+            if isDialled, let identity = try? SPIFFEID(of: leaf) {
+                let node = NodeID(site: identity.site, node: identity.node)
+                if notifying.withLock({ $0.contains(node) }) { return node }
+            }
+            throw TransportError(.revoked, "\(error)")
+        }
+        try admits(node)
+        if !isDialled { callers.withLock { if $0.count < 2 { $0.insert(node) } } }
+        return node
+    }
+
+    package func wasCalled(byOtherThan me: NodeID) -> Bool { callers.withLock { $0.contains { $0 != me } } }
+
+    /// Verifies the certificate in a node's identity record, as a peer's would be.
+    ///
+    /// - Parameters:
+    ///   - encoded: Base64 DER.
+    ///   - issuers: The intermediate certificates, in the same encoding.
+    package func certificate(_ encoded: String, issuers: [String], of node: NodeID) throws(RecordRefusal) -> Certificate {
+        let leaf: Certificate
+        var intermediates: [Certificate] = []
+        do throws(TrustError) {
+            leaf = try Certificate(der: try Base64.decode(encoded))
+            for issuer in issuers { intermediates.append(try Certificate(der: try Base64.decode(issuer))) }
+        } catch { throw .malformed }
+        do throws(PeerRefusal) {
+            let identity = try current.verify(
+                leaf: leaf, intermediates: intermediates, now: Self.now, expected: (site: node.site, node: node.node))
+            // Records come only from our own federation; a linked federation's node of the same name is a different node.
+            guard identity.federation == federation else {
+                throw PeerRefusal.otherFederation(found: identity.federation, expected: federation)
+            }
+        } catch {
+            switch error {
+            case .expired: throw .expired
+            case .revoked: throw .revoked
+            // Other nodes may trust what we do not, or not yet.
+            case .notYetValid, .untrustedChain, .weakKey, .unsuitableKey, .weakSignature, .outOfScope: throw .untrusted
+            default: throw .wrongOrigin
+            }
+        }
+        proven.add(leaf, intermediates: intermediates, of: node)
+        return leaf
+    }
+
+    /// A certificate that a node has authenticated with here, if it is still valid.
+    package func certificate(of node: NodeID, keyID: String) -> Certificate? {
+        guard let found = proven.entry(of: node, keyID: keyID)?.leaf, Self.now < found.notAfter,
+            node.federation != nil
+                || ledger.revocation(site: node.site, node: node.node, notBefore: found.notBefore, now: Self.now) == nil
+        else { return nil }
+        return found
+    }
+
+    /// Whether a node's certificate chains to the federation's roots, and not only to its site's. Names signed by a site's own authority are that
+    /// site's responsibility, and the federation must not reissue them.
+    package func chainsToFederationRoot(_ certificate: Certificate, of node: NodeID) -> Bool {
+        let bundle = ledger.bundle
+        guard bundle.siteRoots[node.site] != nil else { return true }
+        guard let shown = proven.entry(of: node, keyID: Digest.hex(certificate.thumbprint)) else { return false }
+        let common = PeerVerifier(federation: federation, roots: bundle.roots)
+        return (try? common.verify(leaf: shown.leaf, intermediates: shown.intermediates, now: Self.now)) != nil
+    }
+
+    /// The verified chain of an identity's certificate; nil if it is not valid here.
+    package func proof(of identity: Identity) -> PeerVerifier.Proof? {
+        guard let leaf = Self.decode(identity.certificate) else { return nil }
+        return try? current.prove(
+            leaf: leaf, intermediates: (identity.issuers ?? []).compactMap(Self.decode), now: Self.now)
+    }
+
+    /// Whether the ledger no longer admits a previously admitted node: it was revoked, or its root was removed.
+    package func isWithdrawn(_ node: NodeID, _ identity: Identity) -> Bool {
+        do throws(RecordRefusal) {
+            _ = try certificate(identity.certificate, issuers: identity.issuers ?? [], of: node)
+            return false
+        } catch { return error == .revoked || error == .wrongOrigin }
+    }
+
+    package static func decode(_ encoded: String) -> Certificate? {
+        (try? Base64.decode(encoded)).flatMap { try? Certificate(der: $0) }
+    }
+}
+
+/// Certificates that nodes have authenticated with, in a handshake or in their identity record. A node that renews has two for a while, and
+/// signatures by either key are valid.
+final class VerifiedCertificates: Sendable {
+    struct Entry: Sendable {
+        let keyID: String
+        let leaf: Certificate
+        let intermediates: [Certificate]
+    }
+
+    /// Maximum certificates per node (stored newest last), and maximum nodes.
+    private static let maxPerNode = 8
+    private static let nodesKept = 8192
+
+    private let held = Locked<[NodeID: [Entry]]>([:])
+
+    func add(_ leaf: Certificate, intermediates: [Certificate], of node: NodeID) {
+        let entry = Entry(keyID: Digest.hex(leaf.thumbprint), leaf: leaf, intermediates: intermediates)
+        held.withLock { held in
+            if held[node] == nil, held.count >= Self.nodesKept { held.removeAll() }
+            var entries = held[node] ?? []
+            // Move it to the end, so that the least recently used is evicted first.
+            entries.removeAll { $0.keyID == entry.keyID }
+            entries.append(entry)
+            if entries.count > Self.maxPerNode { entries.removeFirst() }
+            held[node] = entries
+        }
+    }
+
+    func entry(of node: NodeID, keyID: String) -> Entry? {
+        held.withLock { $0[node]?.first { $0.keyID == keyID } }
+    }
+
+    /// Drops the entries that are no longer valid. Entries added concurrently are kept.
+    func keep(where isGood: (NodeID, Entry) -> Bool) {
+        var bad: [NodeID: Set<String>] = [:]
+        for (node, entries) in held.withLock({ $0 }) {
+            for entry in entries where !isGood(node, entry) { bad[node, default: []].insert(entry.keyID) }
+        }
+        guard !bad.isEmpty else { return }
+        held.withLock { held in
+            for (node, keyIDs) in bad {
+                held[node]?.removeAll { keyIDs.contains($0.keyID) }
+                if held[node]?.isEmpty == true { held[node] = nil }
+            }
+        }
+    }
+}

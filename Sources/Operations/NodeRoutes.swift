@@ -1,0 +1,157 @@
+import API
+import Base
+import FoundationEssentials
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Synchronization
+import Transport
+
+extension OperationsCapability {
+    func registerNodeRoutes(in registry: inout Registry) {
+        registry.route(
+            "health", .get, "/healthz", role: nil, handler: answerAlive,
+            .init(.node, "Liveness check", answer: ["status": .text]))
+        registry.route(
+            "ready", .get, "/readyz", role: nil, handler: answerReady,
+            .init(
+                .node, "Readiness check",
+                answers: [
+                    .init(schema: ["ready": .boolean]), .init(status: 503, schema: ["ready": .boolean, "reason": .text]),
+                ]))
+        registry.route(
+            "drain", .get, "/mesh/drain", role: .operate, handler: showDraining,
+            .init(.operators, "Whether this node is draining, and how many requests are in flight", answer: .draining))
+        registry.route(
+            "drain", .post, "/mesh/drain", role: .operate, handler: drain,
+            .init(.operators, "Drain this node: the mesh stops routing requests to it", answer: .draining))
+        registry.route(
+            "undrain", .post, "/mesh/undrain", role: .operate, handler: undrain,
+            .init(.operators, "Stop draining: the mesh routes requests to this node again", answer: .draining))
+        registry.route(
+            "logLevel", .get, "/mesh/log-level", role: .operate, handler: logLevel,
+            .init(.operators, "Get the log level", answer: ["level": .logLevel]))
+        registry.route(
+            "logLevel", .post, "/mesh/log-level", role: .operate, handler: logLevel,
+            .init(
+                .operators, "Set the log level until the node restarts",
+                body: .init(schema: ["level": .logLevel], example: #"{"level":"debug"}"#), answer: ["level": .logLevel]))
+        registry.route(
+            "purge", .post, "/mesh/purge", role: .operate, handler: purge,
+            .init(
+                .operators, "Delete a user's data from this node",
+                body: .init(schema: ["user": .text], example: #"{"user":"alice@example.org"}"#), answer: .anything))
+    }
+
+    private func answerAlive(_ call: HTTPCall) async { await call.json(#"{"status":"ok"}"#) }
+
+    private func answerReady(_ call: HTTPCall) async {
+        if let missing = api.notReady {
+            await call.json(#"{"ready":false,"reason":"\#(jsonEscaped(missing))"}"#, status: 503)
+        } else {
+            await call.json(#"{"ready":true}"#)
+        }
+    }
+
+    private func drain(_ call: HTTPCall) async { await setDraining(call, true) }
+
+    private func undrain(_ call: HTTPCall) async { await setDraining(call, false) }
+
+    private func setDraining(_ call: HTTPCall, _ draining: Bool) async {
+        await mesh.setDraining(draining)
+        audit.record(
+            .operator, actor: call.actor, subject: "node", detail: draining ? "drain" : "undrain")
+        log.warning("\(draining ? "drain" : "undrain") by \(call.actor)")
+        await tell(call, draining: draining)
+    }
+
+    private func showDraining(_ call: HTTPCall) async {
+        await tell(call, draining: router.view.mesh[router.me]?.identity?.draining ?? false)
+    }
+
+    /// Responds with the drain status. The in-flight count covers this node's users' requests, wherever they run, and requests run for other
+    /// nodes, but not this call.
+    private func tell(_ call: HTTPCall, draining: Bool) async {
+        let others = router.counters.runningForOthers.load(ordering: .relaxed)
+        await call.json(#"{"draining":\#(draining),"inFlight":\#(max(0, api.inFlightCount - 1) + max(0, others))}"#)
+    }
+
+    private struct LogLevelRequest: Decodable {
+        var level: String
+    }
+
+    /// `/mesh/log-level`: returns the log level. `POST` sets it until the node restarts.
+    package func logLevel(_ call: HTTPCall) async throws(APIError) {
+        if call.exchange.request.head.method == .post { try await setLogLevel(call) }
+        await call.json(#"{"level":"\#(log.level.name)"}"#)
+    }
+
+    private func setLogLevel(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: 1024)
+        let order = try? JSONDecoder().decode(LogLevelRequest.self, from: Data(body))
+        guard let level = LogLevel.allCases.first(where: { $0.name == order?.level }) else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "level",
+                "level takes \(LogLevel.allCases.map(\.name).joined(separator: ", "))")
+        }
+        let who = call.actor
+        audit.record(.operator, actor: who, subject: "node", detail: "log level \(level.name)")
+        // Log at a level that is enabled both before and after the change.
+        log.error("\(who) has this node log from level \(level.name) on")
+        log.level = level
+    }
+}
+
+extension OperationsCapability {
+    private struct PurgeRequest: Decodable { var user: String }
+
+    private static let purgeBytes = 4096
+
+    /// `POST /mesh/purge` with `{"user":"NAME"}`: deletes a user's data from this node, except for the audit log and the operator's blocks.
+    package func purge(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: Self.purgeBytes)
+        guard let user = try? JSONDecoder().decode(PurgeRequest.self, from: Data(body)).user,
+            (1...Block.subjectBytes).contains(user.utf8.count)
+        else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "user",
+                "user takes the name of the user to purge, 1 to \(Block.subjectBytes) bytes")
+        }
+        var removed: [(holds: String, count: Int)] = []
+        var failed: [String] = []
+        for store in api.registry.current.personalData {
+            do {
+                removed.append((store.holds, try await store.purge(user: user)))
+            } catch {
+                log.error("\(store.holds) could not be purged: \(error)")
+                let mustWait = (error as? StorageError)?.code == .busy
+                failed.append(store.holds + (mustWait ? " (the purge must wait for a program that reads the database)" : ""))
+            }
+        }
+        let counts = removed.map { "\($0.count) \($0.holds)" }.joined(separator: ", ")
+        // The audit log records who purged whom; the node's own log does not name the user again.
+        audit.record(
+            .operator, actor: call.actor, subject: "user \(user)",
+            detail: "purge: \(counts)" + (failed.isEmpty ? "" : "; failed: \(failed.joined(separator: ", "))"))
+        guard failed.isEmpty else {
+            throw APIError(
+                503, type: "server_error", code: "purge_incomplete",
+                "could not be removed: \(failed.joined(separator: ", ")); removed: \(counts). Ask again: the node's log says why",
+                retryAfterSeconds: 5)
+        }
+        log.info("a user was purged by \(call.actor): \(counts)")
+        await call.json(
+            JSONWriter.object { root in
+                root.field("user", user)
+                root.key("removed")
+                root.object { for entry in removed { $0.field(entry.holds, entry.count) } }
+            })
+    }
+}
+
+extension Schema {
+    fileprivate static let draining: Schema = ["draining": .boolean, "inFlight": .integer]
+    fileprivate static let logLevel = Schema.word(LogLevel.allCases.map(\.name))
+}

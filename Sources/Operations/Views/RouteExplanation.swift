@@ -1,0 +1,111 @@
+import API
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Transport
+
+extension OperationsCapability {
+    func registerExplanation(in registry: inout Registry) {
+        registry.route(
+            "explain", .get, "/mesh/route", role: .viewer, handler: explainRoute,
+            .init(
+                .mesh, "Where a request for a model would go now, and why",
+                query: .policy + [.init(name: "tokens", text: "prompt plus output tokens", schema: .count(0...100_000_000))]
+                    + .described(by: "user", isRequired: false),
+                answer: .explanation))
+    }
+
+    /// `GET /mesh/route?model=M[&user=U&tokens=N][&class=C]`: the current routing decision, for no particular user or for one described as in
+    /// `GET /mesh/policy` (`as` is an alias of `user`).
+    func explainRoute(_ call: HTTPCall) async throws(APIError) {
+        guard let model = call.exchange.query("model"), !model.isEmpty else {
+            throw APIError(400, code: "missing_parameter", parameter: "model", "say which model: /mesh/route?model=NAME")
+        }
+        var needs = RequestNeeds(model: model)
+        if let text = call.exchange.query("tokens") {
+            guard let tokens = Int(text), (0...100_000_000).contains(tokens) else {
+                throw APIError(
+                    400, code: "invalid_parameter", parameter: "tokens", "tokens takes a number from 0 to 100000000")
+            }
+            needs.contextTokens = tokens
+        }
+        let user = try describedUser(call.exchange)
+        needs.user = user.map { RequestUser($0) }
+        needs.nowSeconds = wallSeconds()
+        needs.ignoresAccess = user == nil
+        needs.blocks = router.blocks.current
+        let classes = try api.dataClasses(asked: call.exchange)
+        if user != nil || !classes.isEmpty { needs.data = try api.demands(of: user, classes) }
+        let routes = try api.resolve(model, &needs, call.caller)
+        needs.model = routes.id
+        let (step, candidates) = router.explain(needs, routes, now: call.exchange.worker.loop.now)
+        let explanation = RouteExplanation(
+            model: routes.id, chosen: step.map { candidates[$0.index].site }, node: step.map { candidates[$0.index].node },
+            reason: step?.reason, queues: step?.queues,
+            start: step == nil ? router.prospect(needs, routes).map { RouteExplanation.Start($0) } : nil,
+            candidates: candidates)
+        guard let text = Receipt.json(explanation) else { throw APIError(unwritable: "the route") }
+        await call.json(text)
+    }
+
+    private func describedUser(_ exchange: HTTPExchange) throws(APIError) -> UserIdentity? {
+        let given = ["user", "as"].filter { exchange.query($0) != nil }
+        guard given.count < 2 else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "as", "user and as are the same thing: give one of them")
+        }
+        return given.isEmpty ? nil : try DescribedUser(exchange, by: given[0]).identity
+    }
+}
+
+/// The answer of `GET /mesh/route`.
+private struct RouteExplanation: Encodable {
+    var model: String
+    var chosen: String?
+    var node: String?
+    var reason: RouteReason?
+    /// Whether the request would be queued because no slot appears to be free.
+    var queues: Bool?
+    /// If the model runs nowhere, the node that is starting it or would start it.
+    var start: Start?
+    var candidates: [Receipt.Seen]
+
+    struct Start: Encodable {
+        var site: String
+        var node: String
+        var underWay: Bool
+        var etaSeconds: Double?
+
+        init(_ prospect: Router.ExpectedStart) {
+            site = prospect.node.siteName
+            node = prospect.node.node
+            underWay = prospect.isInFlight
+            etaSeconds = prospect.seconds
+        }
+    }
+
+    private enum CodingKeys: String, CodingKey {
+        case model, chosen, node, reason, queues, start, candidates
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        var fields = encoder.container(keyedBy: CodingKeys.self)
+        try fields.encode(model, forKey: .model)
+        try fields.encode(chosen, forKey: .chosen)
+        try fields.encode(node, forKey: .node)
+        try fields.encode(reason, forKey: .reason)
+        try fields.encode(queues, forKey: .queues)
+        try fields.encode(start, forKey: .start)
+        try fields.encode(candidates, forKey: .candidates)
+    }
+}
+
+extension Schema {
+    fileprivate static let explanation: Schema = [
+        "model": .text, "chosen": .maybe(.text), "node": .maybe(.text), "reason": .maybe(.words(RouteReason.self)),
+        "queues": .maybe(.boolean),
+        "start": .maybe(["site": .text, "node": .text, "underWay": .boolean, "etaSeconds": .optional(.number)]),
+        "candidates": [seen],
+    ]
+}

@@ -1,0 +1,160 @@
+import API
+import Base
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Transport
+
+extension OperationsCapability {
+    func registerTopology(in registry: inout Registry) {
+        registry.route(
+            "topology", .get, "/mesh/topology", role: .viewer, handler: showTopology,
+            .init(.mesh, "Sites, nodes, models and links, as this node sees them", answer: .topology))
+    }
+
+    private func showTopology(_ call: HTTPCall) async { await call.json(topology(now: call.worker.loop.now)) }
+
+    /// `GET /mesh/topology`: the federation as this node sees it.
+    package func topology(now: UInt64) -> String {
+        let view = router.view
+        let mesh = view.mesh
+        return JSONWriter.object { root in
+            root.field("federation", api.settings.federation)
+            root.key("self")
+            root.object {
+                $0.field("site", router.me.site)
+                $0.field("node", router.me.node)
+            }
+            root.field("at", Timestamp.now)
+            root.key("sites")
+            root.array { list in
+                for (site, nodes) in bySite(mesh) {
+                    list.object { entry in
+                        entry.field("site", site)
+                        entry.key("nodes")
+                        entry.array { inner in for node in nodes { describe(node, &inner, now: now) } }
+                        entry.key("models")
+                        entry.array { inner in models(of: site, in: view, &inner) }
+                    }
+                }
+            }
+            root.key("linked")
+            root.array { list in for node in view.linked { describe(node, &list, now: now) } }
+            root.key("links")
+            root.array { list in
+                for node in mesh.nodes where node.id != router.me { link(node, &list, now: now) }
+            }
+        }
+    }
+
+    private func bySite(_ mesh: MeshView) -> [(String, [NodeView])] {
+        Dictionary(grouping: mesh.nodes) { $0.id.site }.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    private func describe(_ node: NodeView, _ writer: inout JSONWriter, now: UInt64) {
+        let isSelf = node.id == router.me
+        writer.object {
+            $0.field("node", node.id.node)
+            $0.field("state", node.state.rawValue)
+            $0.field("draining", node.identity?.draining ?? false)
+            $0.field("generation", node.generation)
+            $0.field("api", node.identity?.api)
+            $0.field("mesh", node.identity?.mesh)
+            via(of: node, &$0)
+            $0.field("version", node.identity?.software)
+            $0.field("heardSecondsAgo", isSelf ? 0 : age(node.heardAt, now))
+            $0.field("certificateExpires", node.identity.map { Timestamp.text(seconds: $0.certificateExpires) })
+        }
+    }
+
+    /// Writes the relays of a node that accepts no inbound connections; null for other nodes.
+    private func via(of node: NodeView, _ writer: inout JSONWriter) {
+        guard let relays = node.identity?.via else { return writer.field("via", nil as String?) }
+        writer.field("via", relays.map(\.description))
+    }
+
+    /// Writes one entry per model, however many of the site's nodes have it: its best state, and the total load of the nodes in that state.
+    private func models(of site: String, in view: RoutingView, _ writer: inout JSONWriter) {
+        for id in view.models {
+            let places = view.routes[id]?.candidates.filter { $0.node.siteName == site } ?? []
+            guard let best = places.best else { continue }
+            let loads = places.filter { $0.state == best.state }.map { $0.load.sample() }.filter { $0.heard != 0 }
+            func sum(_ number: (LiveLoad.Sample) -> Int) -> Int? {
+                loads.isEmpty ? nil : loads.reduce(0) { $0 + number($1) }
+            }
+            writer.object {
+                $0.field("id", id)
+                $0.field("state", best.state.rawValue)
+                $0.field("backend", best.variant.backend)
+                if let retirement = places.retirement { $0.fields(of: retirement) }
+                $0.field("slots", sum(\.slots))
+                $0.field("running", sum(\.running))
+                $0.field("waiting", sum(\.waiting))
+                $0.field("etaSeconds", best.variant.etaSeconds)
+                $0.field("walltimeRemainingSeconds", best.variant.walltimeRemainingSeconds)
+            }
+        }
+    }
+
+    private func link(_ node: NodeView, _ writer: inout JSONWriter, now: UInt64) {
+        let isBlocked = router.blocks.current?.peer(node.id, nowSeconds: wallSeconds()) != nil
+        let isUp = (node.state == .alive || node.state == .suspect) && !isBlocked
+        writer.object {
+            $0.field("from", api.entry)
+            $0.field("to", "\(node.id.site)/\(node.id.node)")
+            $0.field("state", isUp ? "up" : "down")
+            $0.field("rttMilliseconds", node.roundTripSeconds.map { $0 * 1000 })
+            $0.field("exchangedSecondsAgo", node.exchangedAt.map { age($0, now) })
+        }
+    }
+
+    /// Writes a node of a linked federation, as reported by its gateway.
+    private func describe(_ node: LinkedNode, _ writer: inout JSONWriter, now: UInt64) {
+        writer.object {
+            $0.field("federation", node.id.federation)
+            $0.field("site", node.id.site)
+            $0.field("node", node.id.node)
+            $0.field("mesh", node.mesh)
+            $0.field("models", node.models.map(\.id))
+            $0.field("heardSecondsAgo", now > node.heardAt ? Double(now - node.heardAt) / 1e9 : 0)
+        }
+    }
+
+    func age(_ instant: Instant, _ now: UInt64) -> Double {
+        now > instant.nanoseconds ? Double(now - instant.nanoseconds) / 1e9 : 0
+    }
+}
+
+extension Schema {
+    fileprivate static let topology: Schema = [
+        "federation": .text, "self": ["site": .text, "node": .text], "at": .time,
+        "sites": [
+            [
+                "site": .text,
+                "nodes": [
+                    [
+                        "node": .text, "state": nodeState, "draining": .boolean, "generation": .integer,
+                        "api": .maybe(.text),
+                        "mesh": .maybe(.text), "via": .maybe([.text]), "version": .maybe(.text),
+                        "heardSecondsAgo": .maybe(.number), "certificateExpires": .maybe(.time),
+                    ]
+                ],
+                "models": [
+                    [
+                        "id": .text, "state": modelState, "backend": .text, "slots": .maybe(.integer),
+                        "running": .maybe(.integer), "waiting": .maybe(.integer), "etaSeconds": .maybe(.number),
+                        "walltimeRemainingSeconds": .maybe(.number),
+                    ]
+                ],
+            ]
+        ],
+        "linked": [.anything],
+        "links": [
+            [
+                "from": .text, "to": .text, "state": .word(["up", "down"]), "rttMilliseconds": .maybe(.number),
+                "exchangedSecondsAgo": .maybe(.number),
+            ]
+        ],
+    ]
+}

@@ -1,0 +1,104 @@
+import API
+import Base
+import Configuration
+import Gossip
+import NodeCore
+import Routing
+import Transport
+
+/// Reports quotas, shares them with other nodes, and stores their counts. The router enforces them.
+package struct QuotasCapability: Capability {
+    package let node: NodeContext
+    package let keeper: QuotaService
+
+    package init(node: NodeContext, keeper: QuotaService) {
+        self.node = node
+        self.keeper = keeper
+    }
+
+    package func register(in registry: inout Registry) {
+        registry.route(
+            "quotas", .get, "/mesh/quotas", role: .viewer, handler: showQuotas,
+            .init(
+                .mesh, "Quota usage, fullest first",
+                text: "Quotas that this node has used, lent or borrowed in the current minute or day; 500 at most.",
+                answer: .quotas))
+        registry.peerRoutes.append(keeper.route(node.trust))
+        registry.metrics.append(addQuotas)
+    }
+
+    package func start() { keeper.start(mesh, router, node.trust) }
+
+    package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { router.quotas?.replace(with: next.quotas) } }
+
+    package func stop() { keeper.end() }
+
+    private func showQuotas(_ call: HTTPCall) async { await call.json(quotas()) }
+
+    /// Maximum number of quotas in one response.
+    private static let quotaLimit = 500
+
+    /// `GET /mesh/quotas`: quota usage at this node, fullest first.
+    package func quotas() -> String {
+        JSONWriter.object { root in
+            root.field("at", Timestamp.now)
+            root.key("quotas")
+            root.array { list in
+                for report in keeper.ledger.reports(atMost: Self.quotaLimit) {
+                    list.object { describe(report, &$0) }
+                }
+            }
+        }
+    }
+
+    private func describe(_ report: QuotaReport, _ writer: inout JSONWriter) {
+        let count = report.count
+        writer.field("rule", count.quota.key.rule)
+        writer.field("subject", count.quota.key.subject)
+        writer.field("unit", count.quota.key.unit.rawValue)
+        writer.field("window", count.quota.key.window.rawValue)
+        writer.field("limit", report.stand.limit)
+        writer.field("remaining", report.stand.remaining)
+        writer.field("taken", count.taken)
+        writer.field("borrowed", count.borrowed)
+        writer.field("lent", count.lent)
+        writer.field("resetSeconds", report.stand.resetSeconds)
+        writer.field("shared", count.quota.isShared)
+    }
+}
+
+extension QuotasCapability {
+    /// Adds the metrics of quota rejections and of leases between nodes.
+    func addQuotas(to page: inout MetricsPage) {
+        if let quotas = router.quotas {
+            page.family(
+                .counter, "meshnode_quota_refusals_total",
+                "Requests that a quota refused, by quota name; API key limits have none."
+            ) { series in
+                for refusal in quotas.refusals { series.add(["quota": refusal.rule], refusal.count) }
+            }
+        }
+        let counts = keeper.ledger.statistics
+        page.counter("meshnode_quota_waits_total", "Requests that waited for a lease of another node.", counts.waited)
+        page.counter("meshnode_quota_questions_total", "Lease requests sent to other nodes.", counts.questions)
+        page.counter("meshnode_quota_questions_failed_total", "Lease requests that got no reply.", counts.failures)
+        page.counter(
+            "meshnode_quota_replies_refused_total", "Lease replies rejected as invalid.", counts.refusedReplies)
+        page.counter("meshnode_quota_borrowed_total", "Requests and tokens borrowed from other nodes.", counts.borrowed)
+        page.counter("meshnode_quota_lent_total", "Requests and tokens lent to other nodes.", counts.lent)
+    }
+}
+
+extension Schema {
+    fileprivate static let quotas: Schema = [
+        "at": .time,
+        "quotas": [
+            [
+                "rule": .text, "subject": .text, "unit": .word(["requests", "tokens"]),
+                "window": .words(QuotaKey.Window.self), "limit": .integer, "remaining": .integer, "taken": .integer,
+                "borrowed": .integer, "lent": .integer,
+                "resetSeconds": .number, "shared": .boolean,
+            ]
+        ],
+    ]
+}

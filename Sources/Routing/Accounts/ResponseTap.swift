@@ -1,0 +1,264 @@
+import CLinux
+import Glibc
+import Transport
+
+/// Captures the head and tail of a streaming response, where servers report token counts and the finish reason. There is one instance per
+/// connection, reused for each of its requests.
+final class ResponseTap {
+    /// What a server reported about a response. A field is nil if it was not reported.
+    struct Told: Sendable, Equatable {
+        var inputTokens: Int?
+        var outputTokens: Int?
+        /// Input tokens that were served from the server's cache.
+        var cachedTokens: Int?
+        /// `stop`, `length`, `end_turn`, …
+        var finish: String?
+
+        /// Drops counts that are implausible for the size of the request and response. Another site's counts are not trusted blindly, because
+        /// they are charged to the user's quota.
+        func within(promptBytes: Int, answerBytes: Int) -> Told {
+            var told = self
+            if let input = inputTokens, input > ResponseTap.mostTokens(in: promptBytes) {
+                (told.inputTokens, told.cachedTokens) = (nil, nil)
+            }
+            if let output = outputTokens, output > ResponseTap.mostTokens(in: answerBytes) { told.outputTokens = nil }
+            return told
+        }
+    }
+
+    /// Allowance for tokens whose bytes this node does not see: images referenced by URL, text that a server adds to the prompt, and hidden
+    /// reasoning.
+    private static let unseenTokens = 1 << 17
+
+    /// Upper bound on the token count of a text of this size. A token is at least one byte.
+    static func mostTokens(in bytes: Int) -> Int { bytes + unseenTokens }
+
+    /// Bytes inspected at each end. The finish reason comes before or after the long text, and the counts come at the end.
+    static let headBytes = 1024
+    static let tailBytes = 2048
+    /// Maximum number of bytes of the `usage` object that are parsed.
+    private static let usageBytes = 512
+
+    /// Cached parse result, or nil if it was not requested since the last chunk.
+    private var found: Told?
+    /// The first `headBytes` of the response, followed by at least its last `tailBytes`. Allocated on first use.
+    private var memory: UnsafeMutableRawPointer?
+    private var tailCount = 0
+    /// Size of the tail buffer. The slack avoids moving the tail for every chunk of a stream.
+    private static let tailRoom = tailBytes + 512
+    /// Size of the response so far, in bytes.
+    private(set) var bytes = 0
+    /// Arrival time of the first chunk in monotonic nanoseconds, or 0 if none has arrived.
+    private(set) var firstAt: UInt64 = 0
+    /// Number of events that carry text, which approximates the number of tokens.
+    var pieces = 0
+
+    deinit { memory?.deallocate() }
+
+    private var head: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: memory, count: min(bytes, Self.headBytes)) }
+
+    private var tail: UnsafeRawBufferPointer {
+        let count = min(tailCount, Self.tailBytes)
+        return UnsafeRawBufferPointer(start: memory.map { $0 + Self.headBytes + tailCount - count }, count: count)
+    }
+
+    /// Resets the state for a new response.
+    func begin() {
+        tailCount = 0
+        bytes = 0
+        firstAt = 0
+        pieces = 0
+        found = nil
+    }
+
+    /// Whether any part of a response has arrived.
+    var hasAnswer: Bool { firstAt != 0 }
+
+    func saw(_ part: UnsafeRawBufferPointer, now: UInt64) {
+        guard let source = part.baseAddress, !part.isEmpty else { return }
+        if firstAt == 0 { firstAt = max(now, 1) }
+        let head = memory ?? .allocate(byteCount: Self.headBytes + Self.tailRoom, alignment: 16)
+        memory = head
+        if bytes < Self.headBytes {
+            (head + bytes).copyMemory(from: source, byteCount: min(part.count, Self.headBytes - bytes))
+        }
+        let (tail, added) = (head + Self.headBytes, min(part.count, Self.tailBytes))
+        if tailCount + added > Self.tailRoom {
+            let kept = Self.tailBytes - added
+            tail.copyMemory(from: tail + tailCount - kept, byteCount: kept)
+            tailCount = kept
+        }
+        (tail + tailCount).copyMemory(from: source + part.count - added, byteCount: added)
+        tailCount += added
+        bytes &+= part.count
+        found = nil
+    }
+
+    var told: Told {
+        if let found { return found }
+        var told = Self.counts(tail)
+        // Anthropic streams report the prompt tokens at the start.
+        if told.inputTokens == nil || told.outputTokens == nil {
+            let first = Self.counts(head)
+            told.inputTokens = told.inputTokens ?? first.inputTokens
+            told.outputTokens = told.outputTokens ?? first.outputTokens
+            told.cachedTokens = told.cachedTokens ?? first.cachedTokens
+        }
+        told.finish = Self.finish(tail) ?? Self.finish(head)
+        found = told
+        return told
+    }
+
+    private static func counts(_ bytes: UnsafeRawBufferPointer) -> Told {
+        guard let start = JSONMemberSearch.last("\"usage\":", in: bytes) else { return Told() }
+        let usage = UsageCounts(UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(usageBytes)))
+        if let input = usage[.promptTokens] {
+            return Told(inputTokens: input, outputTokens: usage[.completionTokens], cachedTokens: usage[.cachedTokens])
+        }
+        // Anthropic's input count excludes cached tokens. OpenAI's includes them.
+        let read = usage[.cacheReadInputTokens]
+        let written = usage[.cacheCreationInputTokens] ?? 0
+        return Told(
+            inputTokens: usage[.inputTokens].map { $0 + (read ?? 0) + written },
+            outputTokens: usage[.outputTokens] ?? usage[.completionTokens],
+            cachedTokens: read ?? usage[.cachedTokens])
+    }
+
+    private static func finish(_ bytes: UnsafeRawBufferPointer) -> String? {
+        JSONMemberSearch.word("\"finish_reason\":", in: bytes) ?? JSONMemberSearch.word("\"stop_reason\":", in: bytes)
+    }
+}
+
+/// Finds a member by name anywhere in complete or truncated JSON, without parsing the rest. Quotes inside strings are escaped, so a quoted name
+/// followed by a colon can only be a member. The last non-null occurrence wins.
+enum JSONMemberSearch {
+    /// Maximum length of a keyword value, in bytes. Text for the user is longer or contains other characters.
+    static let wordBytes = 32
+    /// Maximum number of digits in a number.
+    static let digits = 9
+
+    /// A word such as `stop` or `end_turn`.
+    static func word(_ name: StaticString, in bytes: UnsafeRawBufferPointer) -> String? {
+        guard let start = last(name, in: bytes), bytes[start] == UInt8(ascii: "\"") else { return nil }
+        let found = bytes[(start + 1)...].prefix(wordBytes + 1).prefix { isLetter($0) }
+        guard (1...wordBytes).contains(found.count), found.endIndex < bytes.count,
+            bytes[found.endIndex] == UInt8(ascii: "\"")
+        else { return nil }
+        return String(decoding: UnsafeRawBufferPointer(rebasing: found), as: UTF8.self)
+    }
+
+    private static func isLetter(_ byte: UInt8) -> Bool {
+        switch byte {
+        case 48...57, 65...90, 97...122, UInt8(ascii: "_"), UInt8(ascii: "-"): true
+        default: false
+        }
+    }
+
+    /// Returns the offset of the last non-null value with this name. Searches backwards, because the counts are at the end.
+    ///
+    /// - Parameter name: the member name, including its quotes and colon.
+    static func last(_ name: StaticString, in bytes: UnsafeRawBufferPointer) -> Int? {
+        guard let base = bytes.baseAddress else { return nil }
+        let length = name.utf8CodeUnitCount
+        var end = bytes.count
+        while let colon = memrchr(base, Int32(UInt8(ascii: ":")), end) {
+            end = UnsafeRawPointer(colon) - base
+            var at = end + 1
+            guard at >= length, bytes[at - length] == UInt8(ascii: "\""),
+                memcmp(base + at - length, name.utf8Start, length) == 0
+            else { continue }
+            while at < bytes.count, bytes[at] == 32 { at += 1 }
+            if at < bytes.count, bytes[at] != UInt8(ascii: "n") { return at }
+        }
+        return nil
+    }
+}
+
+/// The counts in a response's `usage` object, parsed in one pass. The input may be truncated or malformed.
+struct UsageCounts {
+    enum Count: Int, CaseIterable {
+        case promptTokens, completionTokens, cachedTokens, inputTokens, outputTokens, cacheReadInputTokens
+        case cacheCreationInputTokens
+
+        fileprivate var name: StaticString {
+            switch self {
+            case .promptTokens: "prompt_tokens"
+            case .completionTokens: "completion_tokens"
+            case .cachedTokens: "cached_tokens"
+            case .inputTokens: "input_tokens"
+            case .outputTokens: "output_tokens"
+            case .cacheReadInputTokens: "cache_read_input_tokens"
+            case .cacheCreationInputTokens: "cache_creation_input_tokens"
+            }
+        }
+    }
+
+    /// -1 means not reported.
+    private var counts = InlineArray<7, Int>(repeating: -1)
+
+    subscript(_ count: Count) -> Int? { counts[count.rawValue] < 0 ? nil : counts[count.rawValue] }
+
+    /// - Parameter bytes: input that starts at the object's opening brace.
+    init(_ bytes: UnsafeRawBufferPointer) {
+        var depth = 0
+        var at = 0
+        guard let base = bytes.baseAddress else { return }
+        while at < bytes.count {
+            switch bytes[at] {
+            case UInt8(ascii: "{"): depth += 1
+            case UInt8(ascii: "}"):
+                depth -= 1
+                if depth <= 0 { return }
+            case UInt8(ascii: "\""):
+                let start = at + 1
+                repeat {
+                    guard let quote = memchr(base + at + 1, 0x22, bytes.count - at - 1) else { return }
+                    at = UnsafeRawPointer(quote) - base
+                } while Self.isEscaped(at, bytes)
+                note(start..<at, bytes)
+            default: break
+            }
+            at += 1
+        }
+    }
+
+    /// Whether an odd number of backslashes precedes a byte in a string.
+    private static func isEscaped(_ at: Int, _ bytes: UnsafeRawBufferPointer) -> Bool {
+        var first = at
+        while bytes[first - 1] == UInt8(ascii: "\\") { first -= 1 }
+        return (at - first) % 2 == 1
+    }
+
+    /// Stores the number after a member name, if the name is known and the number is valid.
+    private mutating func note(_ name: Range<Int>, _ bytes: UnsafeRawBufferPointer) {
+        var at = name.upperBound + 1
+        while at < bytes.count, bytes[at] == 32 { at += 1 }
+        guard at < bytes.count, bytes[at] == UInt8(ascii: ":") else { return }
+        at += 1
+        while at < bytes.count, bytes[at] == 32 { at += 1 }
+        let start = at
+        var value = 0
+        while at < bytes.count, (48...57).contains(bytes[at]), at - start < JSONMemberSearch.digits {
+            value = value * 10 + Int(bytes[at] - 48)
+            at += 1
+        }
+        // A number at the very end may be truncated.
+        guard at > start, at < bytes.count, !(48...57).contains(bytes[at]), let base = bytes.baseAddress else { return }
+        for count in Count.allCases where count.name.utf8CodeUnitCount == name.count {
+            guard memcmp(base + name.lowerBound, count.name.utf8Start, name.count) == 0 else { continue }
+            counts[count.rawValue] = value
+        }
+    }
+}
+
+extension TokenCount {
+    /// Reads the usage from a complete response. Missing counts are zero.
+    public init(reportedBy answer: [UInt8]) {
+        let notes = ResponseTap()
+        answer.withUnsafeBytes { notes.saw($0, now: 1) }
+        let told = notes.told
+        self.init(
+            input: told.inputTokens ?? 0, output: told.outputTokens ?? 0, cached: told.cachedTokens ?? 0,
+            isEstimated: told.inputTokens == nil)
+    }
+}

@@ -1,0 +1,279 @@
+import Base
+import Globus
+import Transport
+import Trust
+
+/// Turns a task's outcome into a response, unless a callback has already delivered one.
+///
+/// A callback normally finishes the response it began. The outcome only settles what is still open, for example when the function died.
+struct TaskOutcomeHandler {
+    let style: FunctionStyle
+    let isStream: Bool
+    /// Whether the client's deadline is shorter than the endpoint's, in which case a timeout is not the endpoint's fault.
+    let hasShortDeadline: Bool
+    let log: @Sendable (String) -> Void
+
+    func settle(_ outcome: ComputeOutcome, _ callback: Callback) {
+        switch outcome {
+        case .result(let serialized, _):
+            do throws(WireError) {
+                let value = try TaskResult.decode(serialized)
+                switch style {
+                case .meshnode: settleOurs(value, callback)
+                case .first: settleFirst(value, callback)
+                }
+            } catch {
+                fail(callback, 502, "globus_bad_result", "the task's result cannot be read: \(error.message)")
+            }
+        case .failed(let text, _): settleFailure(RemoteFailure(exceptionText: text), callback)
+        case .released: break
+        case .lost(let why): fail(callback, 502, "globus_task_lost", why, isEndpointFault: true)
+        case .deadline:
+            // If the function never ran, the endpoint is at fault; if it ran, the request simply took too long.
+            fail(
+                callback, 504, "deadline_exceeded", "the task did not end in time; it may still run at the endpoint",
+                isEndpointFault: !callback.hasStarted && !hasShortDeadline)
+        case .refused(let refusal):
+            fail(
+                callback, refusal.status, "globus_\(refusal.code.rawValue)", refusal.message,
+                retry: refusal.retryAfterSeconds,
+                isEndpointFault: refusal.isEndpointFault)
+        }
+    }
+
+    // MARK: Our function
+
+    private func settleOurs(_ value: WireValue, _ callback: Callback) {
+        switch value["status"]?.text {
+        case "returned":
+            if let why = value["why"]?.text { log("a function returned its answer whole: \(callback.fields) reason=\(why)") }
+            let body =
+                value["body"]?.text.map { Array($0.utf8) }
+                ?? value["bodyBase64"]?.text.flatMap { try? Base64.decode($0) } ?? []
+            let status = value["http"]?.integer
+            let head = AnswerFields.head(
+                status: status, contentType: value["contentType"]?.text, retryAfter: value["retryAfter"]?.integer,
+                isBuffered: isStream && status == 200)
+            guard let head else {
+                return fail(callback, 502, "globus_bad_result", "the function returned no valid HTTP status")
+            }
+            deliver(callback, head, body)
+        case "streamed":
+            // The last frame precedes the result, so a response that is still open was truncated in transit.
+            callback.answer.end(TransportError(.connectionLost, "the end of the answer was lost on its way"))
+        case "aborted":
+            // The function was stopped by this node, or by whatever else listens at the callback address.
+            let why = value["why"]?.text ?? "the function was told to stop"
+            if callback.hasStarted {
+                callback.answer.end(TransportError(.cancelled, why))
+            } else {
+                fail(
+                    callback, 502, "globus_callback_refused",
+                    "the function could not deliver its response to this node: \(why)",
+                    isEndpointFault: true)
+            }
+        case "failed":
+            callback.fail(
+                TaskFailure(
+                    functionCode: value["code"]?.text ?? "upstream_failed",
+                    message: value["message"]?.text ?? "the function could not reach its inference server"))
+        default: fail(callback, 502, "globus_bad_result", "the function returned an unexpected result")
+        }
+    }
+
+    // MARK: FIRST's function
+
+    private func settleFirst(_ value: WireValue, _ callback: Callback) {
+        let answer: FIRSTResult
+        do throws(WireError) {
+            answer = try FIRSTResult(value)
+        } catch { return fail(callback, 502, "globus_bad_result", error.message) }
+        let end = callback.takeHeldEnd()
+        switch answer {
+        case .whole(let body):
+            deliver(callback, ResponseChannel.Head(status: 200, contentType: "application/json"), Array(body.utf8))
+        case .streamed(let report):
+            if let failure = report.failure { return settleFailure(failure, callback) }
+            guard report.isWhole else {
+                let lost = (report.chunks ?? 0) - (report.chunksSent ?? 0)
+                let message =
+                    lost > 0
+                    ? "\(lost) of \(report.chunks ?? 0) parts of the answer were lost between the function and this node"
+                    : "the function could not send all of the answer"
+                return fail(callback, 502, "upstream_truncated", message)
+            }
+            guard callback.answer.hasBegun else {
+                return fail(
+                    callback, 502, "globus_stream_lost", "the function ended its stream but no data reached this node")
+            }
+            callback.report(.answered(byCallback: true))
+            _ = callback.answer.offer(end)
+            callback.answer.end()
+        }
+    }
+
+    private func settleFailure(_ failure: RemoteFailure, _ callback: Callback) {
+        if let status = failure.upstreamStatus, (400...599).contains(status) {
+            if status == 401 { return callback.fail(.refusedKey) }
+            callback.report(.answered(byCallback: false))
+            let body = failure.upstreamBody ?? OpenAIError.body(failure.summary, code: "upstream_error", status: status)
+            return callback.answer.fail(
+                ResponseChannel.Head(status: status, contentType: "application/json"), body: body, else: failure.summary)
+        }
+        switch failure.kind {
+        case .jobFailed:
+            callback.fail(
+                TaskFailure(
+                    status: 503, code: "globus_job_failed", message: failure.summary, fault: .setup,
+                    retryAfterSeconds: Int(TaskHistory.setupRetrySeconds)))
+        case .workerLost, .managerLost, .notPermitted, .startFailed, .serializerRefused:
+            fail(callback, 502, "globus_task_failed", "the task failed: \(failure.summary)", isEndpointFault: true)
+        case .raised, .resultTooLarge, .other:
+            fail(callback, 502, "globus_task_failed", "the task failed: \(failure.summary)")
+        }
+    }
+
+    // MARK: The channel
+
+    private func deliver(_ callback: Callback, _ head: ResponseChannel.Head, _ body: [UInt8]) {
+        if callback.begin(head) {
+            _ = callback.answer.offer(body)
+            callback.answer.end()
+        } else {
+            callback.answer.end(TransportError(.connectionLost, "the task ended before its answer did"))
+        }
+    }
+
+    /// Fails the response: with an error status, or in the stream if it has already begun.
+    private func fail(
+        _ callback: Callback, _ status: Int, _ code: String, _ message: String, retry: Int? = nil,
+        isEndpointFault: Bool = false
+    ) {
+        callback.fail(
+            TaskFailure(
+                status: status, code: code, message: message, fault: isEndpointFault ? .site : .request,
+                retryAfterSeconds: retry))
+    }
+}
+
+/// Builds error bodies in OpenAI's format, for responses that are generated here but handled like a server's.
+enum OpenAIError {
+    static func body(_ message: String, code: String, status: Int) -> String {
+        let type = status == 429 ? "rate_limit_error" : status < 500 ? "invalid_request_error" : "server_error"
+        return errorBody(message, type: type, code: code)
+    }
+}
+
+/// Why a task produced no response.
+public struct TaskFailure: Sendable, Equatable {
+    /// Who is at fault. Only failures that no user can cause count against a site, so that one user cannot make a model unavailable to others.
+    enum Fault: Sendable {
+        case request
+        /// The site is at fault. This may be transient, so it takes several in a row to fail the model.
+        case site
+        /// The site's job or configuration is at fault. Every task would fail the same way, and each could submit another job.
+        case setup
+    }
+
+    var status: Int
+    var code: String
+    public var message: String
+    var fault = Fault.request
+    var retryAfterSeconds: Int?
+
+    static let refusedKey = TaskFailure(
+        status: 502, code: "upstream_unauthorized", message: "the server refuses the site's own key", fault: .setup)
+}
+
+extension TaskFailure {
+    /// A failure that our function reports, in its `E` frame or its result.
+    public init(functionCode code: String, message: String) {
+        let fault: Fault =
+            switch code {
+            case "missing_key", "server_not_allowed": .setup
+            case "upstream_unreachable": .site
+            default: .request
+            }
+        self.init(
+            status: code == "upstream_timeout" ? 504 : 502, code: String(code.prefix(64)),
+            message: String(message.prefix(1024)), fault: fault)
+    }
+}
+
+/// An event that a task reveals about its endpoint.
+public enum TaskEvent: Sendable, Equatable {
+    /// The function has called back.
+    case started
+    /// The inference server has responded, in the callback or in the task's result.
+    case answered(byCallback: Bool)
+    case failed(TaskFailure)
+}
+
+/// What this node's own tasks have shown about one model's endpoint. Times are monotonic nanoseconds.
+struct TaskHistory: Sendable {
+    /// Failures in a row after which the model is `failed`.
+    static let failureLimit = 3
+    static let retrySeconds: UInt64 = 30
+    /// The pause after a failed job, in seconds. It doubles with each further failure, up to 16 minutes.
+    static let setupRetrySeconds: UInt64 = 60
+
+    /// When a worker was last seen running a task; nil if never, or if it has since disappeared.
+    private(set) var workerSeenAt: UInt64?
+    /// Whether the function can reach this node, in which case a task without a callback has not started; nil if not yet known.
+    private(set) var callsBack: Bool?
+    /// Whether a task is stalled waiting for a worker.
+    private(set) var isStalled = false
+    private var failures = 0
+    private var setupFailures = 0
+    private var failed: (until: UInt64, reason: String)?
+
+    mutating func on(_ event: TaskEvent, now: UInt64) {
+        switch event {
+        case .started:
+            callsBack = true
+            onWorkerSeen(now: now)
+        case .answered(let byCallback):
+            callsBack = byCallback
+            onWorkerSeen(now: now)
+            forgetFailures()
+        case .failed(let failure): onFailure(failure, now: now)
+        }
+    }
+
+    mutating func onWorkerSeen(now: UInt64) {
+        workerSeenAt = now
+        isStalled = false
+    }
+
+    /// - Returns: true for the first task that stalls.
+    mutating func onStall() -> Bool {
+        defer { isStalled = true }
+        workerSeenAt = nil
+        return !isStalled
+    }
+
+    mutating func onStalledTaskEnded() { isStalled = false }
+
+    mutating func forgetFailures() { (failures, setupFailures, failed) = (0, 0, nil) }
+
+    private mutating func onFailure(_ failure: TaskFailure, now: UInt64) {
+        // One failed job fails all its tasks; count that as one failure.
+        guard failure.fault != .request, self.failure(now: now) == nil else { return }
+        failures += 1
+        guard failure.fault == .setup || failures >= Self.failureLimit else { return }
+        var seconds = Self.retrySeconds
+        if failure.fault == .setup {
+            seconds = Self.setupRetrySeconds << min(setupFailures, 4)
+            setupFailures += 1
+        }
+        workerSeenAt = nil
+        failed = (now + seconds * 1_000_000_000, failure.message.withoutControlCharacters)
+    }
+
+    /// Why the model currently takes no requests; nil if it has not failed, or may be retried.
+    func failure(now: UInt64) -> String? { failed.flatMap { now < $0.until ? $0.reason : nil } }
+
+    func sawWorker(withinSeconds seconds: Double, now: UInt64) -> Bool {
+        workerSeenAt.map { Double(now - min($0, now)) < seconds * 1e9 } ?? false
+    }
+}

@@ -1,0 +1,170 @@
+import Gossip
+
+/// What to do for a request whose model is not running anywhere. It is a pure function, so all nodes decide alike.
+///
+/// If a node is already starting the model, wait for it, unless another would be ready in less than half the time. Otherwise, elect one of the
+/// sites whose policy allows starting the model for this node's users: the soonest, to the minute, with ties broken by rendezvous hashing. So
+/// nodes that ask at the same moment start one instance, not two.
+enum ColdPlan: Equatable {
+    /// No site would start the model.
+    case none
+    /// A candidate is starting the model and expects it in `seconds`; nil if there is no estimate.
+    case wait(index: Int, seconds: Double?)
+    /// Ask this candidate to start the model.
+    case start(index: Int, seconds: Double?)
+
+    /// Assumed start duration when there is no estimate, in seconds. Used only for choosing; never reported as an estimate.
+    static let defaultSeconds = StartOffer.defaultSeconds
+
+    /// Minimum seconds that a second start must save.
+    static let minGain = 60.0
+
+    /// - Parameters:
+    ///   - site: This node's site, whose users are asking.
+    ///   - declined: If bit i is set, candidate i is neither waited for nor started.
+    static func plan(
+        _ candidates: [Candidate], for needs: RequestNeeds, _ choice: Choice, site: String, declined: UInt64 = 0
+    ) -> ColdPlan {
+        var awaited: (index: Int, seconds: Double?)?
+        var elected: (index: Int, seconds: Double?, minutes: Int, weight: UInt64)?
+        for (index, candidate) in candidates.enumerated() where declined & (1 << UInt64(index)) == 0 {
+            guard choice.exclusion(of: candidate, for: needs, asIfRunning: true) == nil else { continue }
+            let variant = candidate.variant
+            switch variant.state {
+            case .starting, .queued:
+                let seconds = variant.awaitsWorker ? nil : (variant.etaSeconds ?? variant.start?.knownSeconds).map(clamped)
+                if awaited.map({ seconds ?? defaultSeconds < $0.seconds ?? defaultSeconds }) ?? true {
+                    awaited = (index, seconds)
+                }
+            case .stopped:
+                guard let offer = variant.start, isFor(site, candidate, offer) else { continue }
+                let minutes = Int(offer.seconds / 60)
+                let weight = Choice.mix(key(variant.id) ^ UInt64(candidate.tag) &* 0x9e37_79b9_7f4a_7c15)
+                if let best = elected, (best.minutes, best.weight) <= (minutes, weight) { continue }
+                elected = (index, offer.knownSeconds, minutes, weight)
+            default: continue
+            }
+        }
+        if let awaited {
+            // A mere guess does not justify a second start.
+            guard let seconds = awaited.seconds, let offer = elected, let sooner = offer.seconds,
+                sooner * 2 + minGain < seconds
+            else { return .wait(index: awaited.index, seconds: awaited.seconds) }
+        }
+        return elected.map { .start(index: $0.index, seconds: $0.seconds) } ?? .none
+    }
+
+    /// Clamps an estimate, because a peer may send any number.
+    private static func clamped(_ seconds: Double) -> Double {
+        seconds > 0 ? min(seconds, StartOffer.secondsAllowed.upperBound) : 0
+    }
+
+    private static func isFor(_ site: String, _ candidate: Candidate, _ offer: StartOffer) -> Bool {
+        candidate.isLocal || (candidate.node.federation == nil && candidate.node.site == site) || offer.isFor(site)
+    }
+
+    private static func key(_ model: String) -> UInt64 { UInt64(AffinityKey.tag(model)) &* 0xff51_afd7_ed55_8ccd }
+}
+
+extension Variant {
+    /// Whether the model's tasks are waiting at a Globus Compute endpoint, with no estimate of how long.
+    var awaitsWorker: Bool {
+        backend == "globusCompute" && state.isStartPending && stateReason != nil && (etaSeconds ?? 0) == 0
+    }
+}
+
+/// The state of one request's wait for a model that is not running: which nodes refused to start it, and which are late.
+struct ColdWait {
+    /// A start that overruns its estimate by this fraction is no longer relied on.
+    static let overrunFraction = 0.5
+    /// Maximum number of refusal reasons kept for the error message.
+    static let refusalsKept = 8
+
+    private var declined: [NodeID] = []
+    /// Nodes that are starting the model but are late; waited for only if no other would start it.
+    private var late: [NodeID] = []
+    private var refusals: [String] = []
+    /// The first estimate of each start, shared by all requests.
+    private let promises: StartEstimates
+    private let model: String
+
+    init(_ promises: StartEstimates, model: String) {
+        self.promises = promises
+        self.model = model
+    }
+
+    /// The current plan. A late start is relied on only if there is nothing better.
+    func plan(_ candidates: [Candidate], for needs: RequestNeeds, _ choice: Choice, site: String) -> ColdPlan {
+        let best = ColdPlan.plan(candidates, for: needs, choice, site: site, declined: mask(candidates, declined + late))
+        guard best == .none, !late.isEmpty else { return best }
+        return ColdPlan.plan(candidates, for: needs, choice, site: site, declined: mask(candidates, declined))
+    }
+
+    /// A mask in which bit i is set if candidate i is one of these nodes.
+    private func mask(_ candidates: [Candidate], _ nodes: [NodeID]) -> UInt64 {
+        guard !nodes.isEmpty else { return 0 }
+        var mask: UInt64 = 0
+        for (index, candidate) in candidates.enumerated() where nodes.contains(candidate.node) { mask |= 1 << UInt64(index) }
+        return mask
+    }
+
+    /// Records that a node refused to start the model.
+    mutating func refused(_ node: NodeID, _ why: String) {
+        declined.append(node)
+        if refusals.count < Self.refusalsKept { refusals.append("\(node.siteName): \(why)") }
+    }
+
+    /// Records a wait for a node. A late start may never finish, so another candidate is then started too, if there is one.
+    ///
+    /// - Parameters:
+    ///   - seconds: The node's current estimate, if any.
+    ///   - now: Monotonic nanoseconds.
+    /// - Returns: The remaining seconds, guessed if there is no estimate.
+    mutating func waits(for node: NodeID, seconds: Double?, now: UInt64) -> Double {
+        let promise = promises.promise(of: model, at: node, seconds: seconds, now: now)
+        let waited = Double(now - min(promise.made, now)) * 1e-9
+        if waited > max(promise.seconds, 1) * (1 + Self.overrunFraction), !late.contains(node) { late.append(node) }
+        return seconds ?? max(promise.seconds - waited, 0)
+    }
+
+    /// Adds to a failure the reasons of the nodes that refused to start the model.
+    func told(_ failure: RoutingFailure) -> RoutingFailure {
+        guard !refusals.isEmpty else { return failure }
+        var told = failure
+        told.message += "; asked to start it: " + refusals.joined(separator: "; ")
+        return told
+    }
+}
+
+extension RoutingFailure {
+    /// The `Retry-After` for a start without an estimate, in seconds.
+    static let unknownStartRetrySeconds = 60
+
+    /// The failure for a model that will not be running before the client's wait limit.
+    ///
+    /// - Parameter seconds: The estimated time until it runs; nil if unknown, 0 if overdue.
+    static func notYet(_ model: String, at site: String, _ seconds: Double?) -> RoutingFailure {
+        guard let seconds, seconds > 0 else {
+            let why = seconds == nil ? "nobody knows when it will run" : "it is late"
+            var failure = RoutingFailure(
+                .noneRunning, status: 503, "\(model) is being started at site \(site): \(why)",
+                retryAfterSeconds: unknownStartRetrySeconds)
+            failure.site = site
+            return failure
+        }
+        let whole = Int(min(seconds.rounded(.up), StartOffer.secondsAllowed.upperBound))
+        var failure = RoutingFailure(
+            .noneRunning, status: 503, "\(model) is being started at site \(site) and is expected in \(whole) s",
+            retryAfterSeconds: max(1, min(whole, 600)))
+        failure.etaSeconds = seconds.rounded(.up)
+        failure.site = site
+        return failure
+    }
+
+    /// The failure for a node that was believed to run a model but does not.
+    static func stale(_ message: String) -> RoutingFailure {
+        var failure = RoutingFailure(.noneRunning, status: 503, message, retryAfterSeconds: 10)
+        failure.isStale = true
+        return failure
+    }
+}

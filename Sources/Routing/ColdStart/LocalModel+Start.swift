@@ -1,0 +1,239 @@
+import Base
+import CLinux
+import Gossip
+import Transport
+
+extension LocalModel {
+    /// Requests a start of the model, and begins one unless it is already in progress.
+    ///
+    /// - Parameters:
+    ///   - site: The other site whose user is asking; nil for a user of this site.
+    ///   - log: Receives messages for operators.
+    func start(for site: String?, _ user: UserIdentity?, log: @escaping @Sendable (String) -> Void)
+        -> Starter.Answer
+    {
+        guard let starter else { return .refused("nobody can start it") }
+        if isRetired { return .refused("it is retired") }
+        if variant.state == .running { return .underWay(seconds: 0) }
+        let others = site == nil ? nil : hooks?.others
+        let admission = starter.isStarting ? nil : others?.begin(id)
+        if let others, admission == .tooMany {
+            return .refused(
+                "it is already starting \(others.limit) models for other sites, which is its limit"
+            )
+        }
+        let answer = starter.ask(
+            from: site, user, now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000)
+        guard case .begin = answer else {
+            if case .refused = answer, admission == .begun { others?.end(id) }
+            return answer
+        }
+        // Persist first, so that a crash does not cause a second start.
+        persistStartState()
+        log("\(id) is started for \(user?.username ?? "a user") of \(site ?? "this site")")
+        startStateDidChange()
+        runStart(log)
+        return answer
+    }
+
+    /// Pins the model so that it keeps running regardless of demand, or unpins it. This persists across restarts.
+    ///
+    /// - Returns: false if this node cannot start the model.
+    public func pin(_ isPinned: Bool) -> Bool {
+        guard let starter else { return false }
+        starter.pin(isPinned)
+        persistStartState()
+        startStateDidChange()
+        return true
+    }
+
+    /// Persists the start state that must survive a restart, if it has changed.
+    func persistStartState() {
+        guard let starter, let own = hooks else { return }
+        own.keeps(starter.memory(now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000))
+    }
+
+    /// Executes a start that has been recorded as begun.
+    func runStart(_ log: @escaping @Sendable (String) -> Void) {
+        guard let starter else { return }
+        let failed: @Sendable (String) -> Void = { why in
+            starter.failed(why, now: mesh_monotonic_ns())
+            log("\(self.id) could not be started: \(why)")
+            self.startStateDidChange()
+        }
+        if let command = starter.settings.command {
+            let secrets = starter.settings.commandEnvironment
+            Task.detached { if let why = await Self.run(command, passing: secrets) { failed(why) } }
+        } else if starter === loader {
+            load(failed)
+        } else {
+            warmUp(failed)
+        }
+    }
+
+    /// Time limit of a start or stop command, in seconds: enough to submit a job, not to wait for it.
+    private static let commandSeconds = 60.0
+
+    /// - Parameter passing: Environment variables to pass on even though they contain secrets.
+    /// - Returns: nil on success, otherwise the reason for the failure.
+    static func run(_ command: [String], passing: [String]) async -> String? {
+        await onThread { () -> String? in
+            let program = command.first ?? ""
+            do throws(TokenFailure) {
+                var limits = ProgramRun.Limits()
+                limits.seconds = commandSeconds
+                let output = try ProgramRun.run(command, passing: passing, limits: limits)
+                if output.status == 0 { return nil }
+                let said = String(decoding: output.errors.prefix(300), as: UTF8.self)
+                return "\(program) ended with \(output.ending)\(said.isEmpty ? "" : ": \(said)")"
+            } catch { return error.description }
+        } ?? .some(TokenFailure.noThread.description)
+    }
+
+    /// Makes a llama.cpp router load the model by requesting its properties; the router responds once the model is running.
+    private func load(_ failed: @escaping @Sendable (String) -> Void) {
+        guard case .server(let server) = backend else { return }
+        let target = "\(server.basePath)/props?model=\(percentEncoded(upstreamModel))"
+        spawn { context in
+            await server.credential?.prepare()
+            var fields: [(StaticString, String)] = []
+            if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
+            do throws(TransportError) {
+                let answer = try await context.pool.request(
+                    server.upstream, target: target, fields: fields, limit: 4 << 20,
+                    deadline: context.loop.now &+ 3_600_000_000_000)
+                guard answer.status == 200, let properties = ServerProperties(answer.body) else {
+                    let told = FirstError(
+                        status: answer.status, body: answer.body, otherwise: "its server answered \(answer.status)")
+                    return failed(told.message)
+                }
+                self.hasLoaded(properties)
+            } catch { failed(error.message) }
+        }
+    }
+
+    /// Sends a one-token request. Behind Globus Compute or a FIRST gateway, this makes the scheduler allocate a node.
+    private func warmUp(_ failed: @escaping @Sendable (String) -> Void) {
+        switch backend {
+        case .globus(let globus):
+            do throws(RoutingFailure) {
+                let run = try globus.submitWarmUp()
+                Task.detached {
+                    _ = await globus.watchStart(of: run)
+                    await run.settled.value
+                    if let failure = run.callback.failure { failed(failure.message) }
+                }
+            } catch { failed(error.message) }
+        case .server(let server):
+            let embedsOnly = variant.capabilities.value.map { $0.contains("embeddings") && !$0.contains("chat") } ?? false
+            let request = WarmUpRequest(model: upstreamModel, embedsOnly: embedsOnly)
+            let target = server.basePath + request.path.description
+            spawn { context in
+                await server.credential?.prepare()
+                var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
+                if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
+                do throws(TransportError) {
+                    let answer = try await context.pool.request(
+                        server.upstream, method: "POST", target: target, fields: fields, body: Array(request.body.utf8),
+                        limit: 1 << 20, deadline: context.loop.now &+ 3_600_000_000_000)
+                    if answer.status == 401 || answer.status == 403 { failed("its server answered \(answer.status)") }
+                } catch {
+                    // A timeout is expected while the model loads; polls of the server show when it is running.
+                    if error.isRefusal { failed(error.message) }
+                }
+            }
+        }
+    }
+}
+
+/// The cheapest request that a model answers.
+struct WarmUpRequest: Sendable {
+    let path: StaticString
+    let body: String
+
+    init(model: String, embedsOnly: Bool) {
+        path = embedsOnly ? "/v1/embeddings" : "/v1/chat/completions"
+        let input = embedsOnly ? #""input":".""# : #""max_tokens":1,"messages":[{"role":"user","content":"."}]"#
+        body = #"{"model":"\#(jsonEscaped(model))",\#(input)}"#
+    }
+}
+
+extension LocalModel {
+    /// Starts or stops the model as the site's policy requires; called after each poll.
+    func runMaintenance() {
+        guard let starter, let raw = lastState, let own = hooks else { return }
+        persistStartState()
+        if !starter.isStarting { own.others.end(id) }
+        let gated = gate.counts
+        let statistics = gate.snapshot.statistics
+        let look = Starter.Look(
+            raw: raw, state: variant.state, isBusy: gated.running + gated.waiting > 0 || serverIsBusy,
+            entered: statistics.entered, mayStart: own.mayStart() && !isRetired)
+        let tells = own.tells
+        switch starter.duty(after: look, now: mesh_monotonic_ns()) {
+        case .none: return
+        case .start:
+            tells("\(id) is kept running and is not: it is started")
+            startStateDidChange()
+            persistStartState()
+            runStart(tells)
+        case .release: release(starter, tells)
+        case .released(let startsAgain):
+            gate.open()
+            tells("\(id) has stopped\(startsAgain ? ", and is started again: it was asked for meanwhile" : "")")
+            startStateDidChange()
+            if startsAgain { runStart(tells) }
+        case .runsOn:
+            gate.open()
+            tells("\(id) was stopped, and still runs \(Starter.stopTimeout / 1_000_000_000) s later: it stays in use")
+            startStateDidChange()
+        }
+    }
+
+    /// Stops an idle model: closes the gate, advertises the model as stopped, then stops it, so that no request is in flight when it goes down.
+    private func release(_ starter: Starter, _ tells: @escaping @Sendable (String) -> Void) {
+        guard let command = starter.settings.stop else { return }
+        guard gate.closeIfIdle() else { return starter.used(now: mesh_monotonic_ns()) }
+        starter.beginStop(now: mesh_monotonic_ns())
+        tells("\(id) is released: no request for \(Int(starter.settings.idleSeconds ?? 0)) s")
+        startStateDidChange()
+        Task.detached {
+            guard let why = await Self.run(command, passing: starter.settings.commandEnvironment) else {
+                return starter.stopEnded()
+            }
+            starter.stopFailed(now: mesh_monotonic_ns())
+            self.gate.open()
+            tells("\(self.id) could not be stopped, and stays in use: \(why)")
+            self.startStateDidChange()
+        }
+    }
+}
+
+extension MeshPort {
+    /// The path at which a peer requests a model start for one of its users.
+    public static let startPath: StaticString = "/meshnode/v1/start"
+
+    func start(_ exchange: HTTPExchange, _ peer: NodeID) async {
+        guard let name = exchange.text(named: "meshnode-model"), let model = models.current[name],
+            model.variant.policy != "local"
+        else {
+            return await refuse(exchange, nil, "no_such_model")
+        }
+        guard case .admitted(let user) = await admit(exchange, to: model, from: peer) else { return }
+        let inFlight = exchange.inFlight
+        inFlight.begin(user: user, model: model.id, from: peer, startedAt: exchange.startedAt)
+        defer { inFlight.end() }
+        if let block = checkBlocks(inFlight) { return await refuse(exchange, block, model) }
+        if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
+        let site = peer.site == router.me.site ? nil : peer.site
+        switch model.start(for: site, user?.identity, log: router.tells) {
+        case .begin(let seconds), .underWay(let seconds):
+            let eta = seconds.map { "\(Int($0))" } ?? "null"
+            await exchange.respond(
+                status: 202, contentType: "application/json", body: #"{"state":"starting","etaSeconds":\#(eta)}"#)
+        case .refused(let why):
+            refusals(peer, "a start of the model \(model.id): \(why)")
+            await answer(exchange, 409, "not_started", why)
+        }
+    }
+}

@@ -1,0 +1,264 @@
+import Base
+import CLinux
+import Gossip
+import Transport
+
+extension Router {
+    /// Interval between checks of the mesh view while waiting for a start, in nanoseconds.
+    private static let pollInterval: UInt64 = 200_000_000
+    /// Maximum number of waits for a model that was believed to be running but was not.
+    private static let maxRounds = 4
+    /// Maximum wait for the outcome of a site's warm-up task, in seconds.
+    private static let warmUpSeconds = 15.0
+
+    /// Waits until a model that is not running has started somewhere, then forwards the request.
+    ///
+    /// - Parameter none: Why no candidate was available.
+    /// - Returns: The same as `tryCandidates`.
+    @inline(never)
+    func tryOnceStarted(
+        _ request: InferenceRequest, _ model: String, _ none: RoutingFailure, _ progress: inout Progress,
+        _ fields: (any ResponseSink, ResponseOrigin?) -> Void
+    ) async -> RoutingFailure? {
+        var failure = none
+        for round in 0..<Self.maxRounds {
+            // A node that has just stopped the model reports that before the mesh view does.
+            if failure.isStale, let end = await pause(Self.pollInterval << UInt64(round), request.inFlight) { return end }
+            if let end = await awaitStart(request, model, failure, fields) { return end }
+            guard let routes = view.routes[model] else { return failure }
+            if request.sink.isHeadCommitted { request.sink.startKeepAlives(every: timeouts.streamKeepAlive) }
+            progress.journey = AttemptPlan()
+            progress.lastFailure = nil
+            progress.unreached = 0
+            progress.receipt.begin(
+                requestID: request.requestID, user: request.user, entry: me, needs: request.needs,
+                candidates: routes.candidates, at: mesh_realtime_ns(), now: request.loop.now)
+            guard let next = await tryCandidates(request, routes, &progress, fields) else { return nil }
+            guard next.isStale else { return next }
+            failure = next
+        }
+        return failure
+    }
+
+    /// The start that a request for a stopped model would wait for.
+    public struct ExpectedStart: Sendable {
+        public let node: NodeID
+        /// Whether the start is in progress; otherwise the request would trigger it.
+        public let isInFlight: Bool
+        /// Estimated seconds until the model runs; nil if unknown.
+        public let seconds: Double?
+    }
+
+    /// The start that a request would wait for; nil if no site would start the model.
+    public func prospect(_ needs: RequestNeeds, _ routes: ModelRoutes) -> ExpectedStart? {
+        var needs = needs
+        policies.apply(to: &needs, model: routes.id)
+        switch ColdPlan.plan(routes.candidates, for: needs, choice, site: me.site) {
+        case .none: return nil
+        case .wait(let index, let seconds):
+            return ExpectedStart(node: routes.candidates[index].node, isInFlight: true, seconds: seconds)
+        case .start(let index, let seconds):
+            return ExpectedStart(node: routes.candidates[index].node, isInFlight: false, seconds: seconds)
+        }
+    }
+
+    /// Waits until the model runs somewhere, and requests a start where a site's policy allows it. A streaming client receives SSE comments
+    /// meanwhile, so that no intermediary closes the idle connection.
+    ///
+    /// - Parameter failure: Why no candidate is available.
+    /// - Returns: nil once a candidate is available; otherwise the failure for the client.
+    private func awaitStart(
+        _ request: InferenceRequest, _ model: String, _ failure: RoutingFailure,
+        _ fields: (any ResponseSink, ResponseOrigin?) -> Void
+    ) async -> RoutingFailure? {
+        let loop = request.loop
+        var wait = ColdWait(promises, model: model)
+        // Once the head is sent, keep-alives are sent automatically.
+        var nextKeepAliveAt: UInt64 = .max
+        if request.isStream, !request.sink.isHeadCommitted {
+            nextKeepAliveAt = request.inFlight.startedAt &+ timeouts.streamKeepAlive
+        }
+        while true {
+            if let block = checkBlocks(request) { return block }
+            guard let routes = view.routes[model] else { return failure }
+            let candidates = routes.candidates
+            if candidates.contains(where: { choice.exclusion(of: $0, for: request.needs) == nil }) { return nil }
+            let plan = wait.plan(candidates, for: request.needs, choice, site: me.site)
+            let (index, seconds): (Int, Double?)
+            switch plan {
+            case .none: return wait.told(explainNone(routes, request.needs, or: failure))
+            case .wait(let found, let left): (index, seconds) = (found, left)
+            case .start(let found, let left):
+                (index, seconds) = (found, left)
+                if let why = await requestStart(routes, found, request) {
+                    wait.refused(candidates[found].node, why)
+                    continue
+                }
+            }
+            let site = candidates[index].node.siteName
+            var left = wait.waits(for: candidates[index].node, seconds: seconds, now: loop.now)
+            let variant = candidates[index].variant
+            let waited = Double(loop.now &- min(request.startedAt, loop.now)) * 1e-9
+            if variant.awaitsWorker {
+                left = max(ColdPlan.defaultSeconds - waited, 0)
+            } else if variant.backend == "globusCompute",
+                variant.state == .stopped || variant.state == .starting && variant.stateReason == nil,
+                waited < Self.warmUpSeconds
+            {
+                // The job may be running after all; the site's first task shows that within seconds.
+                left = 0
+            }
+            if left * 1e9 >= Double(request.patience - min(loop.now, request.patience)) {
+                return .notYet(model, at: site, seconds)
+            }
+            if loop.now >= nextKeepAliveAt {
+                nextKeepAliveAt = loop.now &+ timeouts.streamKeepAlive
+                guard await sendWaitingComment(for: model, at: site, seconds, request.sink, fields) else {
+                    return .clientGone
+                }
+            }
+            if let end = await pause(Self.pollInterval, request.inFlight) { return end }
+        }
+    }
+
+    /// A model that failed while it was awaited is reported with its reason.
+    private func explainNone(_ routes: ModelRoutes, _ needs: RequestNeeds, or failure: RoutingFailure) -> RoutingFailure {
+        let failed = routes.candidates.first {
+            $0.variant.state == .failed && choice.exclusion(of: $0, for: needs, asIfRunning: true) == nil
+        }
+        guard let failed, let reason = failed.variant.stateReason else { return failure }
+        return RoutingFailure(
+            .noneRunning, status: 503, "no site runs \(routes.id) just now: it failed at \(failed.node.siteName): \(reason)",
+            retryAfterSeconds: Int(TaskHistory.retrySeconds))
+    }
+
+    /// Sends a streaming client a comment that says what it is waiting for.
+    ///
+    /// - Returns: false if the client has disconnected.
+    private func sendWaitingComment(
+        for model: String, at site: String, _ seconds: Double?, _ sink: any ResponseSink,
+        _ fields: (any ResponseSink, ResponseOrigin?) -> Void
+    ) async -> Bool {
+        var text = "waiting for \(model) to start at site \(site)"
+        // Omit the estimate if the start is overdue or has none.
+        if let seconds, seconds > 0 { text += ", expected in \(Int(seconds.rounded(.up))) s" }
+        do throws(TransportError) {
+            if !sink.isHeadCommitted { sink.beginStreamEarly { fields($0, nil) } }
+            try await sink.write(EventComment.of([text]))
+            return true
+        } catch { return false }
+    }
+
+    /// Sleeps briefly.
+    ///
+    /// - Returns: The failure if the client disconnected or its request was cancelled.
+    private func pause(_ nanoseconds: UInt64, _ inFlight: InFlightRequest) async -> RoutingFailure? {
+        let deadline = inFlight.worker.loop.now &+ nanoseconds
+        guard await OneShotWaiter().wait(for: inFlight.cancellation, deadline: deadline) == .clientGone else { return nil }
+        return inFlight.isAbandoned ? .clientGone : ended(nil, inFlight, site: me.site) ?? .clientGone
+    }
+
+    /// Whether one of this node's own models may be started without a request: not while the node is drained, nor while it is blocked.
+    public func mayStart(_ model: String) -> Bool {
+        view.mesh[me]?.identity?.draining != true && blocks.current?.model(model, nowSeconds: Self.nowSeconds) == nil
+    }
+
+    /// Asks a candidate to start a model.
+    ///
+    /// - Returns: nil if it will, otherwise the reason why not.
+    private func requestStart(
+        _ routes: ModelRoutes, _ index: Int, _ request: InferenceRequest
+    ) async -> String? {
+        let candidate = routes.candidates[index]
+        switch routes.targets[index] {
+        case .local(let model):
+            if case .refused(let why) = model.start(for: nil, request.needs.user?.identity, log: tells) {
+                return why
+            }
+            return nil
+        case .peer(let upstream):
+            guard startsAsked.mayAsk("\(candidate.node) \(routes.id)", now: request.loop.now) else { return nil }
+            do throws(TransportError) {
+                let answer = try await request.worker.pool.request(
+                    upstream, method: "POST", target: MeshPort.startPath.description,
+                    fields: [("Meshnode-Model", routes.id), ("Meshnode-Request-Id", request.requestID)], limit: 16_384,
+                    deadline: min(request.loop.now &+ 10_000_000_000, request.deadline),
+                    checkPeer: { (stream) throws(TransportError) in
+                        guard stream.peerIdentity as? NodeID == candidate.node else {
+                            throw TransportError(.tls, "another node answers where \(candidate.node) was expected")
+                        }
+                    },
+                    identify: { stream -> [(StaticString, String)] in
+                        guard let word = assertion(of: request, for: candidate, over: stream) else { return [] }
+                        return [("Meshnode-Identity", String(decoding: word, as: UTF8.self))]
+                    })
+                return answer.status == 202 ? nil : "it answered \(answer.status)"
+            } catch { return error.message }
+        }
+    }
+}
+
+/// The first estimate of each start in progress, and when it was seen. Lateness is measured against it, however often the node or its scheduler
+/// has postponed the start since.
+final class StartEstimates: Sendable {
+    struct Promise: Sendable {
+        /// Monotonic nanoseconds.
+        let made: UInt64
+        let seconds: Double
+    }
+
+    private struct Key: Hashable {
+        let model: String
+        let node: NodeID
+    }
+
+    private let promises = Locked<[Key: Promise]>([:])
+
+    /// Syncs with the catalog, dropping the starts that have finished or been abandoned.
+    func update(_ routes: [String: ModelRoutes], now: UInt64) {
+        promises.withLock { promises in
+            var kept: [Key: Promise] = [:]
+            for routes in routes.values {
+                for candidate in routes.candidates where candidate.variant.state.isStartPending {
+                    let place = Key(model: routes.id, node: candidate.node)
+                    kept[place] =
+                        promises[place]
+                        ?? Promise(made: now, seconds: candidate.variant.etaSeconds ?? ColdPlan.defaultSeconds)
+                }
+            }
+            promises = kept
+        }
+    }
+
+    /// The first estimate of a start; recorded now if the catalog does not show the start yet.
+    func promise(of model: String, at node: NodeID, seconds: Double?, now: UInt64) -> Promise {
+        promises.withLock { promises in
+            let place = Key(model: model, node: node)
+            if let known = promises[place] { return known }
+            let promise = Promise(made: now, seconds: seconds ?? ColdPlan.defaultSeconds)
+            promises[place] = promise
+            return promise
+        }
+    }
+}
+
+extension ModelState {
+    /// Whether the model is starting or queued, and so will run without a further request.
+    var isStartPending: Bool { self == .starting || self == .queued }
+}
+
+/// Remembers this node's recent start requests, so that many requests for one model send only one.
+final class StartRequestThrottle: Sendable {
+    private let asked = Locked<[String: UInt64]>([:])
+    static let interval: UInt64 = 2_000_000_000
+
+    /// Whether to send a start request now: true at most once per key in two seconds.
+    func mayAsk(_ key: String, now: UInt64) -> Bool {
+        asked.withLock {
+            if let last = $0[key], now &- last < Self.interval { return false }
+            if $0.count >= 1024 { $0 = $0.filter { now &- $0.value < Self.interval } }
+            $0[key] = now
+            return true
+        }
+    }
+}

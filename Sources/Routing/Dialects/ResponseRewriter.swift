@@ -1,0 +1,102 @@
+import Transport
+
+/// Transforms or inspects a response on its way to the client. Each instance handles one response on one worker.
+public protocol ResponseRewriter: AnyObject {
+    /// Rewrites complete server-sent events and appends the result to `output`.
+    func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8])
+    /// Rewrites a complete, non-streamed body.
+    func rewrite(body: [UInt8], status: Int) -> [UInt8]
+    /// Why a complete body could not be rewritten, in which case another site may be tried; nil on success.
+    var fault: String? { get }
+    /// Waits for work that must finish before the client receives the latest output, and may append its result to `output`.
+    func settle(_ output: inout [UInt8]) async
+}
+
+extension ResponseRewriter {
+    public var fault: String? { nil }
+    public func settle(_ output: inout [UInt8]) async {}
+}
+
+/// A response with its rewriters applied, in order.
+final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
+    /// Maximum bytes buffered for a non-streamed response or for one event.
+    static var heldBytes: Int { 64 << 20 }
+
+    private let source: Source
+    private let rewriters: [any ResponseRewriter]
+    private var held = ByteBuffer()
+    private var boundaries = EventBoundaryScanner()
+    /// The chunk returned last.
+    private var output = ByteBuffer()
+    private var isEnded = false
+    let status: Int
+    /// Read once, because a source's head is gone after its body has been read.
+    let isEventStream: Bool
+
+    init(_ source: Source, _ rewriters: [any ResponseRewriter]) {
+        self.source = source
+        self.rewriters = rewriters
+        status = source.status
+        isEventStream = source.isEventStream
+    }
+
+    var announcedLength: Int? { nil }
+    func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
+        source.copyFields(to: sink, from: sender)
+    }
+    func didReceiveLastChunk() { source.didReceiveLastChunk() }
+    func ended(tokens: Int) { source.ended(tokens: tokens) }
+
+    func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
+        output.removeAll()
+        while output.isEmpty {
+            if isEnded { return nil }
+            if let part = try await source.nextBodyPart(deadline: deadline) {
+                held.append(part)
+                if isEventStream { await passEvents() }
+                guard held.count <= Self.heldBytes else {
+                    throw TransportError(.connectionLost, "the answer is larger than \(Self.heldBytes) bytes")
+                }
+            } else {
+                isEnded = true
+                if !isEventStream { try await passBody() }
+            }
+        }
+        return output.readable
+    }
+
+    private func passEvents() async {
+        let whole = boundaries.wholeEvents(held.readable)
+        guard whole > 0 else { return }
+        var events = Array(held.readable[..<whole])
+        held.consume(whole)
+        boundaries.consumed(whole)
+        for rewriter in rewriters where !events.isEmpty {
+            var next: [UInt8] = []
+            events.withUnsafeBytes { rewriter.rewrite(events: $0, into: &next) }
+            await rewriter.settle(&next)
+            events = next
+        }
+        output.append(events)
+    }
+
+    private func passBody() async throws(TransportError) {
+        var body = Array(held.readable)
+        held.removeAll()
+        for rewriter in rewriters {
+            body = rewriter.rewrite(body: body, status: status)
+            if let fault = rewriter.fault { throw TransportError(.endOfStream, fault) }
+            await rewriter.settle(&body)
+        }
+        output.append(body)
+    }
+}
+
+/// Converts the errors of servers and other nodes to the client's dialect.
+final class ErrorRewriter: ResponseRewriter {
+    private let dialect: Dialect
+    init(_ dialect: Dialect) { self.dialect = dialect }
+
+    func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
+    func rewrite(body: [UInt8], status: Int) -> [UInt8] { dialect.reshaped(body, status: status) }
+}

@@ -1,0 +1,371 @@
+import Base
+
+/// Assembles a response from a chat completion, chunk by chunk, and records each step as an event. A non-streamed completion is one large chunk.
+struct ResponseAssembler {
+    private static let itemBytes = 256
+
+    let frame: ResponseFrame
+    /// Tools by the names that the model sees.
+    private let tools: [String: ClientTool]
+    var events: ResponseEvents
+    private(set) var items: [ResponseItem] = []
+    /// The index of the open message or reasoning item.
+    private var current: Int?
+    /// Item index of each tool call, by its index in the chat. Calls stay open until the end, because servers may interleave them.
+    private var calls: [Int: Int] = [:]
+    private var model: String?
+    private var usage = WireValue.null
+    private var finishReason: String?
+    private var hasBegun = false
+    /// Approximate memory used, in bytes: the text plus per-item overhead.
+    private(set) var bytes = 0
+
+    init(_ frame: ResponseFrame, tools: [String: ClientTool] = [:], isStream: Bool) {
+        self.frame = frame
+        self.tools = tools
+        events = ResponseEvents(areWanted: isStream)
+    }
+
+    /// Whether the server has sent a finish reason.
+    var isWhole: Bool { finishReason != nil }
+
+    /// Consumes one chunk of a chat completion, or a complete one.
+    mutating func take(_ chunk: WireValue) {
+        if model == nil { model = chunk["model"]?.text }
+        begin()
+        if let reported = chunk["usage"], reported.pairs != nil { usage = ResponseFrame.usage(reported) }
+        // Use the first choice. Only a stray field could have requested several.
+        guard let choice = chunk["choices"]?.items?.first(where: { $0["index"]?.integer ?? 0 == 0 }) else { return }
+        if let said = choice["delta"] ?? choice["message"] {
+            write(said["reasoning_content"]?.text ?? said["reasoning"]?.text, .reasoning)
+            write(said["content"]?.text, .text, logprobs: choice["logprobs"]?["content"]?.items ?? [])
+            write(said["refusal"]?.text, .refusal)
+            for (position, call) in (said["tool_calls"]?.items ?? []).enumerated() {
+                takeCall(call, number: call["index"]?.integer ?? position)
+            }
+        }
+        finishReason = choice["finish_reason"]?.text ?? finishReason
+    }
+
+    private mutating func begin() {
+        guard !hasBegun else { return }
+        hasBegun = true
+        let object = frame.object(.inProgress, model: model)
+        events.add("created", ["response": object])
+        events.add("in_progress", ["response": object])
+    }
+
+    // MARK: Items
+
+    private mutating func open(_ kind: ResponseItem.Kind) -> Int {
+        let index = items.count
+        let prefix =
+            switch kind {
+            case .reasoning: "rs"
+            case .message: "msg"
+            case .call(_, let tool): tool.idPrefix
+            }
+        items.append(ResponseItem(kind: kind, id: "\(prefix)_\(frame.name)\(index)", index: index))
+        bytes += Self.itemBytes
+        events.add("output_item.added", ["output_index": .integer(Int64(index)), "item": items[index].value])
+        return index
+    }
+
+    private mutating func write(_ text: String?, _ part: ResponseItem.PartKind, logprobs: [WireValue] = []) {
+        guard let text, !text.isEmpty else { return }
+        let index = itemIndex(for: part)
+        let last = items[index].parts.count - 1
+        items[index].parts[last].text += text
+        items[index].parts[last].logprobs += logprobs
+        bytes += text.utf8.count + logprobs.count * Self.itemBytes
+        switch part {
+        case .text: events.add("output_text.delta", on: items[index], ["delta": .string(text), "logprobs": .list(logprobs)])
+        case .refusal: events.add("refusal.delta", on: items[index], ["delta": .string(text)])
+        case .reasoning: events.add("reasoning_text.delta", on: items[index], ["delta": .string(text)])
+        }
+    }
+
+    /// The index of the open item, after making sure that its last part is of this kind.
+    private mutating func itemIndex(for part: ResponseItem.PartKind) -> Int {
+        let kind: ResponseItem.Kind = part == .reasoning ? .reasoning : .message
+        if let current, items[current].kind != kind { close(current, .completed) }
+        let index = current ?? open(kind)
+        current = index
+        if items[index].parts.last?.kind != part {
+            closePart(index)
+            items[index].parts.append(ResponseItem.Part(kind: part))
+            events.add(
+                "content_part.added", on: items[index], ["part": items[index].parts[items[index].parts.count - 1].value])
+        }
+        return index
+    }
+
+    private mutating func takeCall(_ call: WireValue, number: Int) {
+        let function = call["function"]
+        let index = calls[number].flatMap { isNew(call, after: $0) ? nil : $0 } ?? openCall(call, number: number)
+        guard let arguments = function?["arguments"]?.text, !arguments.isEmpty else { return }
+        write(arguments: arguments, index)
+    }
+
+    /// Whether this starts a new call. Some servers give all calls the same index, so a name with a different id also starts one.
+    private func isNew(_ call: WireValue, after index: Int) -> Bool {
+        guard case .call(let known, _) = items[index].kind, let id = call["id"]?.text, !id.isEmpty else { return false }
+        return id != known && call["function"]?["name"]?.text?.isEmpty == false
+    }
+
+    private mutating func openCall(_ call: WireValue, number: Int) -> Int {
+        if let current { close(current, .completed) }
+        let name = call["function"]?["name"]?.text ?? ""
+        let index = open(
+            .call(id: call["id"]?.text ?? "call_\(frame.name)\(items.count)", tools[name] ?? ClientTool(name: name)))
+        calls[number] = index
+        return index
+    }
+
+    private mutating func write(arguments: String, _ index: Int) {
+        items[index].arguments += arguments
+        bytes += arguments.utf8.count
+        // A custom tool's input can be extracted from the JSON only once that is complete.
+        guard case .call(_, let tool) = items[index].kind, tool.form == .function else { return }
+        events.add("function_call_arguments.delta", on: items[index], ["delta": .string(arguments)])
+    }
+
+    private mutating func closePart(_ index: Int) {
+        guard let part = items[index].parts.last else { return }
+        switch part.kind {
+        case .text:
+            events.add("output_text.done", on: items[index], ["text": .string(part.text), "logprobs": .list(part.logprobs)])
+        case .refusal: events.add("refusal.done", on: items[index], ["refusal": .string(part.text)])
+        case .reasoning: events.add("reasoning_text.done", on: items[index], ["text": .string(part.text)])
+        }
+        events.add("content_part.done", on: items[index], ["part": part.value])
+    }
+
+    private mutating func close(_ index: Int, _ status: ResponseFrame.Status) {
+        // Servers send no arguments for a tool without parameters, but clients parse them as JSON.
+        if case .call = items[index].kind, items[index].arguments.allSatisfy(\.isWhitespace) {
+            write(arguments: "{}", index)
+        }
+        items[index].status = status
+        if current == index { current = nil }
+        switch items[index].kind {
+        case .call(_, let tool) where tool.form == .function:
+            events.add(
+                "function_call_arguments.done", on: items[index],
+                ["name": .string(tool.name), "arguments": .string(items[index].arguments)])
+        case .call(_, let tool) where tool.form == .custom:
+            let input = WireValue.string(ClientTool.input(items[index].arguments))
+            events.add("custom_tool_call_input.delta", on: items[index], ["delta": input])
+            events.add("custom_tool_call_input.done", on: items[index], ["input": input])
+        case .call: break
+        case .reasoning, .message: closePart(index)
+        }
+        events.add("output_item.done", ["output_index": .integer(Int64(index)), "item": items[index].value])
+    }
+
+    // MARK: Finishing
+
+    /// The complete response, once the server has finished.
+    ///
+    /// - Parameter now: Seconds since 1970.
+    mutating func finish(now: UInt64) -> WireValue {
+        begin()
+        if ["abort", "error"].contains(finishReason) { return fail("the server aborted its answer") }
+        // Clients expect a text part, even an empty one.
+        if items.isEmpty { _ = itemIndex(for: .text) }
+        let reason: String? =
+            switch finishReason {
+            case "length": "max_output_tokens"
+            case "content_filter": "content_filter"
+            default: nil
+            }
+        let status: ResponseFrame.Status = reason == nil ? .completed : .incomplete
+        // Only the last item was cut off by the limit.
+        for item in items where item.status == .inProgress {
+            close(item.index, item.index == items.count - 1 ? status : .completed)
+        }
+        let response = frame.object(
+            status, model: model, output: items.map(\.value), usage: usage, reason: reason,
+            endedAt: reason == nil ? now : nil)
+        events.add(status.rawValue, ["response": response])
+        return response
+    }
+
+    /// The response marked as failed, with its partial output.
+    mutating func fail(_ message: String, code: String = "server_error") -> WireValue {
+        begin()
+        for index in items.indices where items[index].status == .inProgress { items[index].status = .incomplete }
+        let error = WireValue.members(["code": .string(code), "message": .string(message)])
+        let response = frame.object(.failed, model: model, output: items.map(\.value), usage: usage, error: error)
+        events.add("failed", ["response": response])
+        return response
+    }
+}
+
+/// One item of a response's output while it is being generated.
+struct ResponseItem {
+    enum Kind: Equatable {
+        case reasoning, message
+        /// A tool call, with the id that its output refers to.
+        case call(id: String, ClientTool)
+    }
+
+    enum PartKind { case text, refusal, reasoning }
+
+    struct Part {
+        let kind: PartKind
+        var text = ""
+        var logprobs: [WireValue] = []
+
+        var value: WireValue {
+            switch kind {
+            case .text:
+                .members([
+                    "type": .string("output_text"), "text": .string(text), "annotations": .list([]),
+                    "logprobs": .list(logprobs),
+                ])
+            case .refusal: .members(["type": .string("refusal"), "refusal": .string(text)])
+            case .reasoning: .members(["type": .string("reasoning_text"), "text": .string(text)])
+            }
+        }
+    }
+
+    let kind: Kind
+    let id: String
+    /// The position in the output.
+    let index: Int
+    /// The parts of a message or reasoning item; the last one is open.
+    var parts: [Part] = []
+    /// The arguments of a call.
+    var arguments = ""
+    var status = ResponseFrame.Status.inProgress
+
+    /// The event members that identify this item and its open part.
+    var place: [WirePair] {
+        let place = [WirePair("item_id", .string(id)), WirePair("output_index", .integer(Int64(index)))]
+        return parts.isEmpty ? place : place + [WirePair("content_index", .integer(Int64(parts.count - 1)))]
+    }
+
+    var value: WireValue {
+        let content = WireValue.list(parts.map(\.value))
+        let status = WireValue.string(status.rawValue)
+        switch kind {
+        case .reasoning:
+            return .members([
+                "id": .string(id), "type": .string("reasoning"), "summary": .list([]), "content": content,
+                "encrypted_content": .null, "status": status,
+            ])
+        case .message:
+            return .members([
+                "id": .string(id), "type": .string("message"), "role": .string("assistant"), "status": status,
+                "content": content,
+            ])
+        case .call(let call, let tool): return tool.call(id: id, callID: call, arguments: arguments, status: status)
+        }
+    }
+}
+
+/// Writes the events of a response's stream, numbered from 0.
+struct ResponseEvents {
+    /// Whether events are recorded; false for a non-streamed response.
+    let areWanted: Bool
+    private var bytes: [UInt8] = []
+    private var next: Int64 = 0
+
+    init(areWanted: Bool) { self.areWanted = areWanted }
+
+    /// - Parameter item: The item that the event refers to; nil if it refers to the response or contains the whole item.
+    mutating func add(
+        _ type: String, on item: ResponseItem? = nil, _ members: @autoclosure () -> KeyValuePairs<String, WireValue>
+    ) {
+        guard areWanted else { return }
+        var head = [WirePair("type", .string("response.\(type)")), WirePair("sequence_number", .integer(next))]
+        next += 1
+        if let item { head += item.place }
+        bytes += Array("event: response.\(type)\ndata: ".utf8)
+        bytes += WireValue.dictionary(head + members().map { WirePair($0.key, $0.value) }).json
+        bytes += Array("\n\n".utf8)
+    }
+
+    /// Returns and clears the events written since the last call.
+    mutating func take() -> [UInt8] {
+        defer { bytes.removeAll(keepingCapacity: true) }
+        return bytes
+    }
+}
+
+/// What all response objects of one request share: the ids, and the request's settings echoed back.
+struct ResponseFrame {
+    let request: WireValue
+    /// The stem of the response's id and of its items' ids.
+    let name: String
+    /// Seconds since 1970.
+    let createdAt: UInt64
+
+    var id: String { "resp_\(name)" }
+
+    enum Status: String {
+        case inProgress = "in_progress"
+        case completed, incomplete, failed
+    }
+
+    /// - Parameters:
+    ///   - model: The server's name for the model; nil uses the request's.
+    ///   - reason: Why the response is incomplete.
+    ///   - error: Why the response failed.
+    func object(
+        _ status: Status, model: String?, output: [WireValue] = [], usage: WireValue = .null, reason: String? = nil,
+        error: WireValue = .null, endedAt: UInt64? = nil
+    ) -> WireValue {
+        let text = request["text"]
+        let reasoning = request["reasoning"]
+        return .members([
+            "id": .string(id), "object": .string("response"), "created_at": .integer(Int64(clamping: createdAt)),
+            "status": .string(status.rawValue), "background": .bool(false),
+            "completed_at": endedAt.map { .integer(Int64(clamping: $0)) } ?? .null, "error": error,
+            "incomplete_details": reason.map { .members(["reason": .string($0)]) } ?? .null,
+            "instructions": requested("instructions"), "max_output_tokens": requested("max_output_tokens"),
+            "max_tool_calls": requested("max_tool_calls"), "model": model.map { .string($0) } ?? requested("model"),
+            "output": .list(output), "parallel_tool_calls": requested("parallel_tool_calls", .bool(true)),
+            "previous_response_id": .null, "prompt_cache_key": requested("prompt_cache_key"),
+            "prompt_cache_retention": requested("prompt_cache_retention"),
+            "reasoning": .members([
+                "effort": reasoning?["effort"] ?? .null, "summary": reasoning?["summary"] ?? .null,
+            ]),
+            "safety_identifier": requested("safety_identifier"),
+            "service_tier": requested("service_tier", .string("default")),
+            "store": .bool(false), "temperature": requested("temperature"),
+            "text": .members([
+                "format": text?["format"] ?? .members(["type": .string("text")]), "verbosity": text?["verbosity"] ?? .null,
+            ]),
+            "tool_choice": requested("tool_choice", .string("auto")), "tools": requested("tools", .list([])),
+            "top_logprobs": requested("top_logprobs", .integer(0)), "top_p": requested("top_p"),
+            // Regardless of the request: a prompt that is too long is rejected, never truncated.
+            "truncation": .string("disabled"), "usage": usage, "user": requested("user"),
+            "metadata": requested("metadata", .members([:])),
+        ])
+    }
+
+    private func requested(_ name: String, _ otherwise: WireValue = .null) -> WireValue {
+        guard let value = request[name], !value.isNull else { return otherwise }
+        return value
+    }
+
+    /// Converts a chat completion's usage to the Responses API format.
+    static func usage(_ chat: WireValue) -> WireValue {
+        func count(_ value: WireValue?) -> WireValue { .integer(Int64(max(0, value?.integer ?? 0))) }
+        let prompt = chat["prompt_tokens_details"]
+        let total = (chat["prompt_tokens"]?.integer ?? 0).addingReportingOverflow(chat["completion_tokens"]?.integer ?? 0)
+        return .members([
+            "input_tokens": count(chat["prompt_tokens"]),
+            "input_tokens_details": .members([
+                "cached_tokens": count(prompt?["cached_tokens"]), "cache_write_tokens": count(prompt?["cache_write_tokens"]),
+            ]),
+            "output_tokens": count(chat["completion_tokens"]),
+            "output_tokens_details": .members([
+                "reasoning_tokens": count(chat["completion_tokens_details"]?["reasoning_tokens"])
+            ]),
+            "total_tokens": count(chat["total_tokens"] ?? .integer(Int64(total.partialValue))),
+        ])
+    }
+}

@@ -1,0 +1,367 @@
+import Base
+import CLinux
+import Globus
+import Gossip
+import Transport
+
+/// How to run the status function for the models of one endpoint.
+public struct StatusRequest: Sendable {
+    /// UUIDs of the endpoint that runs it and, once registered, of the function.
+    public var endpoint: String
+    public var function: @Sendable () -> String?
+    /// The function's argument, a JSON object.
+    public var requestJSON: String
+    public var intervalSeconds: Double
+    /// Whether models also run at that endpoint, in which case its nodes are scheduler jobs.
+    public var isEndpointOfModels: Bool
+
+    public init(
+        endpoint: String, function: @escaping @Sendable () -> String?, requestJSON: String, intervalSeconds: Double,
+        isEndpointOfModels: Bool
+    ) {
+        self.endpoint = endpoint
+        self.function = function
+        self.requestJSON = requestJSON
+        self.intervalSeconds = intervalSeconds
+        self.isEndpointOfModels = isEndpointOfModels
+    }
+}
+
+/// Monitors the models behind one Globus Compute endpoint.
+public final class EndpointMonitor: Sendable {
+    /// The backend whose client and configuration are used to query the endpoint.
+    private let backend: GlobusBackend
+    private let models: [(model: LocalModel, backend: GlobusBackend)]
+    private let status: StatusRequest?
+    private let interval: UInt64
+    private let changed: @Sendable () -> Void
+    private let took: @Sendable ([ScheduledJob]) -> Void
+    private let log: @Sendable (String) -> Void
+    private struct State {
+        var reports: [String: EndpointAssessment.Report] = [:]
+        /// Monotonic nanoseconds.
+        var reportedAt: UInt64 = 0
+        var endpoint = EndpointAssessment.Endpoint.unknown
+        var endpointAt: UInt64 = 0
+        var consoleNodes: Int?
+        var consoleDueAt: UInt64 = 0
+    }
+    private let known = Locked(State())
+
+    /// How long the last endpoint status stays valid while the service cannot be queried, in nanoseconds.
+    private static let endpointStatusLifetime: UInt64 = 180_000_000_000
+    /// How many intervals a report stays valid without a newer one.
+    private static let reportIntervals = 3.0
+
+    /// - Parameters:
+    ///   - backend: One of the models' backends, whose configuration is used to query the endpoint.
+    ///   - models: The models behind one Globus Compute endpoint; others are ignored.
+    ///   - status: If nil, only the endpoint's status and our own requests are used.
+    ///   - interval: Nanoseconds between polls. The service's response is cached for a minute regardless.
+    ///   - changed: Called after the first poll and after each that changes the catalog.
+    ///   - took: Receives the resource usage of these models' jobs whenever it is reported.
+    public init(
+        backend: GlobusBackend, models: [LocalModel], status: StatusRequest?, interval: UInt64,
+        changed: @escaping @Sendable () -> Void, took: @escaping @Sendable ([ScheduledJob]) -> Void,
+        log: @escaping @Sendable (String) -> Void
+    ) {
+        self.backend = backend
+        self.models = models.compactMap { model in
+            if case .globus(let backend) = model.backend { (model, backend) } else { nil }
+        }
+        self.status = status
+        self.interval = interval
+        self.changed = changed
+        self.took = took
+        self.log = log
+    }
+
+    /// Monitors until the process exits.
+    public func start(on worker: Worker) {
+        for (_, backend) in models {
+            backend.onChange { worker.spawn { _ in if self.updateModels() { self.changed() } } }
+        }
+        worker.spawn { context in await self.watch(context.loop) }
+        guard let status else { return }
+        worker.spawn { context in await self.runStatusLoop(status, context.loop) }
+    }
+
+    private func watch(_ loop: Loop) async {
+        let alarm = Alarm(loop: loop)
+        var isFirst = true
+        while true {
+            await pollEndpoint(now: loop.now)
+            if updateModels() || isFirst { changed() }
+            isFirst = false
+            for (model, _) in models { model.runMaintenance() }
+            await alarm.sleep(nanoseconds: interval)
+        }
+    }
+
+    /// Updates each model's state from what is known; returns true if any changed.
+    private func updateModels() -> Bool {
+        let now = mesh_monotonic_ns()
+        let (endpoint, consoleNodes) = known.withLock { ($0.endpoint, $0.consoleNodes) }
+        let isBusy = backend.callbacks.hasWorked(at: backend.userEndpoint, withinSeconds: 0)
+        var hasChanged = false
+        for (model, backend) in models {
+            let judgement = EndpointAssessment(
+                endpoint: endpoint, report: report(of: model, now: now), consoleNodes: consoleNodes,
+                history: backend.history,
+                isBusy: isBusy, jobIdleSeconds: backend.settings.jobIdleSeconds, now: now)
+            backend.lacksJob = judgement.lacksJob
+            if model.observe(judgement.observation) { hasChanged = true }
+        }
+        return hasChanged
+    }
+
+    /// Queries the service. On failure the last status stays valid for a while, so that one failed query takes no model out of service.
+    private func pollEndpoint(now: UInt64) async {
+        do throws(ComputeFailure) {
+            let status = try await backend.service.status(of: backend.settings.endpoint)
+            let waiting = (status.pendingTasks ?? 0) + (status.outstandingTasks ?? 0)
+            // An engine of threads or processes has workers and no managers.
+            let managers = status.managers ?? status.totalWorkers.map { min($0, 1) }
+            known.withLock {
+                $0.endpoint = status.isOnline ? .online(managers: managers, waiting: waiting) : .offline
+                $0.endpointAt = now
+            }
+            if status.isOnline, managers == nil { await readConsole(now: now) }
+        } catch {
+            log("the status of endpoint \(backend.settings.endpoint) is unavailable: \(error.message)")
+            known.withLock { if now &- $0.endpointAt >= Self.endpointStatusLifetime { $0.endpoint = .unknown } }
+        }
+    }
+
+    /// Reads the console. Only an owner with a subscription may do so; after a refusal it is retried once an hour.
+    private func readConsole(now: UInt64) async {
+        guard known.withLock({ now >= $0.consoleDueAt }) else { return }
+        var nodes: Int?
+        var seconds = backend.service.statusSeconds
+        do throws(ComputeFailure) {
+            let all = try await backend.service.nodesOfUserEndpoints(of: backend.settings.endpoint)
+            // The console does not show who owns each user endpoint.
+            if all.allSatisfy({ $0 == 0 }) { nodes = 0 }
+            if all.count == 1, backend.settings.endpointConfig == nil { nodes = all[0] }
+        } catch {
+            if error.status != 503 { seconds = 3600 }
+        }
+        known.withLock { ($0.consoleNodes, $0.consoleDueAt) = (nodes, now + UInt64(seconds * 1e9)) }
+    }
+
+    /// The status function's last report on a model, unless it is too old, with its times adjusted for its age.
+    private func report(of model: LocalModel, now: UInt64) -> EndpointAssessment.Report? {
+        guard let status else { return nil }
+        let (found, at) = known.withLock { ($0.reports[model.upstreamModel] ?? $0.reports[model.id], $0.reportedAt) }
+        let age = Double(now &- min(at, now)) / 1e9
+        guard var report = found, age <= status.intervalSeconds * Self.reportIntervals + 120 else { return nil }
+        report.walltimeRemainingSeconds = report.walltimeRemainingSeconds.map { max(0, $0 - age) }
+        report.etaSeconds = report.etaSeconds.map { max(0, $0 - age) }
+        return report
+    }
+
+    /// Whether the status function's task could make the endpoint start a job. A status query must never spend node-hours, so an unknown endpoint
+    /// status counts as true.
+    private func wouldStartJob(_ status: StatusRequest) async -> Bool {
+        guard status.isEndpointOfModels else { return false }
+        do throws(ComputeFailure) {
+            let found = try await backend.service.status(of: status.endpoint)
+            if found.isOnline, found.managers == nil {
+                log(
+                    "the status function is not run at endpoint \(status.endpoint), which does not report its nodes: the task could start a job. "
+                        + "Name an endpoint on a login node in `status.endpoint`")
+            }
+            return found.mayStartJobForTask
+        } catch { return true }
+    }
+
+    // MARK: The status function
+
+    private func runStatusLoop(_ status: StatusRequest, _ loop: Loop) async {
+        let alarm = Alarm(loop: loop)
+        while true {
+            guard let function = status.function(), await !wouldStartJob(status) else {
+                await alarm.sleep(nanoseconds: 5_000_000_000)
+                continue
+            }
+            if let found = await reports(from: function, status) {
+                let now = loop.now
+                known.withLock {
+                    $0.reports = found
+                    $0.reportedAt = now
+                }
+            }
+            await alarm.sleep(nanoseconds: UInt64(status.intervalSeconds * 1e9))
+        }
+    }
+
+    private func reports(from function: String, _ status: StatusRequest) async -> [String: EndpointAssessment.Report]? {
+        let order = ComputeTaskRequest(
+            endpoint: status.endpoint, function: function,
+            arguments: TaskArguments.encode(rawArgumentsJSON: "[" + status.requestJSON + "]"),
+            endpointConfig: status.endpoint == backend.settings.endpoint ? backend.settings.endpointConfig : nil,
+            resourceSpecification: nil, userRuntime: backend.settings.userRuntime, deadlineSeconds: 120)
+        do throws(ComputeFailure) {
+            let outcome = await (try backend.service.submit(order)).outcome()
+            if case .result(let serialized, _) = outcome, let value = try? TaskResult.decode(serialized) {
+                let jobs = ScheduledJob.read(value) { name in
+                    models.first { $0.model.upstreamModel == name || $0.model.id == name }?.model.id
+                }
+                if !jobs.isEmpty { took(jobs) }
+                var reports = Self.read(value)
+                if Self.listsAllJobs(value) {
+                    for (model, _) in models where reports[model.upstreamModel] == nil && reports[model.id] == nil {
+                        reports[model.id] = .noJob
+                    }
+                }
+                return reports
+            }
+            var why = "its result is invalid"
+            if case .failed(let text, _) = outcome { why = RemoteFailure(exceptionText: text).summary }
+            if case .deadline = outcome { why = "it did not end in time" }
+            if case .refused(let refusal) = outcome { why = refusal.message }
+            log("the status function of endpoint \(status.endpoint) brought no report: \(why)")
+            return nil
+        } catch {
+            log("the status function of endpoint \(status.endpoint) could not be submitted: \(error.message)")
+            return nil
+        }
+    }
+
+    /// Whether `status.py` could read the scheduler's jobs. It has a fallback when the JSON form fails, and errors about free nodes do not
+    /// matter.
+    static func listsAllJobs(_ value: WireValue) -> Bool {
+        guard ["slurm", "pbs"].contains(value["scheduler"]?.text) else { return false }
+        let harmless = ["squeue --json", "qstat -f -F json", "sinfo", "pbsnodes"]
+        return (value["errors"]?.items ?? []).allSatisfy { error in harmless.contains { error.text?.hasPrefix($0) == true } }
+    }
+
+    /// Parses the result of `status.py`, by model; at most 256 models.
+    static func read(_ value: WireValue) -> [String: EndpointAssessment.Report] {
+        var found: [String: EndpointAssessment.Report] = [:]
+        for item in value["models"]?.items?.prefix(256) ?? [] {
+            guard let id = item["id"]?.text, let state = item["state"]?.text.flatMap({ ModelState(rawValue: $0) }) else {
+                continue
+            }
+            found[id] = EndpointAssessment.Report(
+                state: state, etaSeconds: item["etaSeconds"]?.number.map { max(0, $0) },
+                walltimeRemainingSeconds: item["walltimeRemainingSeconds"]?.number.map { max(0, $0) },
+                reason: item["reason"]?.text.map { String($0.prefix(200)) })
+        }
+        return found
+    }
+}
+
+/// Derives the state of a model behind a Globus Compute endpoint; a pure function.
+///
+/// There are three sources, none complete: the endpoint's heartbeat lags by a minute or two; the status function sees the scheduler but costs a
+/// task; our own requests are authoritative, when there are any.
+struct EndpointAssessment: Sendable {
+    /// The endpoint's status according to the service.
+    enum Endpoint: Sendable, Equatable {
+        /// The service could not be queried.
+        case unknown
+        case offline
+        /// `managers` is the number of engine nodes that are up; nil if not reported, as with templated endpoints.
+        case online(managers: Int?, waiting: Int)
+    }
+
+    /// What `status.py` reported for the model.
+    struct Report: Sendable, Equatable {
+        var state: ModelState
+        var etaSeconds: Double?
+        var walltimeRemainingSeconds: Double?
+        var reason: String?
+
+        /// The scheduler lists no job of the model.
+        static let noJob = Report(state: .stopped)
+    }
+
+    /// A worker seen within this many seconds overrides the other sources.
+    static let freshSeconds = 60.0
+
+    var endpoint: Endpoint
+    var report: Report?
+    /// The node count from a templated endpoint's console; nil if unknown.
+    var consoleNodes: Int?
+    var history = TaskHistory()
+    /// Whether one of this node's tasks is running there.
+    var isBusy = false
+    var jobIdleSeconds = 120.0
+    /// Monotonic nanoseconds.
+    var now: UInt64
+
+    var observation: Observation {
+        var seen = Observation(state: state)
+        if let report, report.state == seen.state {
+            seen.etaSeconds = report.etaSeconds
+            seen.reason = report.reason
+        }
+        if let failure = history.failure(now: now) {
+            seen.reason = failure
+            seen.endsStart = true
+        } else if history.isStalled, seen.reason == nil {
+            seen.reason = "no worker at the endpoint has taken a task"
+            seen.endsStart = endpoint == .offline
+        }
+        if case .online(managers: nil, _) = endpoint { seen.startsForAnyone = report == nil || report == .noJob }
+        // Round to minutes, because every catalog change is gossiped to the whole federation.
+        seen.walltimeRemainingSeconds = report?.walltimeRemainingSeconds.map { ($0 / 60).rounded(.down) * 60 }
+        return seen
+    }
+
+    /// Whether the scheduler or the console says that no job runs.
+    var lacksJob: Bool { report.map { $0.state != .running && $0.state != .unknown } ?? (consoleNodes == 0) }
+
+    private var state: ModelState {
+        if history.failure(now: now) != nil { return .failed }
+        if history.sawWorker(withinSeconds: min(Self.freshSeconds, jobIdleSeconds), now: now) { return .running }
+        switch endpoint {
+        case .unknown: return .disconnected
+        case .offline: return .offline
+        case .online(let managers, let waiting):
+            if history.isStalled { return report?.state == .running || report?.state == .starting ? .starting : .queued }
+            if let report {
+                // `disconnected` is FIRST's term for a running job whose endpoint shows no node.
+                return report.state == .running && managers == 0 ? .disconnected : report.state
+            }
+            if let nodes = managers ?? consoleNodes { return nodes > 0 ? .running : waiting > 0 ? .queued : .stopped }
+            return isBusy || history.sawWorker(withinSeconds: jobIdleSeconds, now: now) ? .running : .stopped
+        }
+    }
+}
+
+/// A job of a site's scheduler that runs a model of this node.
+public struct ScheduledJob: Sendable, Equatable {
+    /// The scheduler's job id.
+    public var id: String
+    public var model: String
+    /// The job's nodes attributed to this model. Models that share a job get equal parts.
+    public var nodes: Double
+    public var elapsedSeconds: Int
+
+    private static let maxJobs = 200
+    private static let maxNodes = 100_000.0
+    private static let maxSeconds = 10_000_000.0
+
+    /// Parses the jobs that `status.py` reports; at most 200.
+    ///
+    /// - Parameter model: Maps a model name in a job to this node's model id; nil if there is no such model.
+    static func read(_ value: WireValue, model: (String) -> String?) -> [ScheduledJob] {
+        var found: [ScheduledJob] = []
+        for item in value["jobs"]?.items?.prefix(maxJobs) ?? [] {
+            guard let id = item["id"]?.text, id.utf8.count <= 256, let nodes = item["nodes"]?.number, nodes > 0,
+                let elapsed = item["elapsedSeconds"]?.number, elapsed > 0
+            else { continue }
+            let names = item["models"]?.items?.prefix(256).compactMap(\.text) ?? []
+            for name in names {
+                guard let model = model(name) else { continue }
+                found.append(
+                    ScheduledJob(
+                        id: id, model: model, nodes: min(nodes, maxNodes) / Double(names.count),
+                        elapsedSeconds: Int(min(elapsed, maxSeconds))))
+            }
+        }
+        return found
+    }
+}

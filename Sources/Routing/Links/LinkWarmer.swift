@@ -1,0 +1,205 @@
+import Base
+import Gossip
+import Synchronization
+import Transport
+
+/// Keeps a worker's connections to other nodes warm, so that no request waits for a handshake. It dials in advance, sends keep-alive pings, and
+/// reconnects in the background after a failure or a certificate renewal.
+public struct LinkWarmer: Sendable {
+    private let router: Router
+    private let warmth: ConnectionPool.KeepWarmPolicy
+    private let log: @Sendable (String) -> Void
+
+    /// Maximum interval between two checks of all links.
+    private static let roundNanoseconds: UInt64 = 1_000_000_000
+    /// Timeout for the maintenance of one link.
+    private static let tendNanoseconds: UInt64 = 15_000_000_000
+    /// Maximum backoff of a failing link, in nanoseconds.
+    private static let longestPause: UInt64 = 30_000_000_000
+
+    public init(router: Router, warmth: ConnectionPool.KeepWarmPolicy, log: @escaping @Sendable (String) -> Void) {
+        self.router = router
+        self.warmth = warmth
+        self.log = log
+    }
+
+    public func start(on worker: Worker) {
+        worker.spawn { context in await self.run(context, worker) }
+    }
+
+    /// The state of a worker's links.
+    private final class State {
+        var links: [ObjectIdentifier: Entry] = [:]
+        /// How many links may be dialled at once. Handshakes cost processor time: if all nodes dial all others, all time out.
+        var window = 4
+    }
+
+    private final class Entry {
+        var isBusy = false
+        var isUp = false
+        var failures = 0
+        var notBefore: UInt64 = 0
+    }
+
+    private func run(_ context: WorkerContext, _ worker: Worker) async {
+        let alarm = Alarm(loop: context.loop)
+        let state = context.attachment(State.self) { State() }
+        while true {
+            let links = router.view.links
+            let known = Set(links.map { ObjectIdentifier($0.upstream) })
+            state.links = state.links.filter { known.contains($0.key) || $0.value.isBusy }
+            var dialling = state.links.values.count { $0.isBusy && !$0.isUp }
+            // Links that keep failing must not hold up the others.
+            for link in links.sorted(by: { entry(of: $0, state).failures < entry(of: $1, state).failures }) {
+                let entry = entry(of: link, state)
+                guard !entry.isBusy, entry.notBefore <= context.loop.now, !isBlocked(link.node) else { continue }
+                guard entry.isUp || dialling < state.window else { continue }
+                if !entry.isUp { dialling += 1 }
+                entry.isBusy = true
+                worker.spawn { context in await self.tend(link, context) }
+            }
+            await alarm.sleep(nanoseconds: min(Self.roundNanoseconds, max(warmth.pingAfter / 4, 20_000_000)))
+        }
+    }
+
+    private func isBlocked(_ node: NodeID) -> Bool {
+        router.blocks.current?.peer(node, nowSeconds: Router.nowSeconds) != nil
+    }
+
+    private func entry(of link: MeshLink, _ state: State) -> Entry {
+        if let known = state.links[ObjectIdentifier(link.upstream)] { return known }
+        let made = Entry()
+        state.links[ObjectIdentifier(link.upstream)] = made
+        return made
+    }
+
+    private func tend(_ link: MeshLink, _ context: WorkerContext) async {
+        let state = context.attachment(State.self) { State() }
+        let entry = entry(of: link, state)
+        let began = context.loop.now
+        defer { entry.isBusy = false }
+        let deadline = context.loop.now &+ Self.tendNanoseconds
+        do throws(TransportError) {
+            try await context.pool.tend(link.upstream, warmth, deadline: deadline) {
+                (connection) throws(TransportError) in
+                try await Self.ping(connection, link.node, deadline: deadline)
+            }
+            if !entry.isUp, context.loop.now &- began < Self.roundNanoseconds { state.window = min(state.window + 1, 32) }
+            (entry.failures, entry.isUp) = (0, true)
+        } catch {
+            if error.code == .timedOut || error.code == .handshakeCut { state.window = max(state.window / 2, 2) }
+            (entry.failures, entry.isUp) = (entry.failures + 1, false)
+            let pause = UInt64(1_000_000_000) << UInt64(min(entry.failures - 1, 5))
+            entry.notBefore = context.loop.now &+ min(pause, Self.longestPause) / 100 * .random(in: 50...100)
+            log("no link to \(link.node): \(error.message)")
+        }
+    }
+
+    /// Sends a minimal request to check that the expected node is connected and responds.
+    private static func ping(
+        _ connection: HTTPClientConnection, _ node: NodeID, deadline: UInt64
+    ) async throws(TransportError) {
+        guard connection.stream.peerIdentity as? NodeID == node else {
+            throw TransportError(.tls, "another node answers where \(node) was expected")
+        }
+        connection.startRequest("POST", MeshPort.pingPath.description)
+        connection.field("Content-Length", 0)
+        connection.endFields()
+        try await connection.stream.flush()
+        let limit = min(deadline, connection.stream.now &+ 5_000_000_000)
+        let status = try await connection.readHead(deadline: limit)
+        while try await connection.nextBodyPart(deadline: limit) != nil {}
+        guard status == 204 else { throw TransportError(.protocolViolation, "it answered \(status)") }
+    }
+}
+
+/// A node that offers models, and the upstream for its requests.
+public struct MeshLink: Sendable {
+    public let node: NodeID
+    public let upstream: Upstream
+
+    /// Maximum number of links kept warm on each worker.
+    public static let maxWarmConnections = 64
+}
+
+/// How to reach a node's mesh port, according to its own records.
+public struct MeshLocation: Hashable, Sendable {
+    public let node: NodeID
+    /// `host:port` or URL.
+    public let address: String
+    /// The relays of an outbound-only node, or nil if the node is dialed at its own address.
+    public let carriers: [Carrier]?
+
+    public struct Carrier: Hashable, Sendable {
+        public let node: NodeID
+        public let address: String
+    }
+
+    public init(node: NodeID, address: String, carriers: [Carrier]? = nil) {
+        self.node = node
+        self.address = address
+        self.carriers = carriers
+    }
+}
+
+extension MeshView {
+    /// Returns nil if the node's identity record is unknown.
+    public func place(of id: NodeID) -> MeshLocation? { self[id].flatMap(place) }
+
+    func place(of node: NodeView) -> MeshLocation? {
+        guard let identity = node.identity else { return nil }
+        guard let via = identity.via else { return MeshLocation(node: node.id, address: identity.mesh) }
+        let known = via.prefix(Identity.maximumRelays).compactMap { id -> (node: NodeView, mesh: String)? in
+            // A relay that itself needs a relay could form a loop.
+            guard id != node.id, let carrier = self[id], let own = carrier.identity, own.via == nil else { return nil }
+            return (carrier, own.mesh)
+        }
+        let living = known.filter { $0.node.state == .alive || $0.node.state == .suspect }
+        return MeshLocation(
+            node: node.id, address: identity.mesh,
+            carriers: (living.isEmpty ? known : living).map { MeshLocation.Carrier(node: $0.node.id, address: $0.mesh) })
+    }
+}
+
+/// Metrics of the links between nodes: handshakes, reverse connections and relayed traffic.
+public final class LinkMetrics: Sendable {
+    private let handshakes: HandshakeCounters
+    private let desk: RelayBroker?
+    private let parker = Locked<ReverseConnectionPool?>(nil)
+
+    public init(handshakes: HandshakeCounters, desk: RelayBroker?) {
+        self.handshakes = handshakes
+        self.desk = desk
+    }
+
+    /// Adds the metrics of this node's reverse connections.
+    public func watch(_ parker: ReverseConnectionPool) { self.parker.withLock { $0 = parker } }
+
+    /// The idle reverse connections per relay if this node is outbound-only, otherwise nil.
+    public var parked: [(carrier: HostPort, node: NodeID?, parked: Int)]? { parker.withLock { $0 }?.figures() }
+
+    public func add(to page: inout MetricsPage) {
+        page.family(
+            .counter, "meshnode_mesh_handshakes_total",
+            "TLS handshakes with other nodes, by whether a request waited for them."
+        ) {
+            $0.add(["on": "request"], handshakes.onRequest.load(ordering: .relaxed))
+            $0.add(["on": "background"], handshakes.inBackground.load(ordering: .relaxed))
+        }
+        if let desk { add(desk.figures(), to: &page) }
+        guard let parker = parker.withLock({ $0 }) else { return }
+        page.family(.gauge, "meshnode_parked", "Idle reverse connections to a carrier.") { series in
+            for (carrier, _, count) in parker.figures() { series.add(["carrier": "\(carrier)"], count) }
+        }
+    }
+
+    private func add(_ figures: RelayBroker.Figures, to page: inout MetricsPage) {
+        page.family(.gauge, "meshnode_carrier_parked", "Idle reverse connections from outbound-only nodes.") { series in
+            for (node, count) in figures.parked { series.add(["node": "\(node)"], count) }
+        }
+        page.gauge("meshnode_carrier_splices_open", "Connections being relayed.", figures.splices)
+        page.counter("meshnode_carrier_splices_total", "Connections relayed.", figures.splicesEver)
+        page.counter("meshnode_carrier_bytes_total", "Bytes relayed for other nodes, in both directions.", figures.bytes)
+        page.counter("meshnode_carrier_refused_total", "Rejected reverse connections and relay requests.", figures.refusals)
+    }
+}

@@ -1,0 +1,243 @@
+import Gossip
+
+/// One quota rule of a site's configuration (docs/usage.md).
+public struct QuotaRule: Sendable, Hashable {
+    /// The dimension by which usage is counted separately.
+    public enum Each: String, Sendable, CaseIterable { case user, key, project, model, site, peer }
+
+    /// Nodes share the counts of rules with the same name.
+    public var name: String
+    /// If nil, all matching requests share one count.
+    public var each: Each?
+    /// The users that the rule applies to. An empty rule matches everyone.
+    public var who: AccessRule
+    /// The projects that the rule applies to. Empty matches any project and requests without one.
+    public var projects: [String]
+    /// The model IDs that the rule applies to. Empty matches all.
+    public var models: [String]
+    /// The sites whose requests on the mesh port the rule applies to, or `*` for all. If empty, and `each` is not `peer`, it applies to requests
+    /// that enter at this node.
+    public var peers: [String]
+    public var requestsPerMinute: Int?
+    /// Token limits count prompts and responses.
+    public var tokensPerMinute: Int?
+    public var tokensPerDay: Int?
+    /// Maximum number of in-flight requests at one node.
+    public var concurrentRequests: Int?
+    /// Whether all nodes with this rule share one count. Concurrent requests are always counted per node.
+    public var isShared: Bool
+
+    /// Maximum number of rules per node.
+    public static let allowed = 64
+    public static let anyPeer = "*"
+
+    public init(
+        name: String, each: Each? = nil, who: AccessRule = AccessRule(), projects: [String] = [], models: [String] = [],
+        peers: [String] = [], requestsPerMinute: Int? = nil, tokensPerMinute: Int? = nil, tokensPerDay: Int? = nil,
+        concurrentRequests: Int? = nil, isShared: Bool = false
+    ) {
+        self.name = name
+        self.each = each
+        self.who = who
+        self.projects = projects
+        self.models = models
+        self.peers = peers
+        self.requestsPerMinute = requestsPerMinute
+        self.tokensPerMinute = tokensPerMinute
+        self.tokensPerDay = tokensPerDay
+        self.concurrentRequests = concurrentRequests
+        self.isShared = isShared
+    }
+
+    /// Whether the rule applies to other sites' users on the mesh port.
+    public var isForPeers: Bool { each == .peer || !peers.isEmpty }
+
+    public var limitsAnything: Bool {
+        requestsPerMinute != nil || tokensPerMinute != nil || tokensPerDay != nil || concurrentRequests != nil
+    }
+}
+
+extension QuotaRule {
+    /// The subject that a request is counted for, or nil if the rule does not apply.
+    ///
+    /// - Parameter site: this node's site.
+    func subject(of request: QuotaRequest, at site: String) -> String? {
+        guard isForPeers == (request.peer != nil) else { return nil }
+        if let peer = request.peer, !peers.isEmpty, !peers.contains(Self.anyPeer), !peers.contains(peer) { return nil }
+        if !models.isEmpty, !models.contains(request.model) { return nil }
+        if !projects.isEmpty {
+            guard let project = request.project, projects.contains(project) else { return nil }
+        }
+        if !who.isEmpty {
+            guard let user = request.user?.identity, who.refusal(of: user, rule: name, nowSeconds: 0) == nil else {
+                return nil
+            }
+        }
+        let subject: String
+        switch each {
+        case nil: subject = "all"
+        case .user:
+            subject = "user:\(request.userName)"
+        case .key:
+            // The holder of a static token has no other key.
+            let name = request.key ?? request.user.flatMap { $0.identity.isStatic ? $0.identity.subject : nil }
+            guard let name else { return nil }
+            subject = "key:\(name)"
+        case .project:
+            guard let project = request.project else { return nil }
+            // Two sites may have projects of the same name, and neither is to use up the other's.
+            subject = "project:\(project)\(request.peer.map { " of \($0)" } ?? "")"
+        case .model: subject = "model:\(request.model)"
+        case .site: subject = "site:\(site)"
+        case .peer: subject = "peer:\(request.peer ?? site)"
+        }
+        // Quotas for peers are per serving site: its nodes share a count, but other sites do not.
+        return isForPeers ? "\(subject) at \(site)" : subject
+    }
+}
+
+/// A request as quotas see it.
+public struct QuotaRequest: Sendable {
+    public var user: RequestUser?
+    /// ID of the request's API key.
+    public var key: String?
+    /// The key's own daily token limit, or nil if it has none.
+    public var keyTokensPerDay: Int?
+    public var project: String?
+    /// The model's id in the catalog.
+    public var model: String
+    /// The user's site, if the request came through the mesh port.
+    public var peer: String?
+
+    public init(
+        user: RequestUser?, key: String? = nil, keyTokensPerDay: Int? = nil, project: String? = nil, model: String,
+        peer: String? = nil
+    ) {
+        self.user = user
+        self.key = key
+        self.keyTokensPerDay = keyTokensPerDay
+        self.project = project
+        self.model = model
+        self.peer = peer
+    }
+}
+
+extension QuotaRequest {
+    /// The name under which a user is counted. A site that may vouch only for some domains could assert any subject and use up another user's
+    /// share, so the username is used then. All unidentified users of a site count as one.
+    var userName: String {
+        guard let user = user?.identity else { return "unknown of \(peer ?? "")" }
+        return user.provesSubject ? user.subject : user.username
+    }
+}
+
+/// Compares everything that rules depend on, so equal requests have the same meters.
+extension QuotaRequest: Hashable {
+    public static func == (a: QuotaRequest, b: QuotaRequest) -> Bool {
+        a.model == b.model && a.key == b.key && a.project == b.project && a.peer == b.peer
+            && (a.user === b.user || a.user?.identity == b.user?.identity)
+    }
+
+    /// Subject and model distinguish most requests.
+    public func hash(into hasher: inout Hasher) {
+        hasher.combine(user?.identity.subject)
+        hasher.combine(model)
+    }
+}
+
+/// The estimated token usage of a request before it runs.
+public struct TokenEstimate: Sendable, Equatable {
+    /// Expected tokens of prompt and response.
+    public var expected: Int
+    /// Tokens of the prompt plus the explicitly requested output.
+    public var least: Int
+
+    public init(expected: Int, least: Int) {
+        self.expected = expected
+        self.least = least
+    }
+
+    /// The amount to reserve under a limit. The expected amount is capped, so that a mere guess cannot block a request forever.
+    func within(_ limit: Int) -> Int { max(least, min(expected, limit)) }
+}
+
+/// The rejection of a request by a quota.
+public struct QuotaRefusal: Error, Sendable {
+    public enum Reason: Sendable {
+        /// The quota is used up for now.
+        case spent
+        /// The request needs more than the whole limit.
+        case tooLarge
+        /// Nothing is allowed at all.
+        case nothing
+    }
+
+    public let reason: Reason
+    public let unit: QuotaKey.Unit
+    /// Whether the quota is daily, so that a short wait does not help.
+    private let isDaily: Bool
+    /// The message for the client: the rule, what it allows to whom, and what to do.
+    public let message: String
+    /// Nil if a retry cannot succeed.
+    public let retryAfterMilliseconds: Int?
+    public let met: AppliedQuotas
+
+    /// - Parameter site: this node's site.
+    init(_ meter: QuotaMeter, _ stand: QuotaStatus, _ tokens: TokenEstimate, site: String, met: AppliedQuotas) {
+        let amount = meter.amount(tokens)
+        let allowed: String
+        switch meter.count {
+        case .underWay:
+            unit = .requests
+            isDaily = false
+            allowed = "\(meter.limit) requests at once"
+        case .counted(_, let counted, let window):
+            unit = counted
+            isDaily = window == .day
+            allowed = "\(meter.limit) \(counted.rawValue) a \(window.rawValue)"
+        }
+        let rule = "\(meter.rule.isEmpty ? "" : "quota \(meter.rule) of site \(site): ")\(meter.subject) may have"
+        if meter.limit == 0 {
+            reason = .nothing
+            retryAfterMilliseconds = nil
+            message = "\(rule) no \(unit.rawValue): ask the operators of site \(site)"
+        } else if amount > meter.limit {
+            reason = .tooLarge
+            retryAfterMilliseconds = nil
+            message =
+                "\(rule) \(allowed), and this request asks for about \(amount): ask for a shorter answer, or the operators of "
+                + "site \(site) for more"
+        } else {
+            reason = .spent
+            let milliseconds = max(1, Int((min(max(stand.resetSeconds, 0), 86_400) * 1000).rounded(.up)))
+            retryAfterMilliseconds = milliseconds
+            let left = max(0, stand.remaining)
+            let wants = unit == .tokens ? "\(left) are left, and this request may take \(amount)" : "all are taken"
+            message = "\(rule) \(allowed); \(wants): come again in \((milliseconds + 999) / 1000) s"
+        }
+        self.met = met
+    }
+
+    /// The delay in whole seconds, for `Retry-After`.
+    public var retryAfterSeconds: Int? { retryAfterMilliseconds.map { ($0 + 999) / 1000 } }
+
+    /// The OpenAI error code and type.
+    public var code: String { isDaily || reason == .nothing ? Self.spentCode : "rate_limit_exceeded" }
+    public var type: String { isDaily || reason == .nothing ? Self.spentCode : unit.rawValue }
+    private static let spentCode = "insufficient_quota"
+}
+
+extension QuotaRule {
+    /// Describes whom a request is counted for, as a phrase for messages.
+    func words(for request: QuotaRequest, at site: String) -> String {
+        switch each {
+        case nil: "all matching users together"
+        case .user: "each user"
+        case .key: "each key"
+        case .project: "the project \(request.project ?? "")\(request.peer.map { " of site \($0)" } ?? "")"
+        case .model: "all users of \(request.model) together"
+        case .site: "the users of site \(site) together"
+        case .peer: "the users of site \(request.peer ?? site) together"
+        }
+    }
+}

@@ -1,0 +1,321 @@
+import Base
+import Gossip
+import Synchronization
+
+/// All quotas of a node. A request proceeds only if every applicable quota has room, and it reserves from all of them or from none.
+public final class QuotaRules: Sendable {
+    private struct Subject: Hashable {
+        let rule: String
+        let subject: String
+    }
+
+    private struct Running {
+        weak var count: InFlightCount?
+    }
+
+    /// How long other nodes may take to report their remaining quota.
+    public static let peerTimeoutNanoseconds: UInt64 = 2_000_000_000
+
+    /// Maximum number of distinct requests whose meters are cached.
+    private static let kept = 16_384
+
+    /// The rules, and a cache of meters for the requests seen since the rules were set.
+    private struct RuleTable {
+        var rules: [QuotaRule]
+        var round = 0
+        var meters: [QuotaRequest: [QuotaMeter]] = [:]
+    }
+
+    private let site: String
+    private let ledger: QuotaLedger
+    private let ruleTable: Locked<RuleTable>
+    private let hasRules: Atomic<Bool>
+    /// Weak references. Cached meters and in-flight requests keep a count alive, so a released count was zero.
+    private let running = Locked<[Subject: Running]>([:])
+    private let refused = Locked<[String: Int]>([:])
+    /// The meters of work whose tokens are known only after it ends, by its ID.
+    private let later = Locked<[String: [QuotaMeter]]>([:])
+
+    /// - Parameter site: this node's site.
+    public init(_ rules: [QuotaRule], site: String, ledger: QuotaLedger) {
+        ruleTable = Locked(RuleTable(rules: rules))
+        hasRules = Atomic(!rules.isEmpty)
+        self.site = site
+        self.ledger = ledger
+    }
+
+    /// Whether there are no rules. A key may still have its own limit.
+    public var isEmpty: Bool { !hasRules.load(ordering: .relaxed) }
+
+    /// Replaces the rules. A rule that keeps its name keeps its counts, and in-flight requests settle against their original meters.
+    public func replace(with rules: [QuotaRule]) {
+        ruleTable.withLock { $0 = RuleTable(rules: rules, round: $0.round + 1) }
+        hasRules.store(!rules.isEmpty, ordering: .relaxed)
+    }
+
+    /// Reserves a request's estimated usage.
+    ///
+    /// - Parameters:
+    ///   - now: milliseconds since 1970.
+    ///   - leavesHeadroom: whether to leave part of each limit for interactive requests. Set for batch lines, which are retried.
+    ///   - deadline: until when other nodes may be asked for their remaining quota, in monotonic nanoseconds.
+    /// - Returns: a reservation that must be settled on every path when the request ends, or nil if no rule applies.
+    public func take(
+        _ request: QuotaRequest, _ tokens: TokenEstimate, leavesHeadroom: Bool = false, now: UInt64, deadline: UInt64
+    ) async throws(QuotaRefusal) -> QuotaReservation? {
+        if isEmpty, request.keyTokensPerDay == nil { return nil }
+        let meters = meters(of: request)
+        if meters.isEmpty { return nil }
+        var met = AppliedQuotas(at: now)
+        for (index, meter) in meters.enumerated() {
+            let amount = meter.amount(tokens)
+            var answer = leavesHeadroom ? meter.refusalForHeadroom(amount, now: now) : nil
+            if answer == nil { answer = meter.tryTake(amount, now: now) }
+            if answer == nil, case .counted(let counter, _, _) = meter.count {
+                answer = await counter.take(amount, nowMilliseconds: now, deadline: deadline)
+            }
+            switch answer {
+            case .taken(let stand)?: met.note(stand, of: meter)
+            case .refused(let stand)?:
+                for taken in meters[..<index] { taken.settle(nil, tokens, takenAt: now) }
+                count(refusalBy: meter)
+                throw QuotaRefusal(meter, stand, tokens, site: site, met: AppliedQuotas(meters, at: now))
+            // Only shared counters return nil, and those were asked above.
+            case nil: break
+            }
+        }
+        return QuotaReservation(meters: meters, tokens: tokens, met: met)
+    }
+
+    /// Remembers the meters of work whose tokens are known only after it ends.
+    public func remember(_ hold: QuotaReservation?, for id: String) {
+        guard let hold else { return }
+        later.withLock { later in
+            if later.count >= Self.kept { later.removeAll() }
+            later[id] = hold.meters
+        }
+    }
+
+    /// Charges the tokens of remembered work, even beyond the limit.
+    ///
+    /// - Parameter request: used to find the meters if they are not remembered, as after a restart.
+    public func charge(_ tokens: Int, for id: String, otherwise request: @autoclosure () -> QuotaRequest, now: UInt64) {
+        let met = later.withLock { $0.removeValue(forKey: id) } ?? meters(of: request())
+        for case .counted(let counter, .tokens, _) in met.map(\.count) {
+            // Advance the counter to the current window, because settlements for another window are ignored.
+            _ = counter.stand(nowMilliseconds: now)
+            counter.settle(tokens, nowMilliseconds: now)
+        }
+    }
+
+    private func count(refusalBy meter: QuotaMeter) { refused.withLock { $0[meter.rule, default: 0] += 1 } }
+
+    /// The number of rejections per rule. Those by key limits have an empty rule name.
+    public var refusals: [(rule: String, count: Int)] {
+        let counts = refused.withLock { $0 }
+        return (ruleTable.withLock { $0.rules }.map(\.name) + [""]).map { ($0, counts[$0] ?? 0) }
+    }
+
+    private func meters(of request: QuotaRequest) -> [QuotaMeter] {
+        let (found, rules, round) = ruleTable.withLock { ruleTable -> ([QuotaMeter]?, [QuotaRule], Int) in
+            if let found = Self.find(request, in: &ruleTable.meters) { return (found, [], 0) }
+            return (nil, ruleTable.rules, ruleTable.round)
+        }
+        if let found { return found }
+        var made = rules.flatMap { rule in rule.subject(of: request, at: site).map { meters(of: rule, $0, request) } ?? [] }
+        if let key = request.key, let limit = request.keyTokensPerDay { made.append(meter(ofKey: key, limit)) }
+        ruleTable.withLock {
+            // Do not cache meters of rules that were replaced in the meantime.
+            guard $0.round == round else { return }
+            if $0.meters.count >= Self.kept { $0.meters.removeAll() }
+            $0.meters[request] = made
+        }
+        return made
+    }
+
+    private static func find(_ request: QuotaRequest, in known: inout [QuotaRequest: [QuotaMeter]]) -> [QuotaMeter]? {
+        guard let index = known.index(forKey: request) else { return nil }
+        let (key, meters) = known[index]
+        // The same user in a new object. Store that as the key, so that later lookups compare references instead of all groups.
+        if key.user !== request.user {
+            known.remove(at: index)
+            known[request] = meters
+        }
+        return meters
+    }
+
+    private func meters(of rule: QuotaRule, _ subject: String, _ request: QuotaRequest) -> [QuotaMeter] {
+        let words = rule.words(for: request, at: site)
+        func meter(_ limit: Int?, _ count: (Int) -> QuotaMeter.Count) -> QuotaMeter? {
+            limit.map { QuotaMeter(rule: rule.name, subject: words, limit: $0, count: count($0)) }
+        }
+        func counted(_ limit: Int?, _ unit: QuotaKey.Unit, _ window: QuotaKey.Window) -> QuotaMeter? {
+            meter(limit) { limit in
+                // Quotas for peers are shared only among this site's nodes.
+                let key = QuotaKey(
+                    rule: rule.name, subject: subject, unit: unit, window: window, site: rule.isForPeers ? site : nil)
+                return .counted(ledger.counter(of: key, limit: limit, isShared: rule.isShared), unit, window)
+            }
+        }
+        // Check the purely local limit first.
+        return [
+            meter(rule.concurrentRequests) { _ in .underWay(underWay(Subject(rule: rule.name, subject: subject))) },
+            counted(rule.requestsPerMinute, .requests, .minute), counted(rule.tokensPerMinute, .tokens, .minute),
+            counted(rule.tokensPerDay, .tokens, .day),
+        ].compactMap { $0 }
+    }
+
+    /// The meter of a key's own limit. A key is valid only at the node that issued it, so the count is not shared. No rule has an empty name.
+    private func meter(ofKey id: String, _ limit: Int) -> QuotaMeter {
+        let key = QuotaKey(rule: "", subject: "key:\(id)", unit: .tokens, window: .day)
+        return QuotaMeter(
+            rule: "", subject: "this key", limit: limit,
+            count: .counted(ledger.counter(of: key, limit: limit, isShared: false), .tokens, .day))
+    }
+
+    /// Tokens that a key with a limit of its own has used since midnight.
+    ///
+    /// - Parameter now: milliseconds since 1970.
+    public func spentToday(byKey id: String, of limit: Int, now: UInt64) -> Int {
+        guard case .counted(let counter, _, _) = meter(ofKey: id, limit).count else { return 0 }
+        return max(0, limit - counter.stand(nowMilliseconds: now).remaining)
+    }
+
+    private func underWay(_ subject: Subject) -> InFlightCount {
+        running.withLock { running in
+            if let known = running[subject]?.count { return known }
+            if running.count >= Self.kept { running = running.filter { $0.value.count != nil } }
+            let made = InFlightCount()
+            running[subject] = Running(count: made)
+            return made
+        }
+    }
+}
+
+/// One limit that a request must fit within.
+final class QuotaMeter: Sendable {
+    enum Count: Sendable {
+        case counted(QuotaCounter, QuotaKey.Unit, QuotaKey.Window)
+        case underWay(InFlightCount)
+    }
+
+    /// The rule and the subject, as text for messages.
+    let rule: String
+    let subject: String
+    let limit: Int
+    let count: Count
+
+    init(rule: String, subject: String, limit: Int, count: Count) {
+        self.rule = rule
+        self.subject = subject
+        self.limit = limit
+        self.count = count
+    }
+
+    /// The amount that a request reserves.
+    func amount(_ tokens: TokenEstimate) -> Int {
+        if case .counted(_, .tokens, _) = count { tokens.within(limit) } else { 1 }
+    }
+
+    /// - Returns: nil if other nodes have to be asked.
+    func tryTake(_ amount: Int, now: UInt64) -> QuotaDecision? {
+        switch count {
+        // An amount above the limit can never be granted, so do not ask.
+        case .counted(let counter, _, _) where amount > limit: return .refused(counter.stand(nowMilliseconds: now))
+        case .counted(let counter, _, _): return counter.tryTake(amount, nowMilliseconds: now)
+        case .underWay(let running):
+            let stand = QuotaStatus(limit: limit, remaining: 0, resetSeconds: Self.concurrencyRetrySeconds)
+            return running.begin(limit: limit) ? .taken(stand) : .refused(stand)
+        }
+    }
+
+    /// Batch lines leave a limit divided by this number to other requests.
+    private static let headroomDivisor = 4
+
+    /// - Returns: nil if enough would remain after taking `amount`, or if nothing is used yet. The latter lets through a request that needs
+    ///   nearly the whole limit.
+    func refusalForHeadroom(_ amount: Int, now: UInt64) -> QuotaDecision? {
+        guard case .counted(let counter, _, _) = count, amount <= limit else { return nil }
+        let stand = counter.stand(nowMilliseconds: now)
+        return stand.remaining < limit && stand.remaining - amount < limit / Self.headroomDivisor ? .refused(stand) : nil
+    }
+
+    /// - Parameters:
+    ///   - used: the tokens that the request used, or nil if it does not count.
+    ///   - tokens: the estimate that was reserved.
+    func settle(_ used: Int?, _ tokens: TokenEstimate, takenAt: UInt64) {
+        switch count {
+        case .underWay(let running): running.end()
+        case .counted(let counter, let unit, _):
+            let taken = amount(tokens)
+            let difference = unit == .tokens ? (used ?? 0) - taken : used == nil ? -taken : 0
+            if difference != 0 { counter.settle(difference, nowMilliseconds: takenAt) }
+        }
+    }
+
+    /// The retry delay at the concurrency limit. It is a guess, because nobody knows when a request will end.
+    private static let concurrencyRetrySeconds = 1.0
+}
+
+/// The number of in-flight requests of one subject.
+final class InFlightCount: Sendable {
+    private let running = Atomic<Int>(0)
+
+    func begin(limit: Int) -> Bool {
+        if running.add(1, ordering: .relaxed).newValue <= limit { return true }
+        end()
+        return false
+    }
+
+    func end() { running.subtract(1, ordering: .relaxed) }
+}
+
+/// A request's reservation on the quotas that apply to it.
+public struct QuotaReservation: Sendable {
+    let meters: [QuotaMeter]
+    let tokens: TokenEstimate
+    public let met: AppliedQuotas
+
+    /// Replaces the reserved estimate with the actual usage. Call this once, when the request has ended.
+    ///
+    /// - Parameter used: the tokens used, or nil if the request never ran and does not count.
+    public func settle(_ used: Int?) {
+        for meter in meters { meter.settle(used, tokens, takenAt: met.at) }
+    }
+}
+
+/// The status of a request's quotas at its arrival, for reporting to the client. For each unit it holds the quota closest to exhaustion.
+public struct AppliedQuotas: Sendable {
+    /// Milliseconds since 1970.
+    public let at: UInt64
+    public private(set) var requests: QuotaStatus?
+    public private(set) var tokens: QuotaStatus?
+
+    init(at: UInt64) { self.at = at }
+
+    /// The status for a request that reserved nothing.
+    init(_ meters: [QuotaMeter], at: UInt64) {
+        self.init(at: at)
+        for meter in meters {
+            if case .counted(let counter, _, _) = meter.count { note(counter.stand(nowMilliseconds: at), of: meter) }
+        }
+    }
+
+    mutating func note(_ stand: QuotaStatus, of meter: QuotaMeter) {
+        guard case .counted(_, let unit, _) = meter.count else { return }
+        switch unit {
+        case .requests: requests = nearest(requests, stand)
+        case .tokens: tokens = nearest(tokens, stand)
+        }
+    }
+
+    private func nearest(_ known: QuotaStatus?, _ stand: QuotaStatus) -> QuotaStatus {
+        guard let known, known.share <= stand.share else { return stand }
+        return known
+    }
+}
+
+extension QuotaStatus {
+    /// The fraction of the limit that remains.
+    fileprivate var share: Double { limit > 0 ? Double(remaining) / Double(limit) : 0 }
+}

@@ -1,0 +1,89 @@
+import Base
+import Gossip
+import Synchronization
+import Transport
+
+/// Dials an outbound-only node through its relay nodes, trying each in turn until one has a reverse connection to it.
+public final class RelayDialler: StreamDialer {
+    public struct Carrier: Sendable {
+        public let node: NodeID
+        /// The relay's mesh port.
+        public let upstream: Upstream
+
+        public init(node: NodeID, upstream: Upstream) {
+            self.node = node
+            self.upstream = upstream
+        }
+    }
+
+    private let target: NodeID
+    private let me: NodeID
+    /// Set if this node is itself a relay.
+    private let desk: RelayBroker?
+    private let carriers: Locked<[Carrier]>
+    private let turn = Atomic<Int>(0)
+
+    /// Connect timeout for one relay.
+    private static let tryNanoseconds: UInt64 = 4_000_000_000
+    /// Connect timeout for all relays together.
+    public static let connectNanoseconds: UInt64 = 12_000_000_000
+
+    public init(to target: NodeID, me: NodeID, carriers: [Carrier], desk: RelayBroker?) {
+        self.target = target
+        self.me = me
+        self.desk = desk
+        self.carriers = Locked(carriers)
+    }
+
+    /// Updates the relays to those that the target last announced. Existing connections are not affected.
+    public func setCarriers(_ carriers: [Carrier]) { self.carriers.withLock { $0 = carriers } }
+
+    private func rotatedCarriers() -> [Carrier] {
+        let all = carriers.withLock { $0 }
+        guard !all.isEmpty else { return [] }
+        let first = Int(truncatingIfNeeded: UInt(bitPattern: turn.add(1, ordering: .relaxed).oldValue) % UInt(all.count))
+        return Array(all[first...] + all[..<first])
+    }
+
+    public func dial(
+        with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
+    ) async throws(TransportError) -> Stream {
+        var reasons: [String] = []
+        for carrier in rotatedCarriers() {
+            let limit = min(deadline, dialer.loop.now &+ Self.tryNanoseconds)
+            do throws(TransportError) {
+                return try await dial(over: carrier, dialer, for: client, deadline: limit)
+            } catch {
+                if error.code == .cancelled || dialer.loop.now >= deadline { throw error }
+                reasons.append("\(carrier.node): \(error.message)")
+            }
+        }
+        guard !reasons.isEmpty else {
+            throw TransportError(.connectionLost, "\(target) accepts no inbound connections, and no carrier is known for it")
+        }
+        throw TransportError(.connectionLost, "no carrier reaches \(target): \(reasons.joined(separator: "; "))")
+    }
+
+    private func dial(
+        over carrier: Carrier, _ dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
+    ) async throws(TransportError) -> Stream {
+        if carrier.node == me {
+            guard let desk,
+                let stream = await desk.takeOrWait(target, on: dialer.loop, isWanted: { client?.receiverIsGone != true })?
+                    .stream(on: dialer.loop)
+            else {
+                throw TransportError(.connectionLost, "it has no reverse connection to this node")
+            }
+            try client?.begin(stream)
+            return stream
+        }
+        return try await dialer.switched(
+            over: carrier.upstream, target: MeshPort.carryPath.description,
+            fields: [(MeshPort.targetField, target.description)], for: client, deadline: deadline,
+            checkPeer: { (stream) throws(TransportError) in
+                guard stream.peerIdentity as? NodeID == carrier.node else {
+                    throw TransportError(.tls, "another node answers where \(carrier.node) was expected")
+                }
+            })
+    }
+}

@@ -1,0 +1,162 @@
+import Base
+import Gossip
+import Transport
+
+/// Runs on an outbound-only node. Keeps several reverse connections open to each relay, serves the mesh port over those that callers claim, and
+/// replaces them immediately.
+public final class ReverseConnectionPool: Sendable {
+    public struct Settings: Sendable {
+        /// Number of idle reverse connections per relay.
+        public var perCarrier = 4
+        /// Keep-alive interval of a relay, in nanoseconds. A connection is dropped after three silent intervals.
+        public var keepAlive: UInt64 = 20_000_000_000
+        public init() {}
+    }
+
+    private let me: NodeID
+    private let carriers: [Upstream]
+    private let settings: Settings
+    private let workers: [Worker]
+    private let service: HTTPService
+    private let changed: @Sendable ([NodeID]) async -> Void
+    private let log: @Sendable (String) -> Void
+    private let relayStates: Locked<[RelayState]>
+
+    /// The state of one relay.
+    private struct RelayState {
+        var node: NodeID?
+        var parked = 0
+        /// When the last connection was claimed or lost, in monotonic nanoseconds. 0 if there never was one.
+        var emptySince: UInt64 = 0
+    }
+
+    /// A relay is no longer announced after this long without a reverse connection. All of them may be claimed for a moment.
+    private static let graceNanoseconds: UInt64 = 3_000_000_000
+    private static let firstPause: UInt64 = 250_000_000
+    private static let longestPause: UInt64 = 15_000_000_000
+    private static let connectNanoseconds: UInt64 = 10_000_000_000
+
+    /// - Parameters:
+    ///   - carriers: the mesh ports of the relays.
+    ///   - service: the mesh port's service, which performs the TLS handshake with relayed callers.
+    ///   - changed: called with the sorted list of usable relays whenever it changes.
+    ///   - log: called with the reason why a relay cannot be used.
+    public init(
+        me: NodeID, carriers: [Upstream], settings: Settings, workers: [Worker], service: HTTPService,
+        changed: @escaping @Sendable ([NodeID]) async -> Void, log: @escaping @Sendable (String) -> Void
+    ) {
+        self.me = me
+        self.carriers = carriers
+        self.settings = settings
+        self.workers = workers
+        self.service = service
+        self.changed = changed
+        self.log = log
+        relayStates = Locked(carriers.map { _ in RelayState() })
+    }
+
+    public func start() {
+        for carrier in carriers.indices {
+            for slot in 0..<settings.perCarrier {
+                let worker = workers[(carrier + slot) % workers.count]
+                worker.spawn { context in await self.maintainConnection(carrier, context, worker) }
+            }
+        }
+        workers[0].spawn { context in await self.announceRelays(context) }
+    }
+
+    // MARK: Maintaining reverse connections
+
+    private func maintainConnection(_ carrier: Int, _ context: WorkerContext, _ worker: Worker) async {
+        let alarm = Alarm(loop: context.loop)
+        var pause = Self.firstPause
+        var quickCalls = 0
+        while true {
+            let parking = Flag()
+            let began = context.loop.now
+            do throws(TransportError) {
+                let stream = try await park(at: carrier, context, parking)
+                recordState(carrier, parking, isParked: false, now: context.loop.now)
+                pause = Self.firstPause
+                if let socket = stream.release() { worker.serve(over: socket, service) } else { stream.close() }
+                // Throttle, because a relay that hands out bogus calls would cause endless handshakes.
+                quickCalls = context.loop.now &- began < Self.quickNanoseconds ? quickCalls + 1 : 0
+                if quickCalls >= Self.quickCallsInARow { await alarm.sleep(nanoseconds: Self.firstPause) }
+            } catch {
+                let wasParked = parking.isUp
+                recordState(carrier, parking, isParked: false, now: context.loop.now)
+                if wasParked { pause = Self.firstPause }
+                log("carrier \(carriers[carrier].target): \(error.message)")
+                await alarm.sleep(nanoseconds: UInt64(Double(pause) * Double.random(in: 0.5...1.5)))
+                pause = min(pause * 2, Self.longestPause)
+            }
+        }
+    }
+
+    /// The loop pauses after `quickCallsInARow` consecutive connections were claimed within this time.
+    private static let quickNanoseconds: UInt64 = 200_000_000
+    private static let quickCallsInARow = 64
+
+    /// Whether one connection is counted as established.
+    private final class Flag { var isUp = false }
+
+    /// Opens a reverse connection and waits until a caller claims it.
+    private func park(
+        at carrier: Int, _ context: WorkerContext, _ flag: Flag
+    ) async throws(TransportError) -> Stream {
+        let me = me
+        var node: NodeID?
+        return try await context.pool.dialer.switched(
+            over: carriers[carrier], target: MeshPort.parkPath.description, patience: settings.keepAlive * 3,
+            deadline: context.loop.now &+ Self.connectNanoseconds,
+            checkPeer: { (stream) throws(TransportError) in
+                node = stream.peerIdentity as? NodeID
+                guard node != nil, node != me, node?.federation == nil else {
+                    throw TransportError(.tls, "the peer is not another node of this federation")
+                }
+            },
+            interim: { stream in
+                if let node, !flag.isUp { self.recordState(carrier, flag, isParked: true, node: node, now: stream.now) }
+            })
+    }
+
+    private func recordState(_ carrier: Int, _ flag: Flag, isParked: Bool, node: NodeID? = nil, now: UInt64) {
+        guard flag.isUp != isParked else { return }
+        flag.isUp = isParked
+        relayStates.withLock {
+            $0[carrier].parked += isParked ? 1 : -1
+            if let node { $0[carrier].node = node }
+            if $0[carrier].parked == 0 { $0[carrier].emptySince = now }
+        }
+    }
+
+    // MARK: Announcing relays
+
+    private func announceRelays(_ context: WorkerContext) async {
+        let alarm = Alarm(loop: context.loop)
+        var announced: [NodeID] = []
+        while true {
+            let now = current(now: context.loop.now)
+            if now != announced {
+                announced = now
+                await changed(now)
+            }
+            await alarm.sleep(nanoseconds: announced.count < carriers.count ? 50_000_000 : 500_000_000)
+        }
+    }
+
+    private func current(now: UInt64) -> [NodeID] {
+        let known = relayStates.withLock { relayStates in
+            relayStates.compactMap { place in
+                let counts = place.parked > 0 || (place.emptySince > 0 && now &- place.emptySince < Self.graceNanoseconds)
+                return counts ? place.node : nil
+            }
+        }
+        return Array(Set(known).sorted().prefix(Identity.maximumRelays))
+    }
+
+    /// The current number of idle reverse connections per relay, for metrics and `doctor`.
+    public func figures() -> [(carrier: HostPort, node: NodeID?, parked: Int)] {
+        relayStates.withLock { relayStates in zip(carriers, relayStates).map { ($0.target, $1.node, $1.parked) } }
+    }
+}

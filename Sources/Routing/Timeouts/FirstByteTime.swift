@@ -1,0 +1,243 @@
+import Base
+import Gossip
+import Synchronization
+import Transport
+
+/// Time-to-first-byte statistics for one model on one node, shared by all workers. The lock is held for nanoseconds, once per streamed response.
+public final class FirstByteTime: Sendable {
+    private struct State {
+        var estimate = FirstByteEstimate()
+        /// The estimate for non-streamed responses, by their possible token count.
+        var wholeEstimate = FirstByteEstimate()
+        /// Recent samples of streamed and of non-streamed responses.
+        var streams = RecentTimes()
+        var wholes = RecentTimes()
+    }
+
+    /// Storage for `lateness`: the bits of a double, and monotonic nanoseconds. Declared first, because every routing choice reads them.
+    private let lateBits = Atomic<UInt64>(0)
+    private let measuredAt = Atomic<UInt64>(0)
+    private let state = Locked(State())
+
+    init() {}
+
+    /// Seconds beyond the expected prompt processing time, and when that was measured (monotonic nanoseconds; 0: never). It exposes a site that
+    /// accepts requests and then makes them wait, whatever load it reports. A peak value, as in `FirstByteEstimate`.
+    var lateness: (seconds: Double, at: UInt64) {
+        (Double(bitPattern: lateBits.load(ordering: .relaxed)), measuredAt.load(ordering: .relaxed))
+    }
+
+    /// Assumed minimum prompt processing rate, in tokens per second.
+    private static let readTokensPerSecond = 2000.0
+
+    var measured: FirstByteEstimate { state.withLock { $0.estimate } }
+
+    func add(seconds: Double, promptTokens: Int, now: UInt64) {
+        let measured = state.withLock { state in
+            state.estimate.add(seconds: seconds, promptTokens: promptTokens, now: now)
+            state.streams.add(seconds: seconds, promptTokens: promptTokens)
+            return state.estimate
+        }
+        let late = max(measured.seconds - measured.promptTokens / Self.readTokensPerSecond, 0)
+        lateBits.store(late.bitPattern, ordering: .relaxed)
+        measuredAt.store(now, ordering: .relaxed)
+    }
+
+    /// The estimate for non-streamed responses.
+    var measuredWhole: FirstByteEstimate { state.withLock { $0.wholeEstimate } }
+
+    /// Records a non-streamed response, whose first byte comes with its last token.
+    func addWhole(seconds: Double, promptTokens: Int, answerTokens: Int, now: UInt64) {
+        state.withLock { state in
+            state.wholes.add(seconds: seconds, promptTokens: promptTokens)
+            state.wholeEstimate.add(seconds: seconds, promptTokens: answerTokens, now: now)
+        }
+    }
+
+    /// The quantile of the time to first byte for prompts of at most `promptTokens`, in seconds; nil if there are too few samples.
+    func quantile(_ part: Double, isStream: Bool, promptTokens: Int) -> Double? {
+        let times = state.withLock { isStream ? $0.streams : $0.wholes }
+        return times.quantile(part, promptTokens: promptTokens)
+    }
+}
+
+/// One wait for a first byte.
+struct FirstByteWait {
+    /// Records the duration for a streamed response; nil if the sample would not be meaningful.
+    let time: FirstByteTime?
+    /// Records the duration for a non-streamed response; nil if it is not needed.
+    var whole: FirstByteTime?
+    let promptTokens: Int
+    let answerTokens: Int
+    /// In monotonic nanoseconds: when the request was sent, the deadline while there is another candidate, and the final deadline.
+    let began: UInt64
+    private(set) var deadline: UInt64
+    let last: UInt64
+
+    /// Extends the wait to the final deadline, because there is no other candidate.
+    mutating func extendToFinalDeadline() { deadline = last }
+
+    /// Records the arrival of a non-streamed response.
+    func recordWholeResponse(now: UInt64) {
+        whole?.addWhole(seconds: seconds(now), promptTokens: promptTokens, answerTokens: answerTokens, now: now)
+    }
+
+    /// Records the arrival of the first byte.
+    func ended(now: UInt64) { time?.add(seconds: seconds(now), promptTokens: promptTokens, now: now) }
+
+    /// Records an abandoned wait, whose duration is a lower bound.
+    func givenUp(now: UInt64) {
+        if let whole, seconds(now) > whole.measuredWhole.seconds { return recordWholeResponse(now: now) }
+        guard let time, seconds(now) > time.measured.seconds else { return }
+        ended(now: now)
+    }
+
+    private func seconds(_ now: UInt64) -> Double { Double(now - min(began, now)) * 1e-9 }
+}
+
+/// How long a site may take to send the first byte of a response before another site is tried.
+///
+/// The timeout is four times the recent time to first byte there, scaled up for a prompt longer than those measured, plus the time the request
+/// may be queued there. It is at least 2 s and at most the configured `firstByteSeconds`. With fewer than five samples it is two minutes, and
+/// more for a long prompt.
+///
+/// A non-streamed response's first byte comes with its last token. So its timeout depends on the possible response length, and giving up too
+/// early duplicates the whole response's work.
+///
+/// The rule applies only to requests that have another candidate. Other requests, and those waiting for a model that is not running yet, use the
+/// configured timeout.
+struct FirstByteRule: Sendable, Equatable {
+    /// Minimum timeout, in nanoseconds.
+    var floor: UInt64 = 2_000_000_000
+    var factor = 4.0
+    var minSamples = 5
+    /// The timeout when there are too few samples, and its increment per token, in seconds.
+    var unmeasured = 120.0
+    var unmeasuredSecondsPerToken = 0.001
+    /// Minimum seconds per token, regardless of measurements.
+    var minSecondsPerToken = 0.0
+
+    /// The rule for non-streamed responses, based on their possible token count.
+    static let whole = FirstByteRule(floor: 30_000_000_000, unmeasuredSecondsPerToken: 0.1, minSecondsPerToken: 0.03)
+
+    /// - Parameters:
+    ///   - promptTokens: The prompt length; for a non-streamed response, the response length.
+    ///   - line: How long the request may be queued, in nanoseconds.
+    ///   - configured: The configured timeout, in nanoseconds.
+    /// - Returns: Nanoseconds from the request's last byte.
+    func patience(_ measured: FirstByteEstimate, promptTokens: Int, line: UInt64, configured: UInt64) -> UInt64 {
+        let tokens = Double(max(promptTokens, 1))
+        let seconds =
+            measured.count >= minSamples
+            ? max(measured.seconds * factor * max(tokens / max(measured.promptTokens, 1), 1), tokens * minSecondsPerToken)
+            : unmeasured + tokens * unmeasuredSecondsPerToken
+        let nanoseconds = seconds * 1e9
+        guard nanoseconds < Double(configured) else { return configured }
+        let (sum, overflows) = max(UInt64(nanoseconds), floor).addingReportingOverflow(line)
+        return overflows ? configured : min(sum, configured)
+    }
+}
+
+/// The time to first byte of a model's streamed responses at one node. It is an average like Finagle's Peak-EWMA: a slow response counts
+/// immediately and in full, and fast ones lower it gradually.
+struct FirstByteEstimate: Sendable, Equatable {
+    /// Half-life of a measurement, in nanoseconds. Longer than the one used to choose a site, because giving up on a site too early duplicates
+    /// work.
+    static let halfLife = 60e9
+
+    private(set) var seconds = 0.0
+    /// The average prompt length of these measurements.
+    private(set) var promptTokens = 0.0
+    private(set) var count = 0
+    private var at: UInt64 = 0
+
+    /// - Parameters:
+    ///   - taken: Seconds from the request's last byte to the response's first.
+    ///   - tokens: The prompt length.
+    ///   - now: Monotonic nanoseconds.
+    mutating func add(seconds taken: Double, promptTokens tokens: Int, now: UInt64) {
+        let taken = min(max(taken, 0), 86_400)
+        let tokens = Double(max(tokens, 1))
+        let isSlowest = count == 0 || taken >= seconds
+        let kept = isSlowest ? 0 : Self.halfLife / (Self.halfLife + Double(now - min(at, now)))
+        seconds = taken + (seconds - taken) * kept
+        promptTokens = tokens + (promptTokens - tokens) * kept
+        count = min(count + 1, 1_000_000)
+        at = now
+    }
+}
+
+extension Router {
+    /// Sets up the wait for the first byte of a response.
+    ///
+    /// - Parameters:
+    ///   - time: The candidate's statistics.
+    ///   - queues: Whether the request may be queued there first.
+    @inline(never)
+    func firstByteWait(
+        _ request: InferenceRequest, _ time: FirstByteTime, queues: Bool, now: UInt64
+    ) -> FirstByteWait {
+        let last = min(now &+ timeouts.firstByte, request.deadline)
+        let tokens = request.needs.promptTokens
+        var deadline = last
+        if request.hasAlternative {
+            deadline = min(now &+ patience(with: time, request, line: queues ? timeouts.queue : 0), last)
+        }
+        // A queued request says little about the server, and one from another node has no prompt estimate.
+        let isStreamSample = request.isStream && !queues && tokens > 0
+        let isWhole = !request.isStream && !queues && tokens > 0
+        return FirstByteWait(
+            time: isStreamSample ? time : nil, whole: isWhole ? time : nil, promptTokens: tokens,
+            answerTokens: request.needs.answerTokens, began: now, deadline: deadline, last: last)
+    }
+
+    /// The first-byte timeout of a request at a candidate, in nanoseconds.
+    private func patience(with time: FirstByteTime, _ request: InferenceRequest, line: UInt64) -> UInt64 {
+        request.isStream
+            ? FirstByteRule().patience(
+                time.measured, promptTokens: request.needs.promptTokens, line: line, configured: timeouts.firstByte)
+            : FirstByteRule.whole.patience(
+                time.measuredWhole, promptTokens: max(request.maxOutputTokens, request.needs.answerTokens), line: line,
+                configured: timeouts.firstByte)
+    }
+
+    /// After a client's deadline passed without a byte: whether the candidate was silent for longer than its own timeout. A short client deadline
+    /// does not count against it.
+    func wasSilent(_ candidate: Candidate, _ request: InferenceRequest, began: UInt64, queues: Bool, now: UInt64)
+        -> Bool
+    {
+        now &- min(began, now) > patience(with: candidate.load.firstByte, request, line: queues ? timeouts.queue : 0)
+    }
+
+    /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
+    func hasAlternative(
+        _ request: InferenceRequest, than index: Int, _ candidates: [Candidate], _ journey: AttemptPlan, now: UInt64
+    ) -> Bool {
+        let variant = candidates[index].variant
+        guard variant.state == .running,
+            // A peer's first task may have to wait for a cluster node.
+            variant.backend != "globusCompute" || candidates[index].isLocal
+                || candidates[index].load.firstByte.measured.count > 0,
+            journey.failures < journey.limits.failovers
+        else { return false }
+        return candidates.indices.contains { other in
+            other != index && journey.failed & (1 << UInt64(other)) == 0
+                && choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
+        }
+    }
+
+    /// Whether a timed-out wait ends now. If no retry is left, it continues until the configured timeout.
+    func shouldGiveUp(_ error: TransportError, _ wait: FirstByteWait, now: UInt64) -> Bool {
+        guard error.code == .timedOut, wait.deadline < wait.last, now < wait.last else { return true }
+        return retries.hasAny(now: now)
+    }
+
+    /// Records a first-byte timeout and returns its failure.
+    @inline(never)
+    func givenUp(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
+        wait.givenUp(now: now)
+        counters.firstBytesLate.increment()
+        let seconds = Double((now - min(wait.began, now)) / 100_000_000) / 10
+        return RoutingFailure(.unreachable, status: 504, "site \(site) gave no first byte within \(seconds) s")
+    }
+}

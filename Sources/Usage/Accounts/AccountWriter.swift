@@ -1,0 +1,267 @@
+import API
+import Base
+import CLinux
+import Configuration
+import Gossip
+import Host
+import Routing
+import Storage
+
+/// Writes a node's usage accounts, off the request path.
+///
+/// The journal batches finished requests briefly, and each batch is written together. A killed process loses the current batch. If the disk
+/// fails, requests continue and their records are held in memory, up to a limit, until they can be written.
+package final class AccountWriter: Sendable {
+    /// The failures that were already recorded or logged. Only the writer uses this.
+    private struct FailureState {
+        /// Number of dropped records that the database already knows of.
+        var dropped: UInt64 = 0
+        /// When the write failure was last logged, in monotonic nanoseconds. Nil while writes succeed.
+        var failureAt: UInt64?
+    }
+
+    package static let fileName = "usage.db"
+    /// Maximum number of queued records, about 30 MB of memory.
+    static let heldLimit = 65_536
+    static let retryMilliseconds = 500
+    /// Minimum interval between log lines about the same failure.
+    private static let logIntervalNanoseconds: UInt64 = 60_000_000_000
+
+    let shelf: AccountStore
+    let reader: UsageReader
+    let tell: @Sendable (LogLevel, String) -> Void
+    private let journal: RequestJournal
+    private let queue = WriteQueue<RequestRecord>(limit: heldLimit)
+    private let failureState = Locked(FailureState())
+
+    /// - Parameters:
+    ///   - me: this node, as `site/node`.
+    ///   - journal: the source of the records.
+    ///   - thread: the thread of all databases. Queries of the accounts run on another.
+    ///   - tell: writes problems to the node's log.
+    /// - Throws: if the file cannot be used, with advice on what to do.
+    init(
+        directory: String, me: String, limits: AccountStore.Limits, journal: RequestJournal, thread: StorageThread,
+        tell: @escaping @Sendable (LogLevel, String) -> Void
+    ) throws(StorageError) {
+        let path = directory + "/" + Self.fileName
+        let opened = try AccountStore.open(path, me: me, thread: thread, limits: limits, now: Self.now)
+        if let aside = opened.damagedFile {
+            tell(.error, "the accounts database was damaged; it was set aside as \(aside) and a new one was created")
+        }
+        shelf = opened.shelf
+        let readers = StorageThread()
+        try readers.start()
+        reader = try UsageReader(path, thread: readers)
+        self.tell = tell
+        self.journal = journal
+        journal.bring { [self] in take($0, lost: $1) }
+    }
+
+    /// Milliseconds since 1970.
+    static var now: UInt64 { mesh_realtime_ns() / 1_000_000 }
+
+    private func take(_ records: [RequestRecord], lost: Int) {
+        if queue.put(records, lost: lost) { Task { await write() } }
+    }
+
+    // MARK: Writing
+
+    private func write() async {
+        repeat {
+            do throws(StorageError) { try await settle() } catch {
+                try? await Task.sleep(for: .milliseconds(Self.retryMilliseconds))
+            }
+        } while !queue.stopIfEmpty()
+    }
+
+    /// Writes the records of all finished requests.
+    func settle() async throws(StorageError) {
+        journal.drain()
+        do throws(StorageError) {
+            while try await writeGroup(shelf) {}
+        } catch {
+            logFailure(error)
+            throw error
+        }
+    }
+
+    /// Writes the oldest queued group. It runs on the store's thread, so nobody else writes the group while it stays queued.
+    ///
+    /// - Returns: whether there was a group.
+    private func writeGroup(_ shelf: isolated AccountStore) throws(StorageError) -> Bool {
+        guard let (records, isAll, dropped) = queue.first() else { return false }
+        let noted = failureState.withLock { $0.dropped }
+        let change: AccountSpan.Change = !isAll ? .none : dropped > noted ? .begin : .extend
+        var names = NodeNames()
+        try shelf.keep(records.map { AccountRow($0, &names) }, now: Self.now, change)
+        wrote(change == .begin ? dropped : noted)
+        return true
+    }
+
+    private func wrote(_ dropped: UInt64) {
+        queue.wrote()
+        let wasFailing = failureState.withLock { failureState in
+            failureState.dropped = dropped
+            defer { failureState.failureAt = nil }
+            return failureState.failureAt != nil
+        }
+        if wasFailing { tell(.info, "accounts are written again") }
+    }
+
+    private func logFailure(_ error: StorageError) {
+        let now = mesh_monotonic_ns()
+        let shouldLog = failureState.withLock { failureState in
+            if let last = failureState.failureAt, now - last < Self.logIntervalNanoseconds { return false }
+            failureState.failureAt = now
+            return true
+        }
+        guard shouldLog else { return }
+        let (held, _, dropped) = counts
+        tell(
+            .error,
+            "accounts cannot be written: \(error.message). Requests go on; the accounts of \(held) are held in memory, where "
+                + "there is room for \(Self.heldLimit)" + (dropped > 0 ? "; those of \(dropped) are lost" : ""))
+    }
+
+    // MARK: Metrics
+
+    func addMetrics(to page: inout MetricsPage) {
+        let (_, written, dropped) = counts
+        page.counter("meshnode_accounts_written_total", "Requests whose accounts were written.", written)
+        page.counter(
+            "meshnode_accounts_dropped_total",
+            "Requests whose accounts are lost: they could not be written for too long.", dropped)
+    }
+
+    var counts: (held: Int, written: UInt64, dropped: UInt64) { queue.counts }
+}
+
+extension AccountWriter: DatabaseWriter {
+    package var databaseName: String { Self.fileName }
+    package var waitingCount: Int { counts.held }
+}
+
+extension AccountConfiguration {
+    package var shelf: AccountStore.Limits {
+        AccountStore.Limits(rows: requestCount, rowDays: requestDays, totals: totalCount, totalDays: totalDays)
+    }
+}
+
+/// Periodic maintenance of the accounts database.
+extension AccountWriter {
+    private static let expiryTicks = 600
+
+    /// Starts to record that the node is alive, every second while it has requests, and to roll old accounts up into sums.
+    func start(isBusy: @escaping @Sendable () -> Bool) {
+        Task {
+            var ticks = 0
+            while true {
+                if ticks % Self.expiryTicks == 0 { await expire() }
+                ticks += 1
+                try? await Task.sleep(for: .seconds(1))
+                if isBusy() || ticks % AccountSpan.extensionSeconds == 0 { await extendSpan() }
+            }
+        }
+    }
+
+    private func expire() async {
+        do throws(StorageError) {
+            // Work in batches, so that new accounts can be written in between.
+            while try await shelf.expire(now: Self.now) {}
+        } catch { tell(.warning, "cannot expire old accounts: \(error.message)") }
+    }
+
+    /// Writes the queued records, and records that the accounts are complete up to now.
+    private func extendSpan(isEnd: Bool = false) async {
+        let now = Self.now
+        do throws(StorageError) {
+            try await settle()
+            try await shelf.extendSpan(now: now, isEnd: isEnd)
+        } catch {
+            // The failure is already logged, and the writer retries the queued records.
+        }
+    }
+
+    /// Records the run times of the site's scheduler jobs without blocking. If the write fails, the next report on the same job covers it.
+    package func note(_ jobs: [ScheduledJob]) {
+        let times = jobs.map {
+            JobTime(job: $0.id, model: $0.model, nodes: $0.nodes, elapsedSeconds: $0.elapsedSeconds)
+        }
+        Task { try? await shelf.note(times, now: Self.now) }
+    }
+
+    /// Flushes the accounts at shutdown.
+    func end() async {
+        await extendSpan(isEnd: true)
+        let held = counts.held
+        if held > 0 { tell(.error, "the accounts of \(held) requests are lost: they could not be written before the end") }
+    }
+
+    /// Time for a request to finish after its client has the response.
+    private static let completionMilliseconds = 20
+
+    func sums(_ question: UsageQuery) async throws(StorageError) -> [UsageSum] {
+        // Wait, so that a client that has its response finds it in the sums.
+        try? await Task.sleep(for: .milliseconds(Self.completionMilliseconds))
+        // Incomplete sums are better than an error.
+        try? await settle()
+        return try await reader.sums(question)
+    }
+
+    /// The rows of one request.
+    func rows(of requestID: String) async throws(StorageError) -> [AccountRow] {
+        try? await Task.sleep(for: .milliseconds(Self.completionMilliseconds))
+        try? await settle()
+        return try await reader.rows(of: requestID)
+    }
+
+    func disputes(limit: Int) async throws(StorageError) -> [AccountDispute] { try await shelf.disputes(limit: limit) }
+
+    func statements(limit: Int) async throws(StorageError) -> [UsageStatement] { try await shelf.statements(limit: limit) }
+}
+
+extension AccountWriter: PersonalStore {
+    package var holds: String { "accounts" }
+
+    package func purge(user: String) async throws -> Int {
+        try await settle()
+        return try await shelf.purge(user: user)
+    }
+}
+
+extension AccountRow {
+    /// The account row of a request.
+    init(_ record: RequestRecord, _ names: inout NodeNames) {
+        self.init(
+            requestID: record.requestID, entry: names.text(record.entry), server: record.server.map { names.text($0) },
+            at: record.at, user: record.user, subject: record.subject, key: record.key, project: record.project,
+            model: record.model, variant: record.variant, route: record.route.name, outcome: record.outcome.rawValue,
+            status: record.status)
+        isDirect = record.isDirect
+        isContinuation = record.isContinuation
+        if record.wasContinued {
+            requests = 0
+        } else if record.outcome == .failed || record.outcome == .interrupted {
+            failures = 1
+        }
+        inputTokens = record.tokens.input
+        outputTokens = record.tokens.output
+        cachedTokens = record.tokens.cached
+        isEstimated = record.tokens.isEstimated
+        firstTokenMilliseconds = record.firstTokenMilliseconds
+        milliseconds = record.milliseconds
+    }
+}
+
+/// Caches the text form of the few nodes in a group of requests.
+struct NodeNames {
+    private var known: [(node: NodeID, text: String)] = []
+
+    mutating func text(_ node: NodeID) -> String {
+        if let found = known.first(where: { $0.node == node }) { return found.text }
+        let made = "\(node)"
+        if known.count < 16 { known.append((node, made)) }
+        return made
+    }
+}

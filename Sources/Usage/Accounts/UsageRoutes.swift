@@ -1,0 +1,261 @@
+import API
+import Base
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+extension UsageCapability {
+    func registerUsage(in registry: inout Registry) {
+        registry.route(
+            "usage", .get, "/mesh/usage", role: .viewer, handler: showUsage,
+            .init(
+                .mesh, "Usage recorded by this node, highest first",
+                text: "`entered`: what came to this node; `served`: what ran here. `more`: there are more rows.",
+                query: [.init(name: "scope", text: "default `entered`", schema: .words(AccountScope.self))] + .usage,
+                answer: .usage))
+        registry.route(
+            "ownUsage", .get, "/v1/usage", role: .user, handler: showOwnUsage,
+            .init(
+                .models, "Your usage through this node", text: "Grouped by model and day by default.",
+                query: .usage, answer: .usage))
+        registry.route(
+            "disputes", .get, "/mesh/usage/disputes", role: .viewer, handler: showDisputes,
+            .init(
+                .mesh, "Requests on which this node and another disagree, newest first",
+                text: "Each node counts from its own records.", query: .usageLimit, answer: .disputes))
+        registry.route(
+            "statements", .get, "/mesh/usage/statements", role: .viewer, handler: showStatements,
+            .init(
+                .mesh, "Other nodes' signed statements of their traffic with this node, newest first",
+                text: "`jws` is ES256, by the key of the node's certificate.", query: .usageLimit, answer: .statements))
+    }
+
+    /// `GET /mesh/usage?by=user,model&scope=entered|served&since=T&until=T&limit=N&offset=N`: usage according to this node's accounts.
+    func showUsage(_ call: HTTPCall) async throws(APIError) {
+        var question = try usageQuestion(call.exchange, by: [.user])
+        if let text = call.exchange.query("scope") {
+            guard let scope = AccountScope(rawValue: text) else {
+                throw invalidUsage("scope", AccountScope.allCases.map(\.rawValue).joined(separator: ", "))
+            }
+            question.scope = scope
+        }
+        try await answer(call, question)
+    }
+
+    /// `GET /v1/usage`: the caller's own usage at this node.
+    func showOwnUsage(_ call: HTTPCall) async throws(APIError) {
+        var question = try usageQuestion(call.exchange, by: [.model, .day])
+        guard let identity = call.caller?.user.identity else { return }
+        question.owner = ResourceOwner(subject: identity.subject, username: identity.username)
+        try await answer(call, question)
+    }
+
+    /// The allowed number of rows in one response.
+    static let usageRowsAllowed = 1...10_000
+
+    private func usageQuestion(
+        _ exchange: HTTPExchange, by usual: [UsageQuery.Part]
+    ) throws(APIError) -> UsageQuery {
+        var question = UsageQuery(by: usual)
+        if let text = exchange.query("by") {
+            let parts = text.split(separator: ",", omittingEmptySubsequences: false).map {
+                UsageQuery.Part(rawValue: String($0))
+            }
+            let known = parts.compactMap(\.self)
+            guard known.count == parts.count, Set(known).count == known.count else {
+                throw invalidUsage(
+                    "by",
+                    "one or more of \(UsageQuery.Part.allCases.map(\.rawValue).joined(separator: ", ")), separated by commas"
+                )
+            }
+            question.by = known
+        }
+        if let since = try moment("since", exchange) { question.since = since }
+        if let until = try moment("until", exchange) { question.until = until }
+        question.limit = try number("limit", Self.usageRowsAllowed, exchange) ?? question.limit
+        question.offset = try number("offset", 0...1_000_000_000, exchange) ?? 0
+        return question
+    }
+
+    private func moment(_ name: String, _ exchange: HTTPExchange) throws(APIError) -> UInt64? {
+        guard let text = exchange.query(name) else { return nil }
+        guard let moment = Timestamp.milliseconds(text + "T00:00:00Z") ?? Self.moment(text, nowSeconds: wallSeconds())
+        else {
+            throw invalidUsage(
+                name, "a day such as 2026-12-01, a time such as 2026-12-01T14:00:00Z, or how long ago: 90s, 30m, 24h, 7d")
+        }
+        return moment
+    }
+
+    package func number(_ name: String, _ allowed: ClosedRange<Int>, _ exchange: HTTPExchange) throws(APIError) -> Int? {
+        guard let text = exchange.query(name) else { return nil }
+        guard let number = Int(text), allowed.contains(number) else {
+            throw invalidUsage(name, "a number from \(allowed.lowerBound) to \(allowed.upperBound)")
+        }
+        return number
+    }
+
+    private func answer(_ call: HTTPCall, _ question: UsageQuery) async throws(APIError) {
+        // Fetch one extra row to detect whether there are more.
+        var wanted = question
+        wanted.limit += 1
+        let sums = try await books { (usage) throws(StorageError) in try await usage.sums(wanted) }
+        // Encode off the event loops: there may be thousands of rows.
+        await call.json(await Task.detached { Self.written(sums, question) }.value)
+    }
+
+    /// Runs a query against this node's accounts.
+    func books<Found: Sendable>(
+        _ find: (AccountWriter) async throws(StorageError) -> Found
+    ) async throws(APIError) -> Found {
+        do throws(StorageError) {
+            return try await find(recorder.accounts)
+        } catch {
+            log.error("the accounts cannot be read: \(error)")
+            throw APIError(
+                503, type: "server_error", code: "storage_unavailable", "the accounts cannot be read just now",
+                retryAfterSeconds: 5)
+        }
+    }
+
+    private static func written(_ sums: [UsageSum], _ question: UsageQuery) -> String {
+        JSONWriter.object { root in
+            root.key("rows")
+            root.array { rows in
+                for sum in sums.prefix(question.limit) {
+                    rows.object { row in
+                        for (part, name) in zip(question.by, sum.names) { row.field(part.rawValue, name) }
+                        row.field("requests", sum.requests)
+                        row.field("failures", sum.failures)
+                        row.field("inputTokens", sum.inputTokens)
+                        row.field("outputTokens", sum.outputTokens)
+                        row.field("cachedTokens", sum.cachedTokens)
+                        row.field("nodeHours", sum.nodeHours)
+                    }
+                }
+            }
+            root.field("more", sums.count > question.limit)
+        }
+    }
+
+    private func invalidUsage(_ parameter: String, _ allowed: String) -> APIError {
+        APIError(400, code: "invalid_parameter", parameter: parameter, "\(parameter) takes \(allowed)")
+    }
+}
+
+/// The results of reconciling this node's accounts with those of other nodes.
+extension UsageCapability {
+    /// `GET /mesh/usage/disputes?limit=N`: requests on which two nodes do not agree.
+    func showDisputes(_ call: HTTPCall) async throws(APIError) {
+        let limit = try number("limit", Self.usageRowsAllowed, call.exchange) ?? 1000
+        let disputes = try await books { (usage) throws(StorageError) in try await usage.disputes(limit: limit) }
+        await call.json(
+            JSONWriter.object { root in
+                root.key("disputes")
+                root.array { list in
+                    for dispute in disputes {
+                        list.object { item in
+                            item.field("foundAt", Timestamp.text(milliseconds: dispute.foundAt))
+                            item.field("at", Timestamp.text(milliseconds: dispute.at))
+                            item.field("requestId", dispute.requestID)
+                            item.field("model", dispute.model)
+                            item.field("entry", dispute.entry)
+                            item.field("server", dispute.server)
+                            item.field("reason", dispute.reason.rawValue)
+                            Self.write(dispute.ours, as: "ours", &item)
+                            Self.write(dispute.theirs, as: "theirs", &item)
+                        }
+                    }
+                }
+            })
+    }
+
+    private static func write(_ tokens: AccountDispute.Tokens?, as name: String, _ item: inout JSONWriter) {
+        item.key(name)
+        guard let tokens else { return item.value(nil as Int?) }
+        item.object {
+            $0.field("inputTokens", tokens.input)
+            $0.field("outputTokens", tokens.output)
+        }
+    }
+
+    /// `GET /mesh/usage/statements?limit=N`: other nodes' signed statements of the usage between them and this node.
+    func showStatements(_ call: HTTPCall) async throws(APIError) {
+        let limit = try number("limit", Self.usageRowsAllowed, call.exchange) ?? 1000
+        let statements = try await books { (usage) throws(StorageError) in try await usage.statements(limit: limit) }
+        await call.json(
+            JSONWriter.object { root in
+                root.key("statements")
+                root.array { list in
+                    for statement in statements {
+                        list.object { item in
+                            item.field("at", Timestamp.text(milliseconds: statement.at))
+                            item.field("peer", statement.peer)
+                            item.field("requests", statement.requests)
+                            item.field("inputTokens", statement.inputTokens)
+                            item.field("outputTokens", statement.outputTokens)
+                            item.field("cachedTokens", statement.cachedTokens)
+                            item.field("jws", statement.jws)
+                        }
+                    }
+                }
+            })
+    }
+}
+
+extension Schema {
+    fileprivate static let usage: Schema = [
+        "rows": [
+            .object(
+                UsageQuery.Part.allCases.map { ($0.rawValue, Schema.optional(.maybe(.text))) } + [
+                    ("requests", .integer), ("failures", .integer), ("inputTokens", .integer), ("outputTokens", .integer),
+                    ("cachedTokens", .integer), ("nodeHours", .maybe(.number)),
+                ])
+        ],
+        "more": .boolean,
+    ]
+
+    private static let disputedTokens: Schema = ["inputTokens": .integer, "outputTokens": .integer]
+
+    fileprivate static let disputes: Schema = [
+        "disputes": [
+            [
+                "foundAt": .time, "at": .time, "requestId": .text, "model": .text, "entry": .text, "server": .text,
+                "reason": .words(AccountDispute.Reason.self), "ours": .maybe(disputedTokens),
+                "theirs": .maybe(disputedTokens),
+            ]
+        ]
+    ]
+
+    fileprivate static let statements: Schema = [
+        "statements": [
+            [
+                "at": .time, "peer": .text, "requests": .integer, "inputTokens": .integer, "outputTokens": .integer,
+                "cachedTokens": .integer, "jws": .text,
+            ]
+        ]
+    ]
+}
+
+extension [OperationDescription.Parameter] {
+    static let usage: Self = [
+        .init(name: "by", text: "the dimensions to group by, separated by commas", schema: .pattern(usageParts)),
+        .init(name: "since", text: "a day such as `2026-12-01`, a time, or how long ago: `90s`, `30m`, `24h`, `7d`"),
+        .init(name: "until", text: "same format as `since`; exclusive"),
+        .init(name: "limit", text: "maximum number of rows; default 1000", schema: .count(UsageCapability.usageRowsAllowed)),
+        .init(name: "offset", text: "number of rows to skip", schema: .count(0...1_000_000_000)),
+    ]
+
+    static let usageLimit: Self = [
+        .init(
+            name: "limit", text: "maximum number of entries; default 1000", schema: .count(UsageCapability.usageRowsAllowed))
+    ]
+
+    private static let usageParts = {
+        let one = "(\(UsageQuery.Part.allCases.map(\.rawValue).joined(separator: "|")))"
+        return "^\(one)(,\(one))*$"
+    }()
+}

@@ -1,0 +1,65 @@
+import API
+import Gossip
+import NodeCore
+import Routing
+import Transport
+
+extension UsageCapability {
+    func registerProvenance(in registry: inout Registry) {
+        registry.route(
+            "provenance", .get, "/v1/provenance/{id}", role: .user, handler: showProvenance,
+            .init(
+                .kept, "Which model answered a request, signed by the node that ran it",
+                text: "By its `X-Request-Id`. `meshnode verify` checks it without a network.", answer: .anything))
+    }
+
+    /// `GET /v1/provenance/ID`: which model answered a request, signed by the node that ran it. Available to the requester and to operators.
+    func showProvenance(_ call: HTTPCall) async throws(APIError) {
+        guard let book = provenance else {
+            throw APIError(
+                404, code: "provenance_disabled", "this node does not store the data needed for provenance records")
+        }
+        let id = String(call.path.dropFirst("/v1/provenance/".count))
+        guard (1...64).contains(id.utf8.count), id.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "id",
+                "invalid id: expected the X-Request-Id of a response")
+        }
+        let requester: String?
+        do throws(ProvenanceFailure) { requester = try await book.requester(of: id) } catch { throw APIError(error) }
+        guard let requester else {
+            throw APIError(
+                .none(
+                    "\(api.entry) knows no answered request \(id): ask the node that the answer named in X-Mesh-Entry, which remembers it "
+                        + "for a while"))
+        }
+        guard let caller = call.caller, caller.role >= .operate || caller.user.identity.subject == requester else {
+            throw APIError(
+                403, type: "permission_error", code: "not_your_request",
+                "the record of a request is available only to its sender and to operators")
+        }
+        let record: String
+        do throws(ProvenanceFailure) { record = try await book.signedRecord(of: id) } catch { throw APIError(error) }
+        await call.json(record)
+    }
+}
+
+extension APIError {
+    /// The `Retry-After` for an unreachable site, in seconds.
+    private static let awaySeconds = 30
+
+    fileprivate init(_ failure: ProvenanceFailure) {
+        switch failure {
+        case .away(let site):
+            self.init(
+                503, type: "server_error", code: "site_away",
+                "site \(site), which ran the request and signs its record, cannot be reached just now",
+                retryAfterSeconds: Self.awaySeconds)
+        case .none(let why): self.init(404, code: "provenance_not_found", parameter: "id", why)
+        case .unavailable:
+            self.init(
+                503, type: "server_error", code: "storage_unavailable", "no record can be made just now",
+                retryAfterSeconds: 5)
+        }
+    }
+}

@@ -1,0 +1,166 @@
+import API
+import Base
+import CLinux
+import Gossip
+import Routing
+import Storage
+import Synchronization
+
+/// Stores the facts that signed records of requests are made of, outside the request path. A lookup first writes all queued records.
+package final class ProvenanceWriter: Sendable {
+    package static let fileName = "provenance.db"
+    /// Maximum number of queued records, about 30 MB. Records beyond it are dropped, so a slow disk never slows down requests.
+    static let heldLimit = 16_384
+    private static let gatherMilliseconds = 200
+    private static let recordsPerWrite = 4096
+    /// Interval between write attempts while the disk is full or failing.
+    private static let retrySeconds = 5
+    /// Delays between lookups while a request whose client already has its response finishes. The second is for busy machines.
+    private static let lookupRetryMilliseconds = [50, 250]
+
+    private let shelf: ProvenanceStore
+    private let federation: String
+    let me: NodeID
+    private let tell: @Sendable (String) -> Void
+    private let journal: RequestJournal
+    private let queue = WriteQueue<RequestRecord>(limit: heldLimit)
+    /// Number of queued groups in the current write.
+    private let groupsInWrite = Atomic<Int>(0)
+
+    /// - Parameters:
+    ///   - journal: delivers the records to write.
+    ///   - tell: logs each problem to the node's log, without rate limiting.
+    /// - Throws: if the file cannot be used, with advice.
+    init(
+        path: String, limits: ProvenanceStore.Limits, federation: String, me: NodeID, journal: RequestJournal,
+        thread: StorageThread,
+        tell: @escaping @Sendable (String) -> Void
+    ) throws(StorageError) {
+        let opened = try ProvenanceStore.open(path, thread: thread, limits: limits, now: Self.now)
+        if let aside = opened.damagedFile {
+            tell("the provenance database was damaged; it is set aside as \(aside)")
+        }
+        shelf = opened.shelf
+        self.federation = federation
+        self.me = me
+        self.tell = tell
+        self.journal = journal
+        journal.bring { [self] records, _ in take(records) }
+    }
+
+    /// Milliseconds since 1970.
+    private static var now: UInt64 { mesh_realtime_ns() / 1_000_000 }
+
+    private func take(_ records: [RequestRecord]) {
+        let begins = queue.put(records)
+        if queue.takeDropped() > 0 {
+            tell("too many records of requests wait to be written: some are dropped")
+        }
+        if begins { Task { await gather() } }
+    }
+
+    private func gather() async {
+        repeat {
+            // A lookup does not wait for this, so many records can share a write.
+            try? await Task.sleep(for: .milliseconds(Self.gatherMilliseconds))
+            while await !write() { try? await Task.sleep(for: .seconds(Self.retrySeconds)) }
+        } while !queue.stopIfEmpty()
+    }
+
+    /// Writes the records of all finished requests, if possible.
+    func settle() async {
+        journal.drain()
+        _ = await write()
+    }
+
+    /// - Returns: false if the disk is full or failing. The records then stay queued for a retry.
+    private func write() async -> Bool {
+        do throws(StorageError) {
+            while try await shelf.keep({ self.next() }, ended: { self.ended($0) }, now: Self.now) {}
+            return true
+        } catch {
+            guard !error.isTransient else {
+                tell("records of requests cannot be written just now, and wait: \(error.message)")
+                return false
+            }
+            tell("there will be no records of some requests: \(error.message)")
+            return await write()
+        }
+    }
+
+    /// The rows to write next; nil if the queue is empty. `next` and `ended` run on the storage thread, one write after the other.
+    private func next() -> [ProvenanceStore.Row]? {
+        let groups = queue.first(about: Self.recordsPerWrite)
+        groupsInWrite.store(groups.count, ordering: .relaxed)
+        guard !groups.isEmpty else { return nil }
+        var names = NodeNames()
+        var text = RecordText(federation: federation, node: me)
+        var rows: [ProvenanceStore.Row] = []
+        rows.reserveCapacity(groups.reduce(0) { $0 + $1.count })
+        for group in groups {
+            let records = group.span
+            for index in records.indices { if let row = row(records[index], &names, &text) { rows.append(row) } }
+        }
+        return rows
+    }
+
+    /// Dequeues the records that were written or have failed permanently.
+    private func ended(_ error: StorageError?) {
+        if error?.isTransient != true { queue.wrote(groups: groupsInWrite.load(ordering: .relaxed)) }
+    }
+
+    /// The row for a record; nil if no other node needs it or if the request id is invalid.
+    private func row(_ record: RequestRecord, _ names: inout NodeNames, _ text: inout RecordText) -> ProvenanceStore.Row? {
+        guard (1...RequestRecord.idBytes).contains(record.requestID.utf8.count) else { return nil }
+        let isAlone = record.server == me && record.earlierServers.isEmpty
+        let nodes = record.entry == me && !isAlone ? record.answerers(me: me) : []
+        let isOfOthers = nodes.contains { $0 != me }
+        guard record.run != nil || isOfOthers else { return nil }
+        return ProvenanceStore.Row(
+            requestID: record.requestID, entry: names.text(record.entry), at: record.at, user: record.user,
+            subject: record.subject,
+            record: record.run.map {
+                .parts(
+                    shared: text.sharedMembers(of: record, $0), inputTokens: $0.inputTokens, outputTokens: $0.outputTokens)
+            },
+            nodes: isOfOthers ? nodes.map { names.text($0) } : nil)
+    }
+
+    /// Looks up a request by its id and entry node. Returns nil if it is unknown.
+    func find(_ requestID: String, entry: NodeID) async throws(StorageError) -> ProvenanceStore.Row? {
+        await settle()
+        // The client receives the last byte of its response shortly before the request finishes here.
+        for pause in Self.lookupRetryMilliseconds {
+            if let row = try await shelf.find(requestID: requestID, entry: "\(entry)") { return row }
+            try? await Task.sleep(for: .milliseconds(pause))
+            await settle()
+        }
+        return try await shelf.find(requestID: requestID, entry: "\(entry)")
+    }
+}
+
+extension ProvenanceWriter: PersonalStore {
+    package var holds: String { "provenance" }
+
+    package func purge(user: String) async throws -> Int {
+        await settle()
+        return try await shelf.purge(user: user)
+    }
+}
+
+extension ProvenanceWriter: DatabaseWriter {
+    package var databaseName: String { Self.fileName }
+    package var waitingCount: Int { queue.counts.held }
+}
+
+extension ProvenanceStore.Row {
+    /// The JSON to sign; nil: the request did not run here.
+    var recordText: String? {
+        switch record {
+        case nil: nil
+        case .whole(let text): text
+        case .parts(let shared, let input, let output):
+            RecordText.whole(requestID: requestID, at: at, sharedMembers: shared, inputTokens: input, outputTokens: output)
+        }
+    }
+}

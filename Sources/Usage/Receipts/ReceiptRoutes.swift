@@ -1,0 +1,246 @@
+import API
+import Base
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+extension UsageCapability {
+    func registerReceipts(in registry: inout Registry) {
+        registry.route(
+            "receipts", .get, "/mesh/receipts", role: .viewer, handler: listReceipts,
+            .init(
+                .mesh, "Request outcomes and routing reasons, newest first", query: .receipts,
+                answer: ["receipts": [.named("Receipt")]]))
+        registry.route(
+            "receipt", .get, "/mesh/receipts/{id}", role: .viewer, handler: showReceipt,
+            .init(
+                .mesh, "Get a full receipt", text: "By its own id, or by the `X-Request-Id` of its request.",
+                answer: .named("Receipt")))
+        registry.route(
+            "request", .get, "/mesh/requests/{id}", role: .viewer, handler: showRequest,
+            .init(
+                .mesh, "Each involved node's record of a request",
+                text:
+                    "By its `X-Request-Id`, at its entry node or a node that ran it, which queries the others. `problem`: why one "
+                    + "returned no record.",
+                answer: .requestParts))
+    }
+
+    /// `GET /mesh/receipts?limit=N[&model=M&site=S&reason=R&outcome=O&since=T]`, newest first: the receipts in memory, then those on disk.
+    func listReceipts(_ call: HTTPCall) async throws(APIError) {
+        let (filter, limit) = try receiptFilter(call.exchange)
+        let (trails, oldest) = router.receipts.latest(limit) { filter.takes($0) }
+        var texts = await encoded(trails, whole: false)
+        if texts.count < limit, let shelf = recorder.receipts?.shelf {
+            var older = filter
+            older.below = oldest
+            do throws(StorageError) {
+                texts += try await shelf.list(older, limit: limit - texts.count)
+            } catch { throw unreadable(error) }
+        }
+        await call.json(#"{"receipts":[\#(texts.joined(separator: ","))]}"#)
+    }
+
+    /// `GET /mesh/receipts/ID`: a full receipt, by its own ID or its request's.
+    func showReceipt(_ call: HTTPCall) async throws(APIError) {
+        let name = String(call.path.dropFirst("/mesh/receipts/".count))
+        guard (1...64).contains(name.utf8.count), name.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "id",
+                "invalid id: expected a receipt's id or a request's X-Request-Id")
+        }
+        let id = UInt64(name)
+        if let trail = id.flatMap({ router.receipts.find(id: $0) }) ?? router.receipts.find(requestID: name) {
+            guard let text = await encoded([trail], whole: true).first else { throw APIError(unwritable: "the receipt") }
+            return await call.json(text)
+        }
+        var kept: String?
+        if let shelf = recorder.receipts?.shelf {
+            do throws(StorageError) {
+                if let id { kept = try await shelf.find(id: id) }
+                if kept == nil { kept = try await shelf.find(requestID: name) }
+            } catch { throw unreadable(error) }
+        }
+        guard let kept else {
+            throw APIError(
+                404, code: "receipt_not_found", parameter: "id",
+                "this node has no receipt \(name): it remembers the latest \(router.receipts.limits.count), and stores those of "
+                    + "requests that had problems")
+        }
+        await call.json(kept)
+    }
+
+    /// Encodes receipts off the event loops: a thousand receipts of fifty candidates take half a second.
+    private func encoded(_ trails: [ReceiptTrail], whole: Bool) async -> [String] {
+        let choice = router.choice
+        return await Task.detached { trails.compactMap { $0.receipt(choice, whole: whole).json } }.value
+    }
+
+    /// Maximum number of receipts in one response.
+    private static let receiptLimit = 1000
+
+    private func receiptFilter(_ exchange: HTTPExchange) throws(APIError) -> (ReceiptStore.Filter, limit: Int) {
+        var limit = 50
+        if let text = exchange.query("limit") {
+            guard let number = Int(text), (1...Self.receiptLimit).contains(number) else {
+                throw invalid("limit", "a number from 1 to \(Self.receiptLimit)")
+            }
+            limit = number
+        }
+        var filter = ReceiptStore.Filter()
+        for name in ["model", "site", "reason", "outcome"] {
+            guard let value = exchange.query(name) else { continue }
+            guard (1...256).contains(value.utf8.count) else { throw invalid(name, "1 to 256 bytes") }
+            switch name {
+            // Accept an alias too.
+            case "model": filter.model = router.view.routes[value]?.id ?? value
+            case "site": filter.site = value
+            case "reason":
+                guard RouteReason(rawValue: value) != nil else {
+                    throw invalid(name, RouteReason.allCases.map(\.rawValue).joined(separator: ", "))
+                }
+                filter.reason = value
+            default:
+                guard Receipt.outcomes.contains(value) else {
+                    throw invalid(name, Receipt.outcomes.joined(separator: ", "))
+                }
+                filter.outcome = value
+            }
+        }
+        if let text = exchange.query("since") {
+            guard let since = Self.moment(text, nowSeconds: wallSeconds()) else {
+                throw invalid("since", "a time such as 2026-11-25T14:00:00Z, or how long ago: 90s, 30m, 24h, 7d")
+            }
+            filter.since = since
+        }
+        return (filter, limit)
+    }
+
+    /// Parses a timestamp or an age such as `30m` into Unix time in milliseconds.
+    static func moment(_ text: String, nowSeconds: UInt64) -> UInt64? {
+        if let moment = Timestamp.milliseconds(text) { return moment }
+        let units: [Character: UInt64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
+        guard let unit = text.last.flatMap({ units[$0] }), let count = UInt64(text.dropLast()), count <= 1 << 32,
+            text.first != "+"
+        else { return nil }
+        return (nowSeconds - min(nowSeconds, count * unit)) * 1000
+    }
+
+    private func invalid(_ parameter: String, _ allowed: String) -> APIError {
+        APIError(400, code: "invalid_parameter", parameter: parameter, "\(parameter) takes \(allowed)")
+    }
+
+    private func unreadable(_ error: StorageError) -> APIError {
+        log.error("the receipts that are kept cannot be read: \(error)")
+        return APIError(
+            503, type: "server_error", code: "storage_unavailable", "the stored receipts cannot be read just now",
+            retryAfterSeconds: 5)
+    }
+}
+
+extension ReceiptStore.Filter {
+    /// Whether a receipt matches, by the same rules as `ReceiptStore.list`.
+    fileprivate func takes(_ trail: ReceiptTrail) -> Bool {
+        if let model, trail.model != model { return false }
+        if let site, !trail.triedSites.contains(site) { return false }
+        if let reason, trail.reason?.rawValue != reason { return false }
+        if let outcome, Receipt.kind(ofOutcome: trail.outcome) != outcome { return false }
+        if let since, trail.at / 1_000_000 < since { return false }
+        return true
+    }
+}
+
+extension UsageCapability {
+    /// `GET /mesh/requests/ID`: each involved node's record of a request.
+    func showRequest(_ call: HTTPCall) async throws(APIError) {
+        let id = String(call.path.dropFirst("/mesh/requests/".count))
+        guard (1...64).contains(id.utf8.count), id.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "id",
+                "invalid id: expected the X-Request-Id of a response")
+        }
+        let parts: [RequestPart]
+        do throws(StorageError) {
+            parts = try await requests.parts(of: id)
+        } catch {
+            log.error("past requests cannot be looked up: \(error)")
+            throw APIError(
+                503, type: "server_error", code: "storage_unavailable", "past requests cannot be looked up just now",
+                retryAfterSeconds: 5)
+        }
+        guard !parts.isEmpty else {
+            throw APIError(
+                404, code: "request_not_found", parameter: "id",
+                "\(api.entry) knows nothing of a request \(id), or nothing any more: ask the node that its answer named in X-Mesh-Entry"
+            )
+        }
+        await call.json(
+            JSONWriter.object { root in
+                root.field("requestId", id)
+                root.key("parts")
+                root.array { list in for part in parts { list.object { Self.write(part, &$0) } } }
+            })
+    }
+
+    private static func write(_ part: RequestPart, _ writer: inout JSONWriter) {
+        writer.field("node", part.node)
+        writer.key("receipt")
+        writer.value(json: part.receipt ?? "null")
+        writer.field("problem", part.problem)
+        writer.key("accounts")
+        writer.array { list in
+            for row in part.accounts {
+                list.object {
+                    $0.field("entry", row.entry)
+                    $0.field("server", row.server.flatMap { $0.isEmpty ? nil : $0 })
+                    $0.field("at", Timestamp.text(milliseconds: row.at))
+                    $0.field("user", row.user)
+                    $0.field("project", row.project)
+                    $0.field("model", row.model)
+                    $0.field("variant", row.variant)
+                    $0.field("route", row.route)
+                    $0.field("inputTokens", row.inputTokens)
+                    $0.field("outputTokens", row.outputTokens)
+                    $0.field("cachedTokens", row.cachedTokens)
+                    $0.field("firstTokenMilliseconds", row.firstTokenMilliseconds)
+                    $0.field("milliseconds", row.milliseconds)
+                    $0.field("outcome", row.outcome)
+                    $0.field("status", row.status)
+                }
+            }
+        }
+    }
+}
+
+extension Schema {
+    fileprivate static let requestParts: Schema = [
+        "requestId": .text,
+        "parts": [
+            [
+                "node": .text, "receipt": .maybe(.named("Receipt")), "problem": .maybe(.text),
+                "accounts": [
+                    [
+                        "entry": .text, "server": .maybe(.text), "at": .time, "user": .text, "model": .text,
+                        "variant": .text,
+                        "route": .text, "inputTokens": .integer, "outputTokens": .integer, "cachedTokens": .integer,
+                        "firstTokenMilliseconds": .maybe(.integer), "milliseconds": .integer, "outcome": .text,
+                        "status": .integer,
+                    ]
+                ],
+            ]
+        ],
+    ]
+}
+
+extension [OperationDescription.Parameter] {
+    static let receipts: Self = [
+        .init(name: "limit", text: "maximum number of receipts; default 50", schema: .count(1...1000)),
+        .init(name: "model", text: "only this model"),
+        .init(name: "site", text: "only requests attempted at this site"),
+        .init(name: "reason", text: "only requests with this routing reason", schema: .words(RouteReason.self)),
+        .init(name: "outcome", text: "only requests with this outcome", schema: .word(Receipt.outcomes)),
+        .init(name: "since", text: "a time such as `2026-11-25T14:00:00Z`, or how long ago: `90s`, `30m`, `24h`, `7d`"),
+    ]
+}

@@ -1,0 +1,212 @@
+import API
+import Base
+import CLinux
+import Configuration
+import Host
+import Routing
+import Storage
+import Synchronization
+
+/// Writes receipts to disk off the request path: a request pays only for an enqueue.
+///
+/// A disk failure is logged once and the node continues. Unwritten receipts stay queued for a retry, as far as there is room. Writes are
+/// rate-limited, so in a flood of failures the excess receipts stay in memory only.
+package final class ReceiptWriter: Sendable {
+    private struct State {
+        var waiting: [ReceiptTrail] = []
+        var isDraining = false
+        /// The token bucket: how many receipts may be written now, and when that was computed.
+        var allowance = Double(burst)
+        var at: UInt64 = 0
+        var dropped: UInt64 = 0
+        var dropsLoggedAt: UInt64?
+    }
+
+    package static let fileName = "receipts.db"
+    /// The rate limit: receipts per second, and the burst size.
+    static let perSecond = 50.0
+    static let burst = 500
+    /// Maximum number of queued receipts, and of receipts per write.
+    static let queueLimit = 512
+    static let batch = 64
+
+    let shelf: ReceiptStore
+    private let choice: Choice
+    private let tell: @Sendable (LogLevel, String) -> Void
+    private let state = Locked(State())
+    private let clock: @Sendable () -> UInt64
+    /// The time of the last write failure, or 0 if writes are succeeding.
+    private let failedAt = Atomic<UInt64>(0)
+    private let retries = Atomic<Bool>(false)
+    private static let retrySeconds = 5
+    /// Nanoseconds without a failure before recovery is logged. A nearly full disk accepts some writes and rejects others.
+    static let recoveryNanoseconds: UInt64 = 60_000_000_000
+
+    private init(
+        _ shelf: ReceiptStore, _ choice: Choice, _ tell: @escaping @Sendable (LogLevel, String) -> Void,
+        _ clock: @escaping @Sendable () -> UInt64
+    ) {
+        self.shelf = shelf
+        self.choice = choice
+        self.tell = tell
+        self.clock = clock
+    }
+
+    /// - Parameters:
+    ///   - tell: logs problems to the node's log.
+    ///   - clock: returns monotonic nanoseconds.
+    /// - Returns: the node's receipt ring and its writer. The writer is nil if storage is disabled or cannot be opened.
+    static func open(
+        _ configuration: ReceiptConfiguration, directory: String, choice: Choice, thread: StorageThread,
+        tell: @escaping @Sendable (LogLevel, String) -> Void,
+        clock: @escaping @Sendable () -> UInt64 = { mesh_monotonic_ns() }
+    ) -> (ring: ReceiptRing, keeper: ReceiptWriter?) {
+        let now = mesh_realtime_ns() / 1_000_000
+        // Start above the ids of all earlier runs, most of which were never stored.
+        var firstID = now * 1000
+        guard configuration.keptCount > 0 else { return (ReceiptRing(limits: configuration.ring, firstID: firstID), nil) }
+        do throws(StorageError) {
+            let opened = try ReceiptStore.open(
+                directory + "/" + fileName, thread: thread, limits: configuration.shelf, now: now)
+            if let aside = opened.damagedFile {
+                tell(.warning, "the receipts kept so far were damaged; they are set aside as \(aside)")
+            }
+            firstID = max(firstID, opened.lastID + 1)
+            let keeper = ReceiptWriter(opened.shelf, choice, tell, clock)
+            return (ReceiptRing(limits: configuration.ring, firstID: firstID) { keeper.take($0) }, keeper)
+        } catch {
+            tell(.warning, "receipts cannot be kept, only the latest are there: \(error.message)")
+            return (ReceiptRing(limits: configuration.ring, firstID: firstID), nil)
+        }
+    }
+
+    /// Queues a receipt without waiting.
+    private func take(_ trail: ReceiptTrail) {
+        let now = clock()
+        let starts = state.withLock { state in
+            let passed = state.at == 0 ? 0 : Double(now - min(now, state.at)) / 1e9
+            state.allowance = min(state.allowance + passed * Self.perSecond, Double(Self.burst))
+            state.at = now
+            guard state.allowance >= 1, state.waiting.count < Self.queueLimit else {
+                state.dropped += 1
+                return false
+            }
+            state.allowance -= 1
+            state.waiting.append(trail)
+            defer { state.isDraining = true }
+            return !state.isDraining
+        }
+        if starts { Task { await drain() } }
+    }
+
+    /// Writes until the queue is empty.
+    private func drain() async {
+        while let batch = nextBatch() {
+            let rows = batch.compactMap { row($0) }
+            do throws(StorageError) {
+                try await shelf.keep(rows, now: mesh_realtime_ns() / 1_000_000)
+                let before = failedAt.load(ordering: .relaxed)
+                guard before != 0, clock() - before > Self.recoveryNanoseconds else { continue }
+                failedAt.store(0, ordering: .relaxed)
+                tell(.info, "receipts are kept again")
+            } catch {
+                let wasLogged = failedAt.exchange(clock(), ordering: .relaxed) != 0
+                if !wasLogged {
+                    tell(.warning, "receipts cannot be kept just now, only the latest are there: \(error.message)")
+                }
+                // A constraint violation would fail again on every retry.
+                guard error.isTransient else { continue }
+                putBack(batch)
+                return retryLater()
+            }
+        }
+    }
+
+    /// Schedules a retry, in case no new receipt triggers one first.
+    private func retryLater() {
+        guard !retries.exchange(true, ordering: .relaxed) else { return }
+        Task {
+            try? await Task.sleep(for: .seconds(Self.retrySeconds))
+            retries.store(false, ordering: .relaxed)
+            if claimsDrain { await drain() }
+        }
+    }
+
+    private func putBack(_ batch: [ReceiptTrail]) {
+        state.withLock { state in
+            let kept = batch.suffix(max(0, Self.queueLimit - state.waiting.count))
+            state.dropped += UInt64(batch.count - kept.count)
+            state.waiting.insert(contentsOf: kept, at: 0)
+            state.isDraining = false
+        }
+    }
+
+    private func nextBatch() -> [ReceiptTrail]? {
+        let now = clock()
+        let (batch, dropped): ([ReceiptTrail]?, UInt64) = state.withLock { state in
+            var dropped: UInt64 = 0
+            // Log drops at most once a minute, so that a flood cannot fill the log either.
+            if state.dropped > 0, state.dropsLoggedAt.map({ now - $0 > 60_000_000_000 }) ?? true {
+                (dropped, state.dropped, state.dropsLoggedAt) = (state.dropped, 0, now)
+            }
+            guard !state.waiting.isEmpty else {
+                state.isDraining = false
+                return (nil, dropped)
+            }
+            let batch = Array(state.waiting.prefix(Self.batch))
+            state.waiting.removeFirst(batch.count)
+            return (batch, dropped)
+        }
+        if dropped > 0 {
+            tell(.warning, "\(dropped) receipts were more than are written in their time: they were in memory alone")
+        }
+        return batch
+    }
+
+    private func row(_ trail: ReceiptTrail) -> ReceiptStore.Row? {
+        let receipt = trail.receipt(choice)
+        guard let json = receipt.json else { return nil }
+        return ReceiptStore.Row(
+            id: receipt.id, requestID: receipt.requestID, at: receipt.at, model: receipt.model, sites: trail.triedSites,
+            reason: receipt.reason?.rawValue, outcome: Receipt.kind(ofOutcome: receipt.outcome), json: json)
+    }
+
+    /// Waits until the queue is written or the timeout expires. Used at shutdown.
+    func flush(seconds: Int = 2) async {
+        if claimsDrain { await drain() }
+        for _ in 0..<seconds * 200 where hasWork { try? await Task.sleep(for: .milliseconds(5)) }
+    }
+
+    /// Claims the job of draining the queue: true if receipts are queued and no drain is running.
+    private var claimsDrain: Bool {
+        state.withLock { state in
+            guard !state.isDraining, !state.waiting.isEmpty else { return false }
+            state.isDraining = true
+            return true
+        }
+    }
+
+    /// The number of queued receipts.
+    var waiting: Int { state.withLock { $0.waiting.count } }
+
+    private var hasWork: Bool { state.withLock { $0.isDraining } }
+}
+
+extension ReceiptWriter: DatabaseWriter {
+    package var databaseName: String { Self.fileName }
+    package var waitingCount: Int { waiting }
+}
+
+extension ReceiptConfiguration {
+    package var ring: ReceiptRing.Limits {
+        var limits = ReceiptRing.Limits()
+        limits.count = recentCount
+        limits.bytes = recentBytes
+        limits.sampledShare = sampledShare
+        return limits
+    }
+
+    package var shelf: ReceiptStore.Limits { ReceiptStore.Limits(count: keptCount, bytes: keptBytes, days: keptDays) }
+
+    var records: ProvenanceStore.Limits { ProvenanceStore.Limits(count: recordCount, days: recordDays) }
+}

@@ -1,0 +1,208 @@
+import Base
+import Configuration
+import Gossip
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+import Trust
+
+/// Reconciles the accounts of two nodes that took part in a request, by exchanging their rows for it.
+final class AccountReconciler: Sendable {
+    /// The path on the mesh port. The response has one result per row.
+    static let path: StaticString = "/meshnode/v1/accounts"
+    /// Maximum number of rows in one message.
+    static let mostRows = 500
+    static let messageBytes = 2 << 20
+    private static let answerSeconds = 20.0
+    /// Time after the end of a request in which both nodes may still be writing its accounts.
+    private static let graceMilliseconds: UInt64 = 2000
+
+    private let keeper: AccountWriter
+    private let me: NodeID
+    private let mesh: MeshShell
+    private let router: Router
+    private let trust: MeshTrust
+    private let settings: AccountConfiguration
+    private let counts = Locked(AccountTally())
+
+    init(
+        _ keeper: AccountWriter, me: NodeID, mesh: MeshShell, router: Router, trust: MeshTrust,
+        settings: AccountConfiguration
+    ) {
+        self.keeper = keeper
+        self.me = me
+        self.mesh = mesh
+        self.router = router
+        self.trust = trust
+        self.settings = settings
+    }
+
+    func start() {
+        Task {
+            while true {
+                try? await Task.sleep(for: .seconds(settings.reconcileSeconds))
+                await reconcileAll()
+            }
+        }
+    }
+
+    // MARK: Sending
+
+    private func reconcileAll() async {
+        do throws(StorageError) {
+            for name in try await keeper.shelf.unreconciledPeers() {
+                guard let node = router.view.mesh.nodes.first(where: { "\($0.id)" == name }), node.state == .alive,
+                    let address = node.identity?.mesh
+                else { continue }
+                try await tell(node.id, at: address)
+            }
+        } catch { mesh.log.warnThrottled("accounts", "accounts cannot be compared with other nodes': \(error.message)") }
+    }
+
+    private func tell(_ peer: NodeID, at address: String) async throws(StorageError) {
+        let served = AccountWriter.now - Self.graceMilliseconds
+        // If the serving node has not reported a request after several rounds, it has lost it.
+        let entered = served - UInt64(settings.reconcileSeconds * 4000)
+        var last: Int64 = 0
+        while true {
+            let open = try await keeper.shelf.rowsToReport(
+                "\(peer)", served: served, entered: entered, after: last, limit: Self.mostRows)
+            guard !open.rows.isEmpty else { return }
+            last = open.last
+            do {
+                let answer = try await ask(peer, at: address, open.rows)
+                try await keeper.shelf.keep(answer.message.kept)
+                note(
+                    try await keeper.shelf.settle(
+                        open.rows, by: answer.answers, now: AccountWriter.now,
+                        patience: UInt64(settings.disputeSeconds * 1000)), with: peer)
+            } catch let error as StorageError {
+                throw error
+            } catch {
+                return mesh.log.warnThrottled(
+                    "accounts \(peer)", "accounts were not compared with those of \(peer): \(error)")
+            }
+            if open.rows.count < Self.mostRows { return }
+        }
+    }
+
+    private func ask(
+        _ peer: NodeID, at address: String, _ rows: [AccountRow]
+    ) async throws -> (message: SignedMessage, answers: [ReconciliationReply]) {
+        let message = try SignedMessage.seal(
+            SignedMessage.encode(rows), .accounts, of: rows, sides(from: me, to: peer), by: trust.key(of: ""),
+            now: AccountWriter.now)
+        let answer = try await mesh.post(
+            Self.path, to: peer, at: address, fields: [("Content-Type", "application/octet-stream")], body: message,
+            limit: Self.messageBytes, seconds: Self.answerSeconds)
+        guard answer.status == 200 else { throw TransportError(.protocolViolation, "it answered \(answer.status)") }
+        let reply = try open(Array(answer.body), from: peer)
+        guard let answers = SignedMessage.decode([ReconciliationReply].self, reply.content), answers.count == rows.count,
+            zip(rows, answers).allSatisfy({ Self.isSound($1, to: $0, peer: "\(peer)", me: "\(me)") })
+        else { throw TransportError(.protocolViolation, "its response does not match the rows that were sent") }
+        return (reply, answers)
+    }
+
+    private static func isSound(_ answer: ReconciliationReply, to row: AccountRow, peer: String, me: String) -> Bool {
+        guard let theirs = answer.row else { return answer.verdict != .known }
+        return theirs.requestID == row.requestID && theirs.entry == row.entry && theirs.server == row.server
+            && theirs.isSound(between: peer, and: me)
+    }
+
+    // MARK: Receiving
+
+    var route: MeshRoute {
+        MeshRoute(Self.path, bodyLimit: Self.messageBytes) { [self] call in
+            guard call.peer.federation == nil else {
+                return .refusal(403, "other_federation", "accounts are compared within a federation")
+            }
+            do {
+                return try await answer(call)
+            } catch let error as StorageError {
+                mesh.log.warnThrottled("accounts", "accounts cannot be compared with other nodes': \(error.message)")
+                return .refusal(503, "storage_unavailable", "the accounts cannot be read just now")
+            } catch { return .refusal(400, "bad_body", "invalid accounts between \(call.peer) and \(me): \(error)") }
+        }
+    }
+
+    private func answer(_ call: MeshCall) async throws -> MeshResponse {
+        let message = try open(call.body, from: call.peer)
+        guard let rows = SignedMessage.decode([AccountRow].self, message.content), rows.count <= Self.mostRows,
+            rows.allSatisfy({ $0.isSound(between: "\(call.peer)", and: "\(me)") })
+        else { throw TrustError(.malformedEncoding, "some rows are not for requests between the two nodes") }
+        // Write the finished requests before comparing.
+        try await keeper.settle()
+        let now = AccountWriter.now
+        let found = try await keeper.shelf.answer(rows, now: now, patience: UInt64(settings.disputeSeconds * 1000))
+        try await keeper.shelf.keep(message.kept)
+        note(found.tally, with: call.peer)
+        let reply = try SignedMessage.seal(
+            SignedMessage.encode(found.answers), .accounts, of: found.answers.compactMap(\.row),
+            sides(from: me, to: call.peer),
+            by: trust.key(of: ""), now: now)
+        return MeshResponse(200, "application/octet-stream", reply)
+    }
+
+    private func open(_ bytes: [UInt8], from peer: NodeID) throws(TrustError) -> SignedMessage {
+        try SignedMessage(bytes, .accounts, sides(from: peer, to: me)) { trust.gate.certificate(of: $0, keyID: $1) }
+    }
+
+    private func sides(from: NodeID, to: NodeID) -> SignedMessage.Sides {
+        SignedMessage.Sides(federation: trust.federation, from: from, to: to)
+    }
+
+    // MARK: Results
+
+    private func note(_ tally: AccountTally, with peer: NodeID) {
+        counts.withLock {
+            $0.agreed += tally.agreed
+            $0.adopted += tally.adopted
+            $0.disputed += tally.disputed
+        }
+        for file in tally.files { charge(file) }
+        if tally.adopted > 0 {
+            mesh.log.info("\(tally.adopted) accounts that were lost here are taken over from \(peer)")
+        }
+        if tally.disputed > 0 {
+            mesh.log.warning(
+                "\(peer) and this node do not agree on \(tally.disputed) requests: see meshnode usage disputes")
+        }
+    }
+
+    /// Charges the usage of a batch file at its user's own site too, as soon as it is reported. The user comes from our own row, so without one
+    /// nobody is charged.
+    private func charge(_ file: AccountRow) {
+        let user = UserIdentity(subject: file.subject, username: file.user)
+        router.quotas?.charge(
+            file.inputTokens + file.outputTokens, for: file.requestID,
+            otherwise: QuotaRequest(
+                user: RequestUser(user, project: file.project), project: file.project, model: file.model),
+            now: AccountWriter.now)
+    }
+
+    func addMetrics(to page: inout MetricsPage) {
+        let counts = tally
+        page.family(
+            .counter, "meshnode_accounts_compared_total",
+            "Requests that involved two nodes, by the result of reconciling their accounts."
+        ) {
+            $0.add(["result": "agreed"], counts.agreed)
+            $0.add(["result": "adopted"], counts.adopted)
+            $0.add(["result": "disputed"], counts.disputed)
+        }
+    }
+
+    private var tally: AccountTally { counts.withLock { $0 } }
+}
+
+extension SignedMessage {
+    /// The statement in its stored form.
+    var kept: UsageStatement {
+        UsageStatement(
+            peer: statement.from, at: statement.at, requests: statement.requests ?? 0,
+            inputTokens: statement.inputTokens ?? 0,
+            outputTokens: statement.outputTokens ?? 0, cachedTokens: statement.cachedTokens ?? 0, jws: token)
+    }
+}

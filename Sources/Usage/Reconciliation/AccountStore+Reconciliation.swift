@@ -1,0 +1,364 @@
+import Storage
+
+/// Usage reconciliation: the side that reports to a peer.
+extension AccountStore {
+    /// Peers with requests that are not reconciled yet.
+    func unreconciledPeers() throws(StorageError) -> [String] {
+        var rows = try database.prepare("SELECT DISTINCT peer FROM accounts WHERE state = 0")
+        var found: [String] = []
+        while try rows.step() { rows.text(0).map { found.append($0) } }
+        return found
+    }
+
+    /// The rows to report to a peer.
+    ///
+    /// Normally the serving node reports a request. If it does not, it may have lost the record, and the entry node reports instead.
+    ///
+    /// - Parameters:
+    ///   - served: include requests that ran here and finished before this time, in milliseconds since 1970.
+    ///   - entered: the same cutoff for requests that arrived here.
+    ///   - after: ID of the last row already reported.
+    func rowsToReport(
+        _ peer: String, served: UInt64, entered: UInt64, after: Int64, limit: Int
+    ) throws(StorageError) -> (rows: [AccountRow], last: Int64) {
+        var rows = try database.prepare(
+            """
+            SELECT id, \(Self.told) FROM accounts
+            WHERE state = 0 AND peer = ?1 AND id > ?2 AND at + milliseconds < iif(scope = 2, ?3, ?4) ORDER BY id LIMIT ?5
+            """)
+        try rows.bind(1, peer)
+        try rows.bind(2, after)
+        try rows.bind(3, Int64(clamping: served))
+        try rows.bind(4, Int64(clamping: entered))
+        try rows.bind(5, Int64(limit))
+        var found: [AccountRow] = []
+        var last = after
+        while try rows.step() {
+            last = rows.integer(0)
+            found.append(Self.row(rows, from: 1))
+        }
+        return (found, last)
+    }
+
+    /// Applies a peer's replies to the reported rows.
+    func settle(
+        _ told: [AccountRow], by answers: [ReconciliationReply], now: UInt64, patience: UInt64
+    ) throws(StorageError) -> AccountTally {
+        let me = me
+        return try database.transaction { (database) throws(StorageError) in
+            var tally = AccountTally()
+            for (row, answer) in zip(told, answers) {
+                let age = now - min(now, row.at + UInt64(row.milliseconds))
+                switch answer.verdict {
+                case .later where age <= 2 * row.patience(patience): continue
+                // Rows are only rolled up into totals once they are more than a day old.
+                case .forgotten where age > AccountTables.dayMilliseconds: try Self.set(.agreed, of: row, database)
+                case .later, .forgotten, .unknown:
+                    try Self.dispute(row, nil, .notInTheirs, database, now: now)
+                    tally.disputed += 1
+                case .known:
+                    // The peer may have reported this row in the meantime.
+                    guard let theirs = answer.row, let (ours, state) = try Self.find(row, database) else { continue }
+                    try Self.compare(ours, theirs, database, me: me, now: now, isAgreed: state == .agreed, &tally)
+                }
+            }
+            return tally
+        }
+    }
+
+    // MARK: Common to both sides
+
+    /// The columns reported to peers. The API key is private and is left out.
+    static let told = """
+        requestId, entry, server, at, user, subject, project, model, variant, route, isContinuation, requests, failures,
+        inputTokens, outputTokens, cachedTokens, isEstimated, firstTokenMilliseconds, milliseconds, outcome, status
+        """
+
+    static func row(_ found: borrowing Statement, from first: Int) -> AccountRow {
+        func text(_ column: Int) -> String { found.text(first + column) ?? "" }
+        func integer(_ column: Int) -> Int { Int(found.integer(first + column)) }
+        let project = text(6)
+        var row = AccountRow(
+            requestID: text(0), entry: text(1), server: text(2), at: UInt64(clamping: found.integer(first + 3)),
+            user: text(4),
+            subject: text(5), project: project.isEmpty ? nil : project, model: text(7), variant: text(8), route: text(9),
+            outcome: text(19), status: integer(20))
+        row.isContinuation = integer(10) != 0
+        row.requests = integer(11)
+        row.failures = integer(12)
+        row.inputTokens = integer(13)
+        row.outputTokens = integer(14)
+        row.cachedTokens = integer(15)
+        row.isEstimated = integer(16) != 0
+        row.firstTokenMilliseconds = found.isNull(first + 17) ? nil : integer(17)
+        row.milliseconds = integer(18)
+        return row
+    }
+
+    /// Updates our row to the agreed values, or records a dispute.
+    static func compare(
+        _ ours: AccountRow, _ theirs: AccountRow, _ database: borrowing Database, me: String, now: UInt64,
+        isAgreed: Bool = false, _ tally: inout AccountTally
+    ) throws(StorageError) {
+        let isServer = ours.server == me
+        // An agreement is final: neither node may revise it.
+        guard
+            let agreement = AccountAgreement(
+                server: isServer ? ours : theirs, entry: isServer ? theirs : ours, now: now),
+            !isAgreed || agreement.isCounted(by: ours)
+        else {
+            try dispute(ours, theirs, .tokens, database, now: now)
+            tally.disputed += 1
+            return
+        }
+        var update = try database.prepare(
+            """
+            UPDATE accounts SET state = 1, requests = ?5, failures = ?6, inputTokens = ?7, outputTokens = ?8, cachedTokens = ?9,
+                isEstimated = ?10, isContinuation = ?11, outcome = ?12, status = ?13, project = ?14
+            WHERE requestId = ?1 AND entry = ?2 AND server = ?3 AND milliseconds = ?4
+            """)
+        try bindPrimaryKey(of: ours, &update)
+        try update.bind(4, Int64(ours.milliseconds))
+        try update.bind(5, Int64(agreement.requests))
+        try update.bind(6, Int64(agreement.failures))
+        try update.bind(7, Int64(agreement.inputTokens))
+        try update.bind(8, Int64(agreement.outputTokens))
+        try update.bind(9, Int64(agreement.cachedTokens))
+        try update.bind(10, agreement.isEstimated ? 1 : 0)
+        try update.bind(11, agreement.isContinuation ? 1 : 0)
+        try update.bind(12, agreement.outcome)
+        try update.bind(13, Int64(agreement.status))
+        try update.bind(14, agreement.project ?? "")
+        try update.run()
+        var settled = try database.prepare("DELETE FROM disputes WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
+        try bindPrimaryKey(of: ours, &settled)
+        try settled.run()
+        tally.agreed += 1
+        guard ours.isFile, !isServer, !isAgreed else { return }
+        // The entry node determines the user; the serving node only the usage.
+        var file = ours
+        file.inputTokens = agreement.inputTokens
+        file.outputTokens = agreement.outputTokens
+        tally.files.append(file)
+    }
+
+    static func set(_ state: AccountState, of row: AccountRow, _ database: borrowing Database) throws(StorageError) {
+        var update = try database.prepare(
+            "UPDATE accounts SET state = ?4 WHERE requestId = ?1 AND entry = ?2 AND server = ?3 AND milliseconds = ?5")
+        try bindPrimaryKey(of: row, &update)
+        try update.bind(4, state.rawValue)
+        try update.bind(5, Int64(row.milliseconds))
+        try update.run()
+    }
+
+    static func bindPrimaryKey(of row: AccountRow, _ statement: inout Statement) throws(StorageError) {
+        try statement.bind(1, row.requestID)
+        try statement.bind(2, row.entry)
+        try statement.bind(3, row.server ?? "")
+    }
+
+    // MARK: Usage reconciliation: the side that receives a peer's report
+
+    /// Allowed clock skew between two nodes.
+    private static let clockSkewMilliseconds: UInt64 = 5000
+
+    /// Replies to the rows that a peer reports, and adopts those that were lost here.
+    ///
+    /// - Parameters:
+    ///   - told: the reported rows, already validated as requests between the two nodes.
+    ///   - now: milliseconds since 1970.
+    ///   - patience: how long after its reported end a request may still be in flight here, in milliseconds.
+    func answer(
+        _ told: [AccountRow], now: UInt64, patience: UInt64
+    ) throws(StorageError) -> (answers: [ReconciliationReply], tally: AccountTally) {
+        let (me, spans) = (me, try spans())
+        return try database.transaction { (database) throws(StorageError) in
+            var tally = AccountTally()
+            var answers: [ReconciliationReply] = []
+            let oldest =
+                try database.integer("SELECT 1 FROM totals LIMIT 1") == nil
+                ? 0
+                : try database.integer(
+                    "SELECT min(at) FROM (SELECT min(at) AS at FROM accounts UNION ALL SELECT min(since) FROM accountGroups)"
+                )
+                    ?? .max
+            for row in told {
+                if let (ours, state) = try Self.find(row, database) {
+                    answers.append(ReconciliationReply(.known, ours))
+                    try Self.compare(ours, row, database, me: me, now: now, isAgreed: state == .agreed, &tally)
+                } else if Int64(clamping: row.at) < oldest || row.at < spans[0].startedAt {
+                    answers.append(ReconciliationReply(.forgotten))
+                } else if let adopted = try Self.adopt(row, spans, database, me: me) {
+                    answers.append(ReconciliationReply(.known, adopted))
+                    tally.adopted += 1
+                } else if row.at + UInt64(row.milliseconds) + row.patience(patience) > now {
+                    answers.append(ReconciliationReply(.later))
+                } else {
+                    try Self.dispute(nil, row, .notInOurs, database, now: now)
+                    answers.append(ReconciliationReply(.unknown))
+                    tally.disputed += 1
+                }
+            }
+            return (answers, tally)
+        }
+    }
+
+    static func find(
+        _ row: AccountRow, _ database: borrowing Database
+    ) throws(StorageError) -> (row: AccountRow, state: AccountState?)? {
+        var rows = try database.prepare(
+            "SELECT state, \(told) FROM accounts WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
+        try bindPrimaryKey(of: row, &rows)
+        return try rows.step() ? (Self.row(rows, from: 1), AccountState(rawValue: rows.integer(0))) : nil
+    }
+
+    /// Adopts a peer's record of a request that is missing here, if the record is plausible.
+    private static func adopt(
+        _ row: AccountRow, _ spans: [AccountSpan], _ database: borrowing Database, me: String
+    ) throws(StorageError) -> AccountRow? {
+        var row = row.seen(from: me)
+        // The node that runs a batch file records its usage at the end. Until then the peer only knows that it started.
+        if row.isFile, row.server == me { return nil }
+        // Reject implausibly large counts.
+        guard row.inputTokens + row.outputTokens <= Self.maxAdoptedTokens else { return nil }
+        if row.entry == me, let own = try ownRow(of: row, database) {
+            // A batch file runs on exactly one node, which our own row names.
+            if row.isFile { return nil }
+            // An attempt at a request that arrived here and was finally served elsewhere. Its tokens count, but not as another request. The user
+            // is taken from our own row.
+            (row.user, row.subject, row.project, row.at) = (own.user, own.subject, own.project, own.at)
+            row.requests = 0
+            row.failures = 0
+        } else if !mayBeLost(row, spans) {
+            return nil
+        }
+        try insert([row], database, me: me)
+        try set(.agreed, of: row, database)
+        return row
+    }
+
+    /// Maximum tokens of one adopted request; larger than any model's context.
+    private static let maxAdoptedTokens = 1 << 24
+
+    /// Our record of the same request, wherever it was served; nil if the request did not arrive at this node.
+    private static func ownRow(of row: AccountRow, _ database: borrowing Database) throws(StorageError) -> AccountRow? {
+        var rows = try database.prepare(
+            "SELECT \(told) FROM accounts WHERE requestId = ?1 AND entry = ?2 ORDER BY id LIMIT 1")
+        try rows.bind(1, row.requestID)
+        try rows.bind(2, row.entry)
+        return try rows.step() ? Self.row(rows, from: 0) : AccountGroups.rows(of: row.requestID, database).first
+    }
+
+    /// Whether the request was in flight during a possible gap in our records. A clean shutdown leaves no gap, and no request arrives while the
+    /// node is down.
+    static func mayBeLost(_ row: AccountRow, _ spans: [AccountSpan]) -> Bool {
+        let ended = row.at + UInt64(row.milliseconds) + clockSkewMilliseconds
+        let began = row.at - min(row.at, clockSkewMilliseconds)
+        for (before, after) in zip(spans, spans.dropFirst())
+        where before.end != .inOrder && ended >= before.aliveAt
+            && began <= min(after.startedAt, before.latestLossAt ?? .max)
+        {
+            return true
+        }
+        return false
+    }
+
+    // MARK: Disputes
+
+    /// Maximum number of disputes stored; the oldest are deleted.
+    private static let maxDisputes = 10_000
+
+    static func dispute(
+        _ ours: AccountRow?, _ theirs: AccountRow?, _ reason: AccountDispute.Reason, _ database: borrowing Database,
+        now: UInt64
+    ) throws(StorageError) {
+        guard let row = ours ?? theirs else { return }
+        if let ours { try set(.disputed, of: ours, database) }
+        var insert = try database.prepare(
+            """
+            INSERT OR REPLACE INTO disputes(
+                requestId, entry, server, foundAt, reason, at, model, ourInput, ourOutput, theirInput, theirOutput)
+            VALUES(?1,?2,?3,?4,?5,?6,?7,?8,?9,?10,?11)
+            """)
+        try bindPrimaryKey(of: row, &insert)
+        try insert.bind(4, Int64(clamping: now))
+        try insert.bind(5, reason.rawValue)
+        try insert.bind(6, Int64(clamping: row.at))
+        try insert.bind(7, row.model)
+        try insert.bind(8, ours.map { Int64($0.inputTokens) })
+        try insert.bind(9, ours.map { Int64($0.outputTokens) })
+        try insert.bind(10, theirs.map { Int64($0.inputTokens) })
+        try insert.bind(11, theirs.map { Int64($0.outputTokens) })
+        try insert.run()
+        try database.execute("DELETE FROM disputes WHERE id <= (SELECT max(id) FROM disputes) - \(maxDisputes)")
+    }
+
+    /// The stored disputes, newest first.
+    func disputes(limit: Int) throws(StorageError) -> [AccountDispute] {
+        var rows = try database.prepare(
+            """
+            SELECT reason, requestId, entry, server, at, foundAt, model, ourInput, ourOutput, theirInput, theirOutput
+            FROM disputes ORDER BY id DESC LIMIT ?1
+            """)
+        try rows.bind(1, Int64(limit))
+        var found: [AccountDispute] = []
+        while try rows.step() {
+            guard let reason = rows.text(0).flatMap(AccountDispute.Reason.init(rawValue:)) else { continue }
+            func tokens(_ column: Int) -> AccountDispute.Tokens? {
+                rows.isNull(column)
+                    ? nil : AccountDispute.Tokens(input: Int(rows.integer(column)), output: Int(rows.integer(column + 1)))
+            }
+            found.append(
+                AccountDispute(
+                    reason: reason, requestID: rows.text(1) ?? "", entry: rows.text(2) ?? "", server: rows.text(3) ?? "",
+                    at: UInt64(clamping: rows.integer(4)), foundAt: UInt64(clamping: rows.integer(5)),
+                    model: rows.text(6) ?? "", ours: tokens(7), theirs: tokens(9)))
+        }
+        return found
+    }
+}
+
+extension AccountRow {
+    /// Maximum size of each string in a row reported by a peer.
+    static let maxReportedTextBytes = 512
+    /// Maximum attempts of one request on one node: a request that fails before its response is retried.
+    static let maxAttempts = 16
+    /// Maximum duration of a reported request, sized for a batch that is handed over whole.
+    static let maxReportedMilliseconds = 31 * 86_400_000
+
+    /// Whether this is a valid row for `peer` to report about a request between it and this node.
+    func isSound(between peer: String, and me: String) -> Bool {
+        let isOfBoth = entry == peer && server == me || entry == me && server == peer
+        let texts = [requestID, user, subject, project ?? "", model, variant, route, outcome]
+        let numbers = [inputTokens, outputTokens, cachedTokens]
+        return isOfBoth && !requestID.isEmpty && key == nil && !isDirect
+            && texts.allSatisfy { $0.utf8.count <= Self.maxReportedTextBytes }
+            && numbers.allSatisfy { (0...1 << 40).contains($0) }
+            && (0...Self.maxAttempts).contains(requests) && (0...Self.maxAttempts).contains(failures)
+            && (0...Self.maxReportedMilliseconds).contains(milliseconds)
+            && (0...Self.maxReportedMilliseconds).contains(firstTokenMilliseconds ?? 0)
+            && (0...999).contains(status) && at < 1 << 50
+    }
+
+    /// Whether this is a batch file that the other site processed on its own file system (`StoredObjectID` of kind `siteBatch`).
+    package var isFile: Bool { requestID.hasPrefix("sitebatch_") }
+
+    /// How long after the request's end the peer may still have no record of it, in milliseconds. One node records a batch file when it starts,
+    /// the other when it ends.
+    func patience(_ defaultWait: UInt64) -> UInt64 { isFile ? 8 * AccountTables.dayMilliseconds : defaultWait }
+
+    /// The row with its user named as on this node. On other nodes, static token holders are qualified by their site.
+    func seen(from me: String) -> AccountRow {
+        guard subject.hasPrefix("static:") else { return self }
+        var row = self
+        let site = "@" + entry.prefix { $0 != "/" }
+        if entry == me {
+            if user.hasSuffix(site) { row.user.removeLast(site.count) }
+            if subject.hasSuffix(site) { row.subject.removeLast(site.count) }
+        } else if !user.hasSuffix(site) {
+            row.user += site
+            row.subject += site
+        }
+        return row
+    }
+}

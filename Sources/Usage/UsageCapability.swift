@@ -1,0 +1,67 @@
+import API
+import CLinux
+import Configuration
+import Host
+import NodeCore
+import Routing
+import Storage
+
+/// Records the usage and outcome of requests: accounts, receipts, signed records, traces, the request log, and metrics by model.
+package struct UsageCapability: Capability {
+    package let node: NodeContext
+    package let recorder: UsageRecorder
+    package let requests: RequestLookup
+    /// The service for signed records; nil if none are signed.
+    package let provenance: ProvenanceSigner?
+    private let reconciler: AccountReconciler
+
+    package init(_ node: NodeContext, _ recorder: UsageRecorder) {
+        let (mesh, router, me) = (node.mesh, node.api.router, node.environment.me)
+        (self.node, self.recorder) = (node, recorder)
+        requests = RequestLookup(mesh: mesh, router: router, accounts: recorder.accounts, receipts: recorder.receipts?.shelf)
+        provenance = recorder.requests.map { ProvenanceSigner(keeper: $0, trust: node.trust, mesh: mesh, router: router) }
+        reconciler = AccountReconciler(
+            recorder.accounts, me: me, mesh: mesh, router: router, trust: node.trust,
+            settings: node.environment.configuration.accounts)
+        recorder.journal.bring { [recent = router.recent] records, _ in
+            recent.take(records, at: me, now: mesh_monotonic_ns())
+        }
+    }
+
+    package func register(in registry: inout Registry) {
+        registerUsage(in: &registry)
+        registerReceipts(in: &registry)
+        registerProvenance(in: &registry)
+        registry.peerRoutes += [reconciler.route, requests.route, provenance?.route].compactMap(\.self)
+        registry.metrics.append(addMetrics)
+        registry.personalData += [ReceiptHistory(ring: recorder.ring, keeper: recorder.receipts), recorder.accounts]
+        if let requests = recorder.requests { registry.personalData.append(requests) }
+        let writers: [(any DatabaseWriter)?] = [recorder.receipts, recorder.requests, recorder.accounts]
+        registry.databaseWriters += writers.compactMap(\.self)
+    }
+
+    private func addMetrics(to page: inout MetricsPage) {
+        recorder.metrics.addEntered(to: &page)
+        recorder.metrics.addServed(router.ownModels, to: &page)
+        recorder.accounts.addMetrics(to: &page)
+        reconciler.addMetrics(to: &page)
+        recorder.traces?.addMetrics(to: &page)
+    }
+
+    package func start() {
+        reconciler.start()
+        recorder.accounts.start { api.inFlightCount > 0 || router.ownModels.contains { $0.gate.counts.running > 0 } }
+    }
+
+    package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { recorder.requestLog.adopt(next.log) } }
+
+    package func stop() {
+        Signals.finish {
+            await recorder.accounts.end()
+            await recorder.requests?.settle()
+            await recorder.receipts?.flush()
+            await recorder.traces?.settle()
+        }
+        recorder.requestLog.settle()
+    }
+}

@@ -1,0 +1,129 @@
+import FoundationEssentials
+import Gossip
+import Routing
+import Storage
+import Testing
+import Trust
+
+@testable import API
+@testable import Batches
+
+private let now: UInt64 = 2_000_000_000
+private let day: UInt64 = 86_400
+private let me = NodeID(site: "argonne", node: "a1")
+private let token = SHA256Digest.of("the token ci")
+
+/// What each line of a batch is checked by.
+@Suite struct BatchCallerTests {
+    private let folder = FileManager.default.temporaryDirectory.path + "/callers-\(UInt64.random(in: 0 ... .max))"
+
+    private func keys(_ roles: RoleRules = RoleRules(), token: SHA256Digest? = token) throws -> KeyStore {
+        try SecretFile.makeDirectory(folder)
+        let thread = StorageThread()
+        try thread.start()
+        return try KeyStore(
+            path: folder + "/keys.db", site: "argonne", settings: KeySettings(), roles: roles, thread: thread,
+            nowSeconds: now, staticToken: { $0 == "ci" ? token : nil }, log: { _, _ in })
+    }
+
+    private func manifest(of user: UserIdentity, by token: SHA256Digest? = nil, at node: NodeID = me) throws -> BatchManifest
+    {
+        let identity = String(decoding: try JSONEncoder().encode(user), as: UTF8.self)
+        var manifest = BatchManifest(
+            id: "\(StoredObjectID(.batch, at: node))", owner: ResourceOwner(subject: user.subject, username: user.username),
+            identity: identity, endpoint: "/v1/chat/completions", inputFile: "f", window: "30d", windowSeconds: 30 * day,
+            createdAt: now, output: .init(id: "o"), errors: .init(id: "e"))
+        manifest.token = token?.hex
+        return manifest
+    }
+
+    /// The code of an error; nil: the line may be sent.
+    private func code(_ job: BatchJob, _ keys: KeyStore, at time: UInt64 = now) -> String? {
+        do throws(APIError) {
+            _ = try job.caller(keys, at: me, nowSeconds: time)
+            return nil
+        } catch { return error.code }
+    }
+
+    @Test func aBatchEndsWithItsStaticToken() throws {
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        let robot = UserIdentity(staticToken: "ci")
+        let (present, replaced, gone) = (try keys(), try keys(token: SHA256Digest.of("another")), try keys(token: nil))
+        let made = try manifest(of: robot, by: token)
+        #expect(code(BatchJob(made, BatchState(), present), present) == nil)
+        #expect(code(BatchJob(made, BatchState(), replaced), replaced) == "key_owner_gone")
+        #expect(code(BatchJob(made, BatchState(), gone), gone) == "key_owner_gone")
+        // Release ce80511 did not write the token down: it is the one that is there at the next start, and stays it.
+        let old = BatchJob(try manifest(of: robot), BatchState(), present)
+        #expect(code(old, present) == nil)
+        #expect(old.refreshCreator())
+        #expect(code(BatchJob(old.manifest, old.state, replaced), replaced) == "key_owner_gone")
+        // One that another node has left waits until this node has the token.
+        let left = BatchJob(try manifest(of: robot, by: token, at: NodeID(site: "argonne", node: "a2")), BatchState(), gone)
+        #expect(code(left, gone) == LineVerdict.waitingForCreatorCode)
+        #expect(code(left, present) == nil && code(left, replaced) == "key_owner_gone")
+    }
+
+    @Test func aBatchEndsWithItsMakersRole() throws {
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        let keys = try keys(RoleRules(user: AccessRule(groups: ["g1"])))
+        var alice = UserIdentity(subject: "9c8f", username: "alice@anl.gov", groups: ["g1"], authenticatedAt: now)
+        let job = BatchJob(try manifest(of: alice), BatchState(), keys)
+        #expect(code(job, keys) == nil && !job.refreshCreator())
+        alice.groups = []
+        keys.saw(alice, nowSeconds: now + 5)
+        #expect(code(job, keys) == "access_denied")
+        // A restart does not bring the group back.
+        #expect(job.refreshCreator() && !job.refreshCreator())
+        let again = try self.keys(RoleRules(user: AccessRule(groups: ["g1"])))
+        #expect(code(BatchJob(job.manifest, job.state, again), again) == "access_denied")
+    }
+
+    @Test func aBatchWaitsForAMakerWhoWasNotSeenForLong() throws {
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        let keys = try keys(RoleRules(user: AccessRule(authenticatedWithinSeconds: 40 * day)))
+        var alice = UserIdentity(subject: "9c8f", username: "alice@anl.gov", authenticatedAt: now - 20 * day)
+        let job = BatchJob(try manifest(of: alice), BatchState(), keys)
+        #expect(code(job, keys, at: now + 20 * day - 1) == nil)
+        // The role wants a newer login.
+        #expect(code(job, keys, at: now + 21 * day) == LineVerdict.waitingForCreatorCode)
+        alice.authenticatedAt = now + 21 * day
+        keys.saw(alice, nowSeconds: now + 21 * day)
+        #expect(code(job, keys, at: now + 51 * day - 1) == nil)
+        #expect(code(job, keys, at: now + 51 * day) == LineVerdict.waitingForCreatorCode)
+        #expect(
+            LineVerdict(status: 503, code: LineVerdict.waitingForCreatorCode, retryAfterSeconds: nil, isFinal: false)
+                == .pause(60))
+    }
+
+    @Test func manyRequestsAtOncePassNoLimit() async throws {
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        try SecretFile.makeDirectory(folder)
+        let thread = StorageThread()
+        try thread.start()
+        let files = try FileStore(
+            directory: folder + "/files", thread: thread,
+            limits: FileStore.Limits(fileBytes: 1, bytesPerUser: 1, countPerUser: 1))
+        let desk = BatchManager(
+            BatchManager.Settings(lines: 1, lineBytes: 1, perUser: 3, keptDays: 1),
+            try BatchStore(directory: folder + "/batches", files: files), files: files, workers: [])
+        let alice = UserIdentity(subject: "9c8f", username: "alice@anl.gov")
+        let asked = try (0..<20).map { _ in try manifest(of: alice) }
+        let taken = await withTaskGroup(of: BatchManifest?.self) { group in
+            for manifest in asked {
+                group.addTask {
+                    do { _ = try desk.reserve(manifest) } catch { return nil }
+                    return manifest
+                }
+            }
+            return await group.reduce(into: [BatchManifest]()) { if let one = $1 { $0.append(one) } }
+        }
+        try #require(taken.count == 3)
+        _ = try desk.reserve(try manifest(of: UserIdentity(subject: "other", username: "bob@anl.gov")))
+        // One that was not made gives its place back, one that was keeps it until it ends.
+        desk.release(taken[0])
+        desk.add(BatchJob(taken[1], BatchState(), nil))
+        _ = try desk.reserve(try manifest(of: alice))
+        #expect(throws: APIError.self) { _ = try desk.reserve(try manifest(of: alice)) }
+    }
+}

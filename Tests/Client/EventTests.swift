@@ -1,0 +1,47 @@
+import Base
+import Testing
+
+@testable import Client
+
+private let stream =
+    ":\n\nid: 7\nevent: node\ndata: {\"at\":\"2026-12-19T12:00:00Z\",\"site\":\"a\",\"node\":\"a1\",\"state\":\"dead\",\"was\":\"alive\"}\n\n"
+    + ": 3 left out\n\nid: 11\r\nevent: route\r\ndata: {\"requestId\":\"req_1\",\"model\":\"m\",\"site\":null,\"outcome\":\"failed: x\"}\r\n\r\n"
+
+@Suite struct EventTests {
+    @Test("events come whole, whatever pieces they come in", arguments: [1, 2, 7, 4096])
+    func pieces(size: Int) throws {
+        var parser = EventParser()
+        var found: [NodeEvent] = []
+        let bytes = Array(stream.utf8)
+        for start in stride(from: 0, to: bytes.count, by: size) {
+            let events = parser.take(bytes[start..<min(start + size, bytes.count)])
+            found += try #require(events)
+        }
+        #expect(
+            found.map(\.id) == [7, nil, 11] && found.map(\.leftOut) == [0, 3, 0]
+                && found.map(\.kind) == ["node", "", "route"])
+        #expect(found[0].text(.plain) == "2026-12-19T12:00:00Z  node        a/a1 is dead, it was alive")
+        #expect(found[1].text(.plain) == "3 more, not told" && found[1].json == #"{"leftOut":3}"#)
+        #expect(found[2].text(.plain) == "-  route       req_1 for m: failed: x")
+        #expect(found[2].json.hasPrefix(#"{"id":11,"event":"route","data":{"requestId""#))
+    }
+
+    @Test func aLineWithoutEndIsNoEvent() {
+        var parser = EventParser()
+        #expect(parser.take(repeatElement(65, count: EventParser.lineBytes)) == [])
+        #expect(parser.take([65]) == nil)
+    }
+
+    @Test func whatIsShown() throws {
+        let node = NodeEvent(id: 1, kind: "node", data: #"{"at":"2026-12-19T12:00:00Z"}"#)
+        let noon = try #require(Timestamp.seconds("2026-12-19T12:00:00Z"))
+        #expect(EventFilter().takes(node) && EventFilter(kinds: ["node"], since: noon).takes(node))
+        #expect(!EventFilter(kinds: ["route"]).takes(node) && !EventFilter(since: noon + 1).takes(node))
+        #expect(!EventFilter(since: 0).takes(NodeEvent(id: 2, kind: "node", data: "{}")))
+    }
+
+    @Test func nothingOfANodeMovesTheCursor() {
+        let event = NodeEvent(id: 1, kind: "model", data: #"{"model":"\u001b[2J","site":"a","node":"b","state":"\u009b2J"}"#)
+        #expect(!event.text(.plain).unicodeScalars.contains { $0.value == 0x1B || $0.value == 0x9B })
+    }
+}

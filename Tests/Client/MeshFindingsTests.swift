@@ -1,0 +1,167 @@
+import FoundationEssentials
+import Routing
+import Testing
+
+@testable import Client
+@testable import Host
+
+/// A federation in which nothing is wrong, to be broken at one place.
+private let mesh = """
+    {"federation":"f","self":{"site":"a","node":"a1"},"at":"2026-12-19T12:00:00Z","sites":[
+    {"site":"a","nodes":[{"node":"a1","state":"alive","draining":false,"version":"1.0","certificateExpires":"2026-12-23T12:00:00Z"}],
+     "models":[{"id":"m","state":"running","backend":"openai","slots":4,"running":1,"waiting":0}]},
+    {"site":"b","nodes":[{"node":"b1","state":"alive","draining":false,"version":"1.0","certificateExpires":"2026-12-23T12:00:00Z"}],
+     "models":[{"id":"n","state":"running","backend":"openai","slots":2,"running":2,"waiting":0}]}],
+    "links":[{"from":"a/a1","to":"b/b1","state":"up","rttMilliseconds":3}]}
+    """
+private let catalog = """
+    {"models":[{"id":"m","sites":[{"site":"a","node":"a1","state":"running"}]},
+    {"id":"n","sites":[{"site":"b","node":"b1","state":"running"}]}]}
+    """
+private let health = """
+    {"nodes":[{"site":"a","node":"a1","clockAheadSeconds":0,"stateFreeBytes":99999999999,"heldEntries":0,"globusQueueSeconds":1},
+    {"site":"b","node":"b1","clockAheadSeconds":0.2,"stateFreeBytes":99999999999,"heldEntries":3}]}
+    """
+
+private func read<Answer: Decodable>(_ text: String) throws -> Answer {
+    try JSONDecoder().decode(Answer.self, from: Data(text.utf8))
+}
+
+private func findings(replacing old: String = "", with new: String = "") throws -> [Finding] {
+    func changed(_ text: String) -> String { old.isEmpty ? text : text.replacing(old, with: new) }
+    let mesh: TopologyAnswer = try read(changed(mesh))
+    return MeshFindings(
+        mesh: mesh, catalog: try read(changed(catalog)), health: try read(changed(health))
+    ).all
+}
+
+@Suite struct MeshFindingsTests {
+    @Test func nothingIsWrong() throws { #expect(try findings().isEmpty) }
+
+    @Test(
+        "each thing that is wrong is said, with what to do",
+        arguments: [
+            (#""b1","state":"alive""#, #""b1","state":"dead""#, .fail, "node", "b/b1 is dead"),
+            (#""b1","state":"alive""#, #""b1","state":"unreachable""#, .fail, "node", "b/b1 is unreachable"),
+            (#""b1","state":"alive""#, #""b1","state":"suspect""#, .warn, "node", "b/b1 is late to answer"),
+            (
+                #""b1","state":"alive","draining":false"#, #""b1","state":"alive","draining":true"#, .warn, "node",
+                "is draining"
+            ),
+            (#""state":"up""#, #""state":"down""#, .fail, "link", "no link to b/b1"),
+            (#""rttMilliseconds":3"#, #""rttMilliseconds":251"#, .warn, "link", "b/b1 is slow: 251.0 ms"),
+            (
+                #""clockAheadSeconds":0.2"#, #""problem":"no answer""#, .warn, "link",
+                "b/b1 does not say how it is: no answer"
+            ),
+            ("2026-12-23T12", "2026-12-21T11", .warn, "certificate", "of a/a1 ends in 47 h 0 min"),
+            ("2026-12-23T12", "2026-12-19T23", .fail, "certificate", "of a/a1 ends in 11 h 0 min"),
+            ("2026-12-23T12", "2026-12-19T11", .fail, "certificate", "has ended"),
+            (
+                #""b1","state":"running""#, #""b1","state":"offline","stateReason":"refused""#, .warn, "backend",
+                "n is offline at b/b1: refused"
+            ),
+            (#""b1","state":"running""#, #""b1","state":"maintenance""#, .fail, "model", "n is available at no site"),
+            (#""running":2,"waiting":0"#, #""running":2,"waiting":5"#, .warn, "model", "n is full: 5 in line"),
+            (#""clockAheadSeconds":0.2"#, #""clockAheadSeconds":-6"#, .warn, "clock", "b/b1 is 6.0 s behind"),
+            (#""clockAheadSeconds":0.2"#, #""clockAheadSeconds":31"#, .fail, "clock", "b/b1 is 31.0 s ahead of"),
+            (
+                #""stateFreeBytes":99999999999,"heldEntries":3"#, #""stateFreeBytes":99999999"#, .warn, "disk",
+                "b/b1 has 95 MiB left"
+            ),
+            (
+                #""stateFreeBytes":99999999999,"heldEntries":3"#, #""stateFreeBytes":999999"#, .fail, "disk",
+                "b/b1 has 0 MiB left"
+            ),
+            (#""heldEntries":3"#, #""heldEntries":1001"#, .warn, "disk", "b/b1 holds 1001 entries"),
+            (#""globusQueueSeconds":1"#, #""globusQueueSeconds":31"#, .warn, "globus", "a/a1 wait 31.0 s"),
+            (
+                #""b1","state":"alive","draining":false,"version":"1.0""#,
+                #""b1","state":"alive","draining":false,"version":"1.1""#,
+                .warn, "version", "1.0 at a/a1; 1.1 at b/b1"
+            ),
+        ] as [(String, String, Finding.Level, String, String)])
+    func wrong(old: String, new: String, level: Finding.Level, name: String, what: String) throws {
+        let found = try findings(replacing: old, with: new)
+        let finding = try #require(found.first { $0.what.contains(what) }, "\(found)")
+        #expect(finding.level == level && finding.name == name && finding.advice?.isEmpty == false)
+    }
+
+    /// With `m` at both sites, where each has answered 50 requests.
+    private func judge(failedAttempts: [Int], seen: Int = 0, mesh text: String = mesh) throws -> [Finding] {
+        var health: HealthAnswer = try read(health)
+        var catalog: CatalogAnswer = try read(catalog)
+        catalog.models = [.init(id: "m", sites: catalog.models.flatMap(\.sites))]
+        var total = RequestCounts(model: "m")
+        (total.answered, total.failures, total.users, total.reason) = (100, seen, 2, "it is full")
+        health.outcomes =
+            [total]
+            + zip(["a", "b"], failedAttempts).map { site, failed in
+                var counts = RequestCounts(model: "m", site: site)
+                (counts.answered, counts.failedAttempts) = (50, failed)
+                return counts
+            }
+        return MeshFindings(mesh: try read(text), catalog: catalog, health: health).all
+    }
+
+    @Test(arguments: [([0, 50], ["b"]), ([50, 6], ["a"]), ([0, 4], []), ([50, 50], [])] as [([Int], [String])])
+    func aSiteIsNamedIfItFailsMuchMoreThanOthers(failed: [Int], named: [String]) throws {
+        #expect(try judge(failedAttempts: failed).compactMap(\.site) == named)
+    }
+
+    @Test func whatHarmsUsersComesFirst() throws {
+        let dead = mesh.replacing(#""b1","state":"alive""#, with: #""b1","state":"dead""#)
+        #expect(try judge(failedAttempts: [], seen: 100, mesh: dead).map(\.alert) == ["requestsFail", "nodeLost"])
+        #expect(try judge(failedAttempts: [], seen: 1, mesh: dead).map(\.alert) == ["nodeLost", nil])
+    }
+
+    @Test(arguments: [("dead", 1), ("left", 0)])
+    func aLostNodeIsNamedAfterGossipHasDroppedIt(state: String, count: Int) throws {
+        let history: [StateChange] = try read(
+            """
+            [{"at":"2026-12-19T09:00:00Z","site":"c","node":"c1","state":"\(state)","was":"alive"},
+            {"at":"2026-12-19T10:00:00Z","site":"c","node":"c1","state":"gone","was":"\(state)"}]
+            """)
+        let found = MeshFindings(
+            mesh: try read(mesh), catalog: try read(catalog), health: try read(health), history: history
+        ).all
+        #expect(found.count == count && found.allSatisfy { $0.site == "c" && $0.since == "2026-12-19T09:00:00Z" })
+    }
+
+    @Test func aDrainedSiteIsNoReserve() throws {
+        let drained = mesh.replacing(
+            #""b1","state":"alive","draining":false"#, with: #""b1","state":"alive","draining":true"#)
+        #expect(
+            try judge(failedAttempts: [], mesh: drained).map(\.what) == [
+                "b/b1 is draining", "m is down to its last site, a",
+            ])
+    }
+
+    @Test func tablesWrapAndThenLeaveColumnsOut() {
+        var table = Table(["ID", "WHY", "ADDRESS"])
+        table.add(["req_1", "the server refused the connection twice", "mesh.example.org:8201"])
+        #expect(table.text(.plain, columns: nil).split(separator: "\n").count == 2)
+        let wrapped = table.text(.plain, columns: 52).split(separator: "\n")
+        #expect(wrapped.count == 3 && wrapped.allSatisfy { $0.count <= 52 } && wrapped[1].hasSuffix(":8201"))
+        #expect(table.text(.plain, columns: 40).hasSuffix("twice\n    address: mesh.example.org:8201\n"))
+        table.mayOmitColumns = true
+        #expect(table.text(.plain, columns: 40).hasSuffix("twice\n--wide adds ADDRESS\n"))
+    }
+
+    /// What a node sends must not draw on the terminal.
+    @Test func theScreenIsText() throws {
+        let answer: TopologyAnswer = try read(mesh.replacing(#""id":"n""#, with: #""id":"n\u001b[2J\u009b1m""#))
+        let text = StatusCommand.text(answer, [.fail("node", "x\u{1B}[2J")], .plain)
+        #expect(!text.unicodeScalars.contains { $0.value == 0x1B || $0.value == 0x9B })
+        #expect(text.contains("2 sites, 2 nodes alive, 3 of 6 slots busy"))
+    }
+
+    @Test func whatGoesWithASite() throws {
+        let loss = try SiteLoss(
+            try read(mesh.replacing(#""node":"a1","state""#, with: #""node":"a1","via":["b/b1"],"state""#)), "b")
+        #expect(loss.models == [SiteLoss.Model(id: "n", sites: [], slotsBefore: 2, slotsAfter: 0)])
+        #expect(loss.requests == 2 && loss.cutOff == ["a/a1"])
+        let error = #expect(throws: CommandFailure.self) { try SiteLoss(try read(mesh), "c") }
+        #expect(error?.exitCode == 2 && error?.message.contains("allowed: a, b") == true)
+    }
+}

@@ -1,0 +1,39 @@
+import Testing
+
+@testable import Configuration
+
+@Suite struct FieldSurveyTests {
+    private static let node = FieldSurvey.fields(NodeConfiguration.decode)
+
+    private func field(_ path: String) -> FieldSurvey.Field? { Self.node.fields.first { $0.path == path } }
+
+    @Test("says of every field that the code asks for what it takes")
+    func whole() {
+        #expect(Self.node.unexplained == [])
+        #expect(Set(Self.node.fields.map(\.path)).count == Self.node.fields.count)
+    }
+
+    @Test("defaults, bounds, and what must be there")
+    func fields() {
+        #expect(
+            field("limits.connections")
+                == .init(
+                    path: "limits.connections", allowed: "an integer from 1 to 1000000", fallback: "10000", isRequired: false
+                ))
+        #expect(field("stateDirectory")?.isRequired == true)
+        #expect(field("tls")?.isRequired == false)
+        #expect(field("tls.keyFile")?.isRequired == true)
+        #expect(field("models[].backend.tokenCommand")?.isRequired == false)
+        #expect(field("seeds")?.allowed.hasPrefix("a list of at most 64, each HOST:PORT") == true)
+        #expect(field("audit.journald")?.fallback == nil)
+        #expect(field("projects.NAME.default")?.fallback == "false")
+    }
+
+    @Test("fields that go with a choice of another one")
+    func conditions() {
+        #expect(field("models[].backend.kind")?.conditions == [])
+        #expect(field("models[].backend.keyFile")?.conditions == [#"kind: "openai""#])
+        #expect(field("models[].backend.endpoint")?.conditions == [#"kind: "globusCompute""#])
+        #expect(field("models[].backend.caFile")?.conditions == [#"kind: "first", "openai""#])
+    }
+}

@@ -1,0 +1,91 @@
+import Gossip
+import Routing
+import Testing
+
+@testable import Configuration
+
+private let group = "1f1a2b3c-0000-4000-8000-00000000000a"
+
+private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfiguration {
+    let text = """
+        {
+          federation: "demo", site: "argonne", node: "a1",
+          listen: { api: "127.0.0.1:8101", mesh: "127.0.0.1:8201" },
+          trust: { caFile: "ca.pem", certificateFile: "node.pem", keyFile: "node.key" }, stateDirectory: "./state",
+          \(fields)
+        }
+        """
+    return try Decoding.decode(
+        Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false, NodeConfiguration.decode)
+}
+
+private let whole = """
+    projects: {
+      climate: { groups: ["\(group.uppercased())"], domains: ["ANL.gov"], default: true },
+      "proj-7": { users: ["static:ci"] },
+    },
+    quotas: [
+      { name: "students", each: "user", domains: ["uchicago.edu"], requestsPerMinute: 20, tokensPerDay: 100000 },
+      { name: "climate", each: "project", projects: ["climate"], models: ["m"], tokensPerMinute: 0, shared: true },
+      { name: "guests", each: "peer", peers: ["*", "nersc", "demo.eu:lrz"], concurrentRequests: 8 },
+    ],
+    """
+
+@Suite struct QuotaConfigurationTests {
+    @Test func everyFieldIsReadAndComesBackFromItsOwnRendering() throws {
+        let node = try decode(whole)
+        #expect(
+            node.projects == [
+                Project(name: "climate", members: AccessRule(domains: ["anl.gov"], groups: [group]), isDefault: true),
+                Project(name: "proj-7", members: AccessRule(users: ["static:ci"])),
+            ])
+        #expect(
+            node.quotas == [
+                QuotaRule(
+                    name: "students", each: .user, who: AccessRule(domains: ["uchicago.edu"]), requestsPerMinute: 20,
+                    tokensPerDay: 100_000),
+                QuotaRule(
+                    name: "climate", each: .project, projects: ["climate"], models: ["m"], tokensPerMinute: 0,
+                    isShared: true),
+                QuotaRule(name: "guests", each: .peer, peers: ["*", "nersc", "demo.eu:lrz"], concurrentRequests: 8),
+            ])
+        let again = try Decoding.decode(
+            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+        #expect(again == node)
+    }
+
+    @Test(
+        "each rule: a bad line, and what is said of it",
+        arguments: [
+            ("projects: { 'a\\nb': { users: ['x'] } },", #"stands under "a\nb"; allowed: a name such as climate-2026"#),
+            ("projects: { a: {} },", "projects.a: has no members and would admit everyone"),
+            ("projects: { a: { user: ['x'] } },", "projects.a.user: unknown key; did you mean `users`?"),
+            ("quotas: [{ name: 'q' }],", "quotas[0]: limits nothing"),
+            ("quotas: [{ requestsPerMinute: 1 }],", "quotas[0].name: is missing"),
+            ("quotas: [{ name: 'q', tokensPerDay: -1 }],", "quotas[0].tokensPerDay: found -1; allowed: an integer from 0"),
+            (
+                "quotas: [{ name: 'q', each: 'group', tokensPerDay: 1 }],",
+                "quotas[0].each: found \"group\"; allowed: \"user\""
+            ),
+            (
+                "quotas: [{ name: 'q', each: 'project', tokensPerDay: 1 }],",
+                "quotas[0].each: found \"project\", and there are none"
+            ),
+            (
+                "projects: { a: { users: ['x'] } }, quotas: [{ name: 'q', projects: ['b'], tokensPerDay: 1 }],",
+                "quotas[0].projects: found \"b\", which projects does not define; allowed: \"a\""
+            ),
+            (
+                "quotas: [{ name: 'q', each: 'key', peers: ['*'], tokensPerDay: 1 }],",
+                "quotas[0].each: found \"key\" beside peers"
+            ),
+            (
+                "quotas: [{ name: 'q', tokensPerDay: 1 }, { name: 'q', tokensPerDay: 2 }],",
+                "quotas[1].name: found \"q\", which line 5 has already"
+            ),
+        ])
+    func errors(_ fields: String, _ expected: String) throws {
+        let errors = #expect(throws: ConfigurationErrors.self) { try decode(fields) }
+        #expect(errors?.description.contains(expected) == true, "\(errors?.description ?? "")")
+    }
+}

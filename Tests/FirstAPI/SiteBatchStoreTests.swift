@@ -1,0 +1,84 @@
+import TestSupport
+import Testing
+
+@testable import FirstAPI
+@testable import Storage
+
+private func batch(
+    _ id: String, of user: String = "u", input: String? = nil, at: UInt64 = 10_000_000
+) -> SiteBatch {
+    var batch = SiteBatch(
+        id: id, owner: ResourceOwner(subject: user, username: "\(user)@x.org", proof: [1, 2]), entry: "a/a1", project: "p",
+        cluster: "sophia",
+        framework: "vllm",
+        model: "m", inputFile: input ?? "/data/\(id)", outputFolder: nil, endpoint: "e", secretDigest: [3], createdAt: at)
+    batch.token = [4]
+    return batch
+}
+
+private func open(_ folder: Folder) throws -> SiteBatchStore {
+    let thread = StorageThread()
+    try thread.start()
+    return try SiteBatchStore.open(folder.path + "/site-batches.db", thread: thread, now: 10_000_000).shelf
+}
+
+@Suite struct SiteBatchShelfTests {
+    @Test func itIsThereAfterARestart() async throws {
+        let folder = try Folder()
+        let shelf = try open(folder)
+        #expect(try await shelf.begin(batch("a"), maxActivePerUser: 2) == .begun)
+        #expect(try await shelf.submitted("a", task: "t1"))
+        #expect(try await shelf.running("a", progress: "{}", at: 10_000_007))
+        let again = try open(folder)
+        var expected = batch("a")
+        (expected.task, expected.state, expected.startedAt, expected.progress) = ("t1", .running, 10_000_007, "{}")
+        #expect(try await again.underWay() == [expected])
+        #expect(try await again.ended("a", .completed, result: "{\"n\":1}", at: 10_000_009))
+        #expect(try await again.find("a")?.result == "{\"n\":1}")
+        #expect(try await again.underWay().isEmpty)
+        #expect(folder.mode(folder.path + "/site-batches.db") == 0o600)
+    }
+
+    @Test func whatHasEndedStaysAsItIs() async throws {
+        let shelf = try open(try Folder())
+        _ = try await shelf.begin(batch("a"), maxActivePerUser: 2)
+        #expect(try await shelf.ended("a", .cancelled, at: 10_000_001))
+        #expect(try await shelf.running("a", at: 10_000_002) == false)
+        #expect(try await shelf.ended("a", .completed, at: 10_000_003) == false)
+        #expect(try await shelf.submitted("b", task: "t") == false)
+        #expect(try await shelf.find("a")?.state == .cancelled)
+    }
+
+    @Test func aUserHasSoManyUnderWayAndEachFileOnce() async throws {
+        let shelf = try open(try Folder())
+        #expect(try await shelf.begin(batch("a", input: "/f"), maxActivePerUser: 2) == .begun)
+        #expect(try await shelf.begin(batch("a", input: "/f"), maxActivePerUser: 2) == .known)
+        #expect(try await shelf.begin(batch("b", input: "/f"), maxActivePerUser: 2) == .sameInput(id: "a"))
+        #expect(try await shelf.begin(batch("c", of: "v", input: "/f"), maxActivePerUser: 2) == .begun)
+        #expect(try await shelf.begin(batch("d"), maxActivePerUser: 2) == .begun)
+        #expect(try await shelf.begin(batch("e"), maxActivePerUser: 2) == .tooMany)
+        _ = try await shelf.ended("a", .failed, at: 10_000_001)
+        #expect(try await shelf.begin(batch("e", input: "/f"), maxActivePerUser: 2) == .begun)
+        #expect(try await shelf.list(subject: "u", username: "u@x.org", proof: nil).map(\.id) == ["e", "d", "a"])
+    }
+
+    @Test func oldOnesAreForgottenAndThoseUnderWayAreNot() async throws {
+        let shelf = try open(try Folder())
+        _ = try await shelf.begin(batch("a"), maxActivePerUser: 9)
+        _ = try await shelf.begin(batch("b"), maxActivePerUser: 9)
+        _ = try await shelf.ended("a", .completed, at: 10_000_000)
+        let later = 10_000_001 + SiteBatchStore.keptDays * 86_400
+        _ = try await shelf.begin(batch("c", at: later), maxActivePerUser: 9)
+        #expect(try await shelf.find("a") == nil)
+        #expect(try await shelf.find("b") != nil)
+    }
+
+    @Test func aUserIsForgotten() async throws {
+        let shelf = try open(try Folder())
+        _ = try await shelf.begin(batch("a"), maxActivePerUser: 9)
+        _ = try await shelf.begin(batch("b", of: "v"), maxActivePerUser: 9)
+        #expect(try await shelf.purge(user: "u@x.org") == 1)
+        #expect(try await shelf.find("a") == nil)
+        #expect(try await shelf.find("b") != nil)
+    }
+}

@@ -1,0 +1,68 @@
+import FoundationEssentials
+import Storage
+import TestSupport
+import Testing
+
+@testable import NodeCore
+
+private func node(
+    _ name: String, _ state: String = "alive", heardAt: Int64 = 1000, address: String? = nil
+) -> KnownPeerStore.Node {
+    KnownPeerStore.Node(
+        site: name, node: "n1", address: address ?? "\(name).example.org:8201", generation: 7, state: state, heardAt: heardAt
+    )
+}
+
+private func started() throws -> StorageThread {
+    let thread = StorageThread()
+    try thread.start()
+    return thread
+}
+
+@Suite struct MeshMemoryTests {
+    @Test func whatIsKeptIsThereAtTheNextStart() async throws {
+        let folder = try Folder()
+        let path = folder.path + "/mesh.db"
+        let thread = try started()
+        let first = try KnownPeerStore.open(path, thread: thread, now: 1000)
+        #expect(first.nodes.isEmpty && first.damagedFile == nil)
+        try await first.memory.keep([node("beta"), node("alpha")], now: 1000)
+        try await first.memory.keep([node("beta", "unreachable", heardAt: 1030, address: "10.0.0.9:1")], now: 1030)
+        let second = try KnownPeerStore.open(path, thread: thread, now: 1100)
+        // Those alive come first, however long ago they were heard of.
+        #expect(second.nodes == [node("alpha"), node("beta", "unreachable", heardAt: 1030, address: "10.0.0.9:1")])
+        #expect(folder.mode(path) == 0o600)
+    }
+
+    @Test func itIsBoundedInNumberAndTime() async throws {
+        let folder = try Folder()
+        let path = folder.path + "/mesh.db"
+        let opened = try KnownPeerStore.open(path, thread: try started(), now: 0)
+        let many = (0..<(KnownPeerStore.nodesKept + 100)).map { node("site-\($0)", heardAt: Int64($0)) }
+        try await opened.memory.keep(many, now: 2000)
+        let kept = try await opened.memory.nodes()
+        #expect(kept.count == KnownPeerStore.nodesKept)
+        #expect(kept.first == many.last)
+        try await opened.memory.keep([], now: 1200 + KnownPeerStore.keptSeconds)
+        #expect(try await opened.memory.nodes().isEmpty)
+    }
+
+    @Test func aDamagedFileIsSetAsideAndNamed() async throws {
+        let folder = try Folder()
+        let path = folder.path + "/mesh.db"
+        try Data("this is no database, whatever its name says; long enough to be looked at".utf8).write(
+            to: URL(filePath: path))
+        let opened = try KnownPeerStore.open(path, thread: try started(), now: 77)
+        #expect(opened.damagedFile == path + ".damaged-77")
+        #expect(opened.nodes.isEmpty)
+        try await opened.memory.keep([node("alpha")], now: 78)
+        #expect(try await opened.memory.nodes().count == 1)
+    }
+
+    @Test func aDirectoryInItsPlaceIsSetAside() throws {
+        let folder = try Folder()
+        let path = folder.path + "/mesh.db"
+        try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
+        #expect(try KnownPeerStore.open(path, thread: try started(), now: 1).damagedFile == path + ".damaged-1")
+    }
+}

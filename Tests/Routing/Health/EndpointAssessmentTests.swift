@@ -1,0 +1,118 @@
+import Gossip
+import Testing
+
+@testable import Routing
+
+/// What follows from the endpoint's heartbeat, the status function and our own requests.
+struct JudgementCase: Sendable, CustomTestStringConvertible {
+    var name: String
+    var endpoint: EndpointAssessment.Endpoint
+    var report: EndpointAssessment.Report?
+    var consoleNodes: Int?
+    var own = TaskHistory()
+    var expected: ModelState
+    var testDescription: String { name }
+}
+
+private func report(_ state: ModelState, eta: Double? = nil, walltime: Double? = nil, reason: String? = nil)
+    -> EndpointAssessment.Report
+{
+    EndpointAssessment.Report(state: state, etaSeconds: eta, walltimeRemainingSeconds: walltime, reason: reason)
+}
+
+private let second: UInt64 = 1_000_000_000
+
+private let now = 10_000 * second
+private let templated = EndpointAssessment.Endpoint.online(managers: nil, waiting: 0)
+private let answer = TaskEvent.answered(byCallback: true)
+private let unreachable = TaskEvent.failed(TaskFailure(functionCode: "upstream_unreachable", message: "refused"))
+private let noKey = TaskEvent.failed(TaskFailure(functionCode: "missing_key", message: "no key"))
+
+private func history(_ events: [TaskEvent], secondsAgo: UInt64, isStalled: Bool = false) -> TaskHistory {
+    var history = TaskHistory()
+    for event in events { history.on(event, now: now - secondsAgo * second) }
+    if isStalled { _ = history.onStall() }
+    return history
+}
+
+private let cases: [JudgementCase] = [
+    JudgementCase(name: "offline", endpoint: .offline, expected: .offline),
+    JudgementCase(name: "the service cannot be asked", endpoint: .unknown, expected: .disconnected),
+    JudgementCase(name: "templated: no sign of a job", endpoint: templated, expected: .stopped),
+    JudgementCase(
+        name: "templated: served lately", endpoint: templated, own: history([answer], secondsAgo: 119), expected: .running),
+    JudgementCase(
+        name: "templated: idle too long", endpoint: templated, own: history([answer], secondsAgo: 121), expected: .stopped),
+    JudgementCase(name: "the console shows a node", endpoint: templated, consoleNodes: 1, expected: .running),
+    JudgementCase(
+        name: "the console shows none", endpoint: templated, consoleNodes: 0, own: history([answer], secondsAgo: 61),
+        expected: .stopped),
+    JudgementCase(
+        name: "a task has stalled", endpoint: templated, consoleNodes: 1,
+        own: history([answer], secondsAgo: 6, isStalled: true), expected: .queued),
+    JudgementCase(
+        name: "stalled while the job runs", endpoint: templated, report: report(.running),
+        own: history([], secondsAgo: 0, isStalled: true), expected: .starting),
+    JudgementCase(
+        name: "one fault of the setup", endpoint: templated, own: history([.started, noKey], secondsAgo: 1),
+        expected: .failed),
+    JudgementCase(name: "a node is up", endpoint: .online(managers: 1, waiting: 0), expected: .running),
+    JudgementCase(name: "no node, nothing waits", endpoint: .online(managers: 0, waiting: 0), expected: .stopped),
+    JudgementCase(name: "no node, tasks wait", endpoint: .online(managers: 0, waiting: 3), expected: .queued),
+    JudgementCase(
+        name: "the scheduler queues it", endpoint: .online(managers: 0, waiting: 0), report: report(.queued, eta: 90),
+        expected: .queued),
+    JudgementCase(
+        name: "the job runs, the endpoint has no node", endpoint: .online(managers: 0, waiting: 0), report: report(.running),
+        expected: .disconnected),
+    JudgementCase(
+        name: "the job runs, managers not told", endpoint: .online(managers: nil, waiting: 0), report: report(.running),
+        expected: .running),
+    JudgementCase(
+        name: "starting", endpoint: .online(managers: 1, waiting: 0), report: report(.starting), expected: .starting),
+    JudgementCase(
+        name: "served a moment ago, whatever others say", endpoint: .offline, report: report(.queued),
+        own: history([answer], secondsAgo: 5), expected: .running),
+    JudgementCase(
+        name: "served two minutes ago", endpoint: .offline, own: history([answer], secondsAgo: 120),
+        expected: .offline),
+    JudgementCase(
+        name: "three failures in a row", endpoint: .online(managers: 1, waiting: 0),
+        own: history([answer, unreachable, unreachable, unreachable], secondsAgo: 1), expected: .failed),
+    JudgementCase(
+        name: "two failures are not enough", endpoint: .online(managers: 1, waiting: 0),
+        own: history([unreachable, answer, unreachable, unreachable], secondsAgo: 1), expected: .running),
+    JudgementCase(
+        name: "after a rest one request may try", endpoint: .online(managers: 1, waiting: 0),
+        own: history([unreachable, unreachable, unreachable], secondsAgo: 31), expected: .running),
+]
+
+@Suite struct EndpointJudgementTests {
+    @Test(arguments: cases)
+    func stateFollows(_ row: JudgementCase) {
+        let judgement = EndpointAssessment(
+            endpoint: row.endpoint, report: row.report, consoleNodes: row.consoleNodes, history: row.own, now: now)
+        #expect(judgement.observation.state == row.expected)
+    }
+
+    @Test func eachFailedJobDoublesThePauseUpToALimit() {
+        var history = TaskHistory()
+        var time = now
+        for minutes: UInt64 in [1, 2, 4, 8, 16, 16] {
+            for _ in 0..<5 { history.on(noKey, now: time) }
+            time += minutes * 60 * second
+            #expect(history.failure(now: time - 1) == "no key")
+            #expect(history.failure(now: time) == nil)
+        }
+    }
+
+    @Test func etaReasonAndWalltimeAreCarried() {
+        let queued = EndpointAssessment(
+            endpoint: .online(managers: 0, waiting: 0), report: report(.queued, eta: 90, walltime: 3_659, reason: "Held"),
+            now: now
+        ).observation
+        #expect(queued.etaSeconds == 90)
+        #expect(queued.reason == "Held")
+        #expect(queued.walltimeRemainingSeconds == 3_600, "whole minutes: each change goes to the whole federation")
+    }
+}

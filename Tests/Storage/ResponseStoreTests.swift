@@ -1,0 +1,97 @@
+import FoundationEssentials
+import TestSupport
+import Testing
+
+@testable import Storage
+
+private func response(_ id: String, of user: String = "u", at: UInt64 = 1_000_000, text: String = "{}") -> StoredResponse {
+    StoredResponse(
+        id: id, owner: ResourceOwner(subject: user, username: "\(user)@x.org", proof: [1, 2]), createdAt: at,
+        dataClasses: ["phi", "cui"], input: "[]", response: text)
+}
+
+private let limits = ResponseStore.Limits(days: 2, countPerUser: 3, bytesPerUser: 1000, bytes: 1 << 20)
+
+private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) throws -> ResponseStore {
+    let thread = StorageThread()
+    try thread.start()
+    return try ResponseStore.open(folder.path + "/responses.db", thread: thread, limits: limits, now: 1_000_000).shelf
+}
+
+@Suite struct ResponseShelfTests {
+    @Test func whatIsKeptIsThereUntilItIsDeleted() async throws {
+        let folder = try Folder()
+        let shelf = try open(folder)
+        #expect(try await shelf.keep(response("a"), now: 1_000_000))
+        let again = try open(folder)
+        #expect(try await again.find("a", now: 1_000_000) == response("a"))
+        #expect(try await again.find("b", now: 1_000_000) == nil)
+        #expect(try await again.delete("a"))
+        #expect(try await again.delete("a") == false)
+        #expect(try await again.find("a", now: 1_000_000) == nil)
+        #expect(folder.mode(folder.path + "/responses.db") == 0o600)
+    }
+
+    @Test func anIDIsKeptOnce() async throws {
+        let folder = try Folder()
+        let shelf = try open(folder)
+        #expect(try await shelf.keep(response("a"), now: 1_000_000))
+        await #expect(throws: StorageError.self) { try await shelf.keep(response("a", of: "v"), now: 1_000_000) }
+        #expect(try await shelf.find("a", now: 1_000_000)?.owner.subject == "u")
+    }
+
+    @Test func eachUserHasRoomForSome() async throws {
+        let folder = try Folder()
+        let shelf = try open(folder)
+        for id in ["a", "b", "c", "d"] { #expect(try await shelf.keep(response(id), now: 1_000_000)) }
+        #expect(try await shelf.keep(response("e", of: "v"), now: 1_000_000))
+        var left: [String] = []
+        for id in ["a", "b", "c", "d", "e"] where try await shelf.find(id, now: 1_000_000) != nil { left.append(id) }
+        #expect(left == ["b", "c", "d", "e"])
+        // The oldest make room for a large one, and one that is larger than all that the user may have is not kept.
+        #expect(try await shelf.keep(response("f", text: String(repeating: "x", count: 997)), now: 1_000_000))
+        #expect(try await shelf.find("d", now: 1_000_000) == nil)
+        #expect(try await shelf.keep(response("g", text: String(repeating: "x", count: 999)), now: 1_000_000) == false)
+        #expect(try await shelf.find("f", now: 1_000_000) != nil)
+    }
+
+    @Test func aFullFileTakesNothingMore() async throws {
+        let folder = try Folder()
+        let shelf = try open(
+            folder, ResponseStore.Limits(days: 2, countPerUser: 9, bytesPerUser: 1 << 20, bytes: 200_000))
+        let large = String(repeating: "x", count: 100_000)
+        #expect(try await shelf.keep(response("a", text: large), now: 1_000_000))
+        #expect(try await shelf.keep(response("b", of: "v", text: large), now: 1_000_000) == false)
+        #expect(try await shelf.find("a", now: 1_000_000) != nil)
+        #expect(try await shelf.delete("a"))
+        #expect(try await shelf.keep(response("b", of: "v", text: large), now: 1_000_000))
+    }
+
+    @Test func whatIsTooOldIsNotThere() async throws {
+        let folder = try Folder()
+        let shelf = try open(folder)
+        #expect(try await shelf.keep(response("a"), now: 1_000_000))
+        let days: UInt64 = 2 * 86_400
+        #expect(try await shelf.find("a", now: 1_000_000 + days) != nil)
+        #expect(try await shelf.find("a", now: 1_000_001 + days) == nil)
+        try await shelf.expire(now: 1_000_001 + days)
+        #expect(try await shelf.find("a", now: 1_000_000) == nil)
+    }
+
+    @Test(arguments: ["u", "u@x.org"])
+    func allOfAUserGo(_ name: String) async throws {
+        let folder = try Folder()
+        let shelf = try open(folder)
+        for (id, user) in [("a", "u"), ("b", "u"), ("c", "v")] {
+            #expect(try await shelf.keep(response(id, of: user, text: "a secret of \(user)"), now: 1_000_000))
+        }
+        #expect(try await shelf.purge(user: name) == 2)
+        #expect(try await shelf.purge(user: name) == 0)
+        #expect(try await shelf.find("c", now: 1_000_000) != nil)
+        var left = ""
+        for file in try FileManager.default.contentsOfDirectory(atPath: folder.path) {
+            left += String(decoding: FileManager.default.contents(atPath: folder.path + "/" + file) ?? Data(), as: UTF8.self)
+        }
+        #expect(!left.contains("a secret of u") && left.contains("a secret of v"), "the text is gone from the disk too")
+    }
+}

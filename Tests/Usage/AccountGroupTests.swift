@@ -1,0 +1,202 @@
+import Foundation
+import TestSupport
+import Testing
+
+@testable import Storage
+@testable import Usage
+
+private let hour: UInt64 = 3_600_000
+private let day = 24 * hour
+/// Noon of 2026-12-18.
+private let noon: UInt64 = 1_797_595_200_000
+
+/// An account of this node alone.
+private func row(_ id: Int, at: UInt64 = noon, user: String = "alice@anl.gov", server: String? = "a/a1") -> AccountRow {
+    var row = AccountRow(
+        requestID: RequestNumber(high: at << 16, low: UInt64(id)).text, entry: "a/a1", server: server, at: at, user: user,
+        subject: "id-of-\(user)", model: "m", route: "chat", outcome: "answered", status: 200)
+    row.inputTokens = 10
+    row.outputTokens = 20
+    row.milliseconds = 1000
+    return row
+}
+
+private struct Books {
+    let folder: Folder
+    let shelf: AccountStore
+    let reader: UsageReader
+
+    init(_ limits: AccountStore.Limits = AccountStore.Limits(), folder: Folder? = nil) throws {
+        let folder = try folder ?? Folder()
+        let (writing, reading) = (StorageThread(), StorageThread())
+        try writing.start()
+        try reading.start()
+        let path = folder.path + "/usage.db"
+        shelf = try AccountStore.open(path, me: "a/a1", thread: writing, limits: limits, now: noon).shelf
+        reader = try UsageReader(path, thread: reading)
+        self.folder = folder
+    }
+
+    var requests: Int {
+        get async throws { try await reader.sums(UsageQuery(by: [.model])).reduce(0) { $0 + $1.requests } }
+    }
+}
+
+extension AccountStore {
+    fileprivate func count(_ table: String) throws(StorageError) -> Int64? {
+        try database.integer("SELECT count(*) FROM \(table)")
+    }
+}
+
+@Suite struct AccountGroupTests {
+    @Test func everyFieldComesBack() throws {
+        var full = row(1, user: "zoë@anl.gov")
+        (full.key, full.project, full.variant) = ("key_1", "O'Neil's \"fusion\"", "dtype=bf16")
+        (full.requests, full.failures, full.cachedTokens, full.status) = (0, 1, 5, 502)
+        (full.isContinuation, full.isEstimated, full.firstTokenMilliseconds) = (true, true, 300)
+        var large = row(3, at: noon - 700)
+        (large.inputTokens, large.milliseconds) = (1 << 32, 86_400_000)
+        let rows = [full, row(2, server: nil), large, row(4, at: noon + 5), full]
+        var group = AccountGroup()
+        for row in rows {
+            #expect(AccountGroup.takes(row, me: "a/a1"))
+            group.append(row)
+        }
+        #expect((group.since, group.until) == (noon - 700, noon + 5))
+        var reader = AccountGroup.Reader(group.bytes, node: "a/a1")
+        for row in rows { #expect(reader.next() == row) }
+        #expect(reader.isAtEnd)
+    }
+
+    /// What another node has part in, or what this program did not name, needs a row of its own.
+    @Test func whatIsNotInGroups() {
+        var (foreign, direct, named, late) = (row(1), row(1), row(1), row(1))
+        foreign.entry = "b/b1"
+        direct.isDirect = true
+        named.requestID = "sitebatch_1"
+        late.at += 1001
+        for row in [foreign, direct, named, late, row(1, server: "b/b1")] { #expect(!AccountGroup.takes(row, me: "a/a1")) }
+    }
+
+    @Test func damagedBytesAreNoAccounts() {
+        var group = AccountGroup()
+        for id in 0..<3 { group.append(row(id)) }
+        for count in 1..<group.bytes.count {
+            for damaged in [Array(group.bytes.prefix(count)), Array(group.bytes.dropFirst(count))] {
+                var reader = AccountGroup.Reader(damaged, node: "a/a1")
+                while !reader.isAtEnd, reader.next() != nil {}
+            }
+        }
+        var cut = AccountGroup.Reader(Array(group.bytes.dropLast()), node: "a/a1")
+        #expect([cut.next(), cut.next()].allSatisfy { $0 != nil })
+        #expect(cut.next() == nil)
+    }
+
+    /// Few accounts share a group with earlier ones, until it is full or an hour is over.
+    @Test func groupsFill() async throws {
+        let books = try Books()
+        for id in 0..<20 { try await books.shelf.keep([row(id, at: noon + UInt64(id))], now: noon) }
+        #expect(try await books.shelf.count("accountGroups") == 1)
+        try await books.shelf.keep([row(20, at: noon + hour)], now: noon)
+        #expect(try await books.shelf.count("accountGroups") == 2)
+        try await books.shelf.keep((21..<321).map { row($0, at: noon + hour) }, now: noon)
+        #expect(try await books.shelf.count("accountGroups") ?? 0 > 3)
+        #expect(try await books.shelf.count("accounts") == 0)
+        #expect(try await books.requests == 321)
+        let found = try await books.reader.rows(of: row(7, at: noon + 7).requestID)
+        #expect(found == [row(7, at: noon + 7)])
+        let again = try Books(folder: books.folder)
+        try await again.shelf.keep([row(321, at: noon + hour)], now: noon)
+        #expect(try await again.requests == 322)
+    }
+
+    /// Whatever is asked, the answer is the same as when each account had a row of its own.
+    @Test func sumsAreThoseOfRows() async throws {
+        let (grouped, single) = (try Books(), try Books())
+        var rows: [AccountRow] = []
+        for id in 0..<600 {
+            let at = noon + UInt64.random(in: 0..<3 * day)
+            var one = row(id, at: at, user: "u\(Int.random(in: 0..<5))@\(["anl.gov", "ORNL.gov"].randomElement() ?? "")")
+            one.server = Bool.random() ? "a/a1" : nil
+            one.project = [nil, "p", "q"].randomElement() ?? nil
+            one.key = Bool.random() ? "k" : nil
+            one.failures = Int.random(in: 0...1)
+            one.outputTokens = Int.random(in: 0..<1000)
+            rows.append(one)
+        }
+        let jobs = [JobTime(job: "1", model: "m", nodes: 2, elapsedSeconds: 900)]
+        for books in [grouped, single] {
+            for part in stride(from: 0, to: 600, by: 50) {
+                let some = rows[part..<part + 50].map { row in
+                    var row = row
+                    if books.folder.path == single.folder.path { row.requestID = "other_\(row.requestID)" }
+                    return row
+                }
+                try await books.shelf.keep(some, now: noon)
+            }
+            try await books.shelf.note(jobs, now: noon + hour)
+        }
+        #expect(try await grouped.shelf.count("accounts") == 0)
+        #expect(try await single.shelf.count("accountGroups") == 0)
+        for _ in 0..<40 {
+            var question = UsageQuery(
+                by: Array(UsageQuery.Part.allCases.shuffled().prefix(Int.random(in: 1...3))),
+                scope: Bool.random() ? .entered : .served)
+            question.since = Bool.random() ? 0 : noon + UInt64.random(in: 0..<2 * day)
+            if Bool.random() { question.until = noon + UInt64.random(in: 0..<3 * day) }
+            if Bool.random() { question.owner = ResourceOwner(subject: "id-of-u1@anl.gov", username: "u1@anl.gov") }
+            let (ours, expected) = (try await grouped.reader.sums(question), try await single.reader.sums(question))
+            #expect(ours.map(\.names) == expected.map(\.names), "\(question)")
+            #expect(ours.map(\.requests) == expected.map(\.requests), "\(question)")
+            #expect(ours.map(\.outputTokens) == expected.map(\.outputTokens), "\(question)")
+            let hours = zip(ours, expected).map { abs(($0.nodeHours ?? -1) - ($1.nodeHours ?? -1)) }
+            #expect(hours.allSatisfy { $0 < 1e-9 }, "\(question)")
+        }
+    }
+
+    /// What goes as an account stays as a sum, by number and by age.
+    @Test func sumsOutliveGroups() async throws {
+        let books = try Books(AccountStore.Limits(rows: 500, rowDays: 30))
+        for part in 0..<10 {
+            try await books.shelf.keep((0..<200).map { row(part * 200 + $0, at: noon + UInt64(part)) }, now: noon)
+        }
+        let groups = try await books.shelf.count("accountGroups") ?? 0
+        #expect((3...10).contains(groups))
+        #expect(try await books.requests == 2000)
+        while try await books.shelf.expire(now: noon + 31 * day) {}
+        #expect(try await books.shelf.count("accountGroups") == 0)
+        #expect(try await books.requests == 2000)
+        // The group that was the latest is gone: what comes now stands in another.
+        try await books.shelf.keep([row(2000)], now: noon)
+        #expect(try await books.requests == 2001)
+    }
+
+    /// Of who is purged the sums stay, and not even the file remembers the name.
+    @Test func whoIsPurgedIsNobody() async throws {
+        let books = try Books()
+        try await books.shelf.keep(
+            (0..<200).map { row($0, user: $0 % 2 == 0 ? "alice@anl.gov" : "bob-7291@anl.gov") }, now: noon)
+        #expect(try await books.shelf.purge(user: "bob-7291@anl.gov") == 100)
+        #expect(try await books.shelf.purge(user: "bob-7291@anl.gov") == 0)
+        try await books.shelf.keep([row(200)], now: noon)
+        let sums = try await books.reader.sums(UsageQuery(by: [.user]))
+        #expect(sums.map(\.names) == [["alice@anl.gov"], [nil]])
+        #expect(sums.map(\.requests) == [101, 100])
+        for side in ["", "-wal"] {
+            let bytes = (try? Data(contentsOf: URL(filePath: books.folder.path + "/usage.db" + side))) ?? Data()
+            #expect(bytes.firstRange(of: Data("bob-7291".utf8)) == nil)
+        }
+    }
+
+    /// A peer tells of a try at its site that broke: whose request it was, our own account of it says.
+    @Test func anotherTryIsKnownByItsGroup() async throws {
+        let books = try Books()
+        try await books.shelf.keep([row(1)], now: noon)
+        var told = row(1, user: "mallory@anl.gov", server: "b/b1")
+        told.milliseconds = 10
+        _ = try await books.shelf.answer([told], now: noon + hour, patience: 60_000)
+        let found = try await books.reader.rows(of: told.requestID)
+        #expect(found.map(\.user) == ["alice@anl.gov", "alice@anl.gov"])
+        #expect(found.map(\.requests) == [1, 0])
+    }
+}

@@ -1,0 +1,358 @@
+import TestSupport
+import Testing
+
+@testable import Storage
+@testable import Usage
+
+private let noon: UInt64 = 1_797_595_200_000
+private let minute: UInt64 = 60_000
+
+/// The books of two nodes, `a/a1` and `b/b1`, as they compare them.
+private struct Pair {
+    let folders: [Folder]
+    let a: AccountStore
+    let b: AccountStore
+
+    init(now: UInt64 = noon) throws {
+        folders = [try Folder(), try Folder()]
+        a = try Self.open(folders[0], "a/a1", now: now)
+        b = try Self.open(folders[1], "b/b1", now: now)
+    }
+
+    static func open(_ folder: Folder, _ me: String, now: UInt64) throws -> AccountStore {
+        let thread = StorageThread()
+        try thread.start()
+        return try AccountStore.open(folder.path + "/usage.db", me: me, thread: thread, now: now).shelf
+    }
+
+    /// One tells the other of all that is open between them.
+    @discardableResult
+    func tell(
+        _ from: AccountStore, _ name: String, _ to: AccountStore, now: UInt64, losesAnswer: Bool = false
+    ) async throws -> (teller: AccountTally, told: AccountTally) {
+        let open = try await from.rowsToReport(name, served: now, entered: now, after: 0, limit: 100)
+        let found = try await to.answer(open.rows, now: now, patience: minute)
+        if losesAnswer { return (AccountTally(), found.tally) }
+        return (try await from.settle(open.rows, by: found.answers, now: now, patience: minute), found.tally)
+    }
+}
+
+private func row(
+    _ id: String, from entry: String = "a/a1", at server: String = "b/b1", input: Int = 10, output: Int = 20,
+    estimated: Bool = false, time: UInt64 = noon + 1000
+) -> AccountRow {
+    var row = AccountRow(
+        requestID: id, entry: entry, server: server, at: time, user: "alice@anl.gov", subject: "1", model: "m",
+        route: "chat",
+        outcome: "answered", status: 200)
+    row.inputTokens = input
+    row.outputTokens = output
+    row.isEstimated = estimated
+    row.milliseconds = 100
+    return row
+}
+
+/// What a node's books have of a request, as others are told.
+private func found(_ id: String, in shelf: AccountStore) async throws -> AccountRow? {
+    try await shelf.all().first { $0.requestID == id }
+}
+
+extension AccountStore {
+    fileprivate func all() throws -> [AccountRow] {
+        var rows = try database.prepare("SELECT \(Self.told) FROM accounts ORDER BY id")
+        var found: [AccountRow] = []
+        while try rows.step() { found.append(Self.row(rows, from: 0)) }
+        return found
+    }
+}
+
+@Suite struct AccountReconciliationTests {
+    private func tally(agreed: Int = 0, adopted: Int = 0, disputed: Int = 0) -> AccountTally {
+        var tally = AccountTally()
+        tally.agreed = agreed
+        tally.adopted = adopted
+        tally.disputed = disputed
+        return tally
+    }
+
+    @Test func bothCountWhatTheServerCountedOfACutAnswer() async throws {
+        let pair = try Pair()
+        // The entry saw 12 pieces and guessed the prompt; the server's own count is 20 tokens.
+        var cut = row("cut", input: 14, output: 12, estimated: true)
+        cut.outcome = "clientGone"
+        try await pair.a.keep([cut, row("whole")], now: noon + 2000)
+        try await pair.b.keep([row("cut"), row("whole")], now: noon + 2000)
+        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000)
+        #expect(came.teller == tally(agreed: 2) && came.told == tally(agreed: 2))
+        let (a, b) = (try await pair.a.all(), try await pair.b.all())
+        #expect(a == b)
+        #expect(a[0].inputTokens == 10 && a[0].outputTokens == 20 && a[0].outcome == "clientGone")
+        #expect(try await pair.a.unreconciledPeers().isEmpty)
+        #expect(try await pair.b.unreconciledPeers().isEmpty)
+    }
+
+    @Test func theSameComesOfItWhenAnAnswerIsLost() async throws {
+        let pair = try Pair()
+        try await pair.a.keep([row("x", input: 3, output: 5, estimated: true)], now: noon + 2000)
+        try await pair.b.keep([row("x")], now: noon + 2000)
+        try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000, losesAnswer: true)
+        #expect(try await pair.b.unreconciledPeers() == ["a/a1"])
+        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 9000)
+        #expect(came.teller == tally(agreed: 1))
+        #expect(try await pair.a.all() == pair.b.all())
+    }
+
+    @Test func aContinuedAnswersPromptIsCountedOnce() async throws {
+        let pair = try Pair()
+        var later = row("c", input: 0)
+        later.isContinuation = true
+        try await pair.a.keep([later], now: noon + 2000)
+        var served = row("c", input: 300)
+        served.isContinuation = true
+        try await pair.b.keep([served], now: noon + 2000)
+        try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000)
+        #expect(try await pair.a.all() == pair.b.all())
+        #expect(try await found("c", in: pair.b)?.inputTokens == 0)
+    }
+
+    /// The node that ran it was not given an answer to go on with.
+    @Test func nobodyIsSparedAPromptByCallingItAContinuationAfterwards() async throws {
+        let pair = try Pair()
+        var claimed = row("c", input: 0)
+        claimed.isContinuation = true
+        try await pair.a.keep([claimed], now: noon + 2000)
+        try await pair.b.keep([row("c", input: 300)], now: noon + 2000)
+        #expect(try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000).teller == tally(disputed: 1))
+        #expect(try await found("c", in: pair.b)?.inputTokens == 300)
+    }
+
+    /// In the books of the node that its user came to it stands since it began; what it took comes from the one that runs it, and counts
+    /// against the user's limits once.
+    @Test func whatAFileTookIsTakenOverOnce() async throws {
+        let pair = try Pair()
+        let id = "sitebatch_b_b1_1"
+        try await pair.a.keep([row(id, input: 0, output: 0, estimated: true)], now: noon + 2000)
+        let open = try await pair.a.rowsToReport("b/b1", served: noon + 5000, entered: noon + 5000, after: 0, limit: 9)
+        // It runs still.
+        #expect(
+            try await pair.b.answer(open.rows, now: noon + 5000, patience: minute).answers == [ReconciliationReply(.later)])
+        try await pair.b.keep([row(id, output: 900)], now: noon + 6000)
+        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 7000)
+        #expect(came.told.files.map(\.outputTokens) == [900] && came.teller.files.isEmpty)
+        // An answer that was on its way meanwhile.
+        let late = try await pair.b.answer(open.rows, now: noon + 7000, patience: minute)
+        let settled = try await pair.a.settle(open.rows, by: late.answers, now: noon + 7000, patience: minute)
+        #expect(settled.files.isEmpty && settled.disputed == 0)
+        #expect(try await found(id, in: pair.a)?.outputTokens == 900)
+    }
+
+    /// The node that ran a file tells what it took, not whose it was.
+    @Test func aFileIsChargedToWhomOurOwnBooksName() async throws {
+        let pair = try Pair()
+        let id = "sitebatch_b_b1_1"
+        var own = row(id, input: 0, output: 0, estimated: true)
+        own.project = "climate"
+        try await pair.a.keep([own], now: noon + 2000)
+        var told = row(id, output: 900)
+        (told.user, told.subject, told.project, told.model) = ("bob@anl.gov", "2", "fusion", "other")
+        let came = try await pair.a.answer([told], now: noon + 7000, patience: minute)
+        let file = try #require(came.tally.files.first)
+        #expect(file.user == "alice@anl.gov" && file.subject == "1" && file.project == "climate" && file.model == "m")
+        #expect(file.inputTokens == 10 && file.outputTokens == 900)
+    }
+
+    @Test("A file cannot have taken more than servers can read since it began", arguments: [true, false])
+    func aFileHasACeiling(isTold: Bool) async throws {
+        let pair = try Pair()
+        let id = "sitebatch_b_b1_1"
+        let open = row(id, input: 0, output: 0, estimated: true)
+        try await pair.a.keep([open], now: noon + 2000)
+        let told = row(id, output: 1 << 40)
+        func tally(of told: AccountRow, now: UInt64) async throws -> AccountTally {
+            if isTold { return try await pair.a.answer([told], now: now, patience: minute).tally }
+            return try await pair.a.settle([open], by: [ReconciliationReply(.known, told)], now: now, patience: minute)
+        }
+        #expect(try await tally(of: told, now: noon + 60 * minute) == self.tally(disputed: 1))
+        #expect(try await found(id, in: pair.a)?.outputTokens == 0)
+        // The largest that honest books have, a day later.
+        let large = try await tally(of: row(id, input: 1 << 32, output: 1 << 32), now: noon + 1440 * minute)
+        #expect(large.agreed == 1 && large.files.map(\.outputTokens) == [1 << 32])
+    }
+
+    /// After `kill -9` a file may be missing in our books: it is taken over, but nobody's quota is charged on another node's word.
+    @Test func aFileWithoutARowIsNotCharged() async throws {
+        let pair = try Pair()
+        try await pair.a.extendSpan(now: noon + 1050)
+        let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
+        let came = try await back.answer([row("sitebatch_b_b1_1", output: 900)], now: noon + 5 * minute, patience: minute)
+        #expect(came.tally == tally(adopted: 1))
+    }
+
+    /// A site knows the ids of requests that it was sent, and could tell of a try that it booked to somebody else.
+    @Test func aTryIsItsOwnUsers() async throws {
+        let pair = try Pair()
+        var own = row("t", at: "a/a1")
+        own.project = "climate"
+        try await pair.a.keep([own], now: noon + 2000)
+        var told = row("t", output: 4, time: noon + 500)
+        (told.user, told.subject, told.project) = ("bob@anl.gov", "2", "fusion")
+        #expect(try await pair.a.answer([told], now: noon + 3000, patience: minute).tally == tally(adopted: 1))
+        let rows = try await pair.a.all()
+        #expect(rows.map(\.user) == ["alice@anl.gov", "alice@anl.gov"] && rows.map(\.subject) == ["1", "1"])
+        #expect(rows.map(\.project) == ["climate", "climate"] && rows.map(\.at) == [own.at, own.at])
+    }
+
+    @Test("While a node was down nothing came to it", arguments: [(UInt64(0), true), (2, false), (60, false), (119, false)])
+    func nothingIsBookedIntoDowntime(minutes: UInt64, isAdopted: Bool) async throws {
+        let pair = try Pair()
+        try await pair.a.extendSpan(now: noon + 900)
+        let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 120 * minute)
+        let told = row("invented", time: noon + 1000 + minutes * minute)
+        let came = try await back.answer([told], now: noon + 150 * minute, patience: minute)
+        #expect(came.tally == (isAdopted ? tally(adopted: 1) : tally(disputed: 1)))
+        #expect(try await back.all().count == (isAdopted ? 1 : 0))
+    }
+
+    /// A node that runs but cannot write loses rows all the while.
+    @Test func whatCouldNotBeWrittenIsTakenOver() async throws {
+        let pair = try Pair()
+        try await pair.a.keep([row("first")], now: noon + 2000)
+        try await pair.a.keep([row("later", time: noon + 120 * minute)], now: noon + 121 * minute, .begin)
+        let told = row("lost", time: noon + 60 * minute)
+        let came = try await pair.a.answer([told], now: noon + 150 * minute, patience: minute)
+        #expect(came.tally == tally(adopted: 1))
+    }
+
+    @Test func whatWasAgreedOnStands() async throws {
+        let pair = try Pair()
+        try await pair.a.keep([row("x")], now: noon + 2000)
+        try await pair.b.keep([row("x")], now: noon + 2000)
+        try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000)
+        var less = row("x")
+        less.requests = 0
+        let came = try await pair.b.answer([less], now: noon + 4000, patience: minute)
+        #expect(came.tally == tally(disputed: 1))
+        #expect(try await found("x", in: pair.b)?.requests == 1)
+        #expect(try await pair.b.disputes(limit: 9).count == 1)
+    }
+
+    /// Who says for ever that it will know later, or that it has forgotten what has just been, denies it.
+    @Test(arguments: [ReconciliationReply.Verdict.later, .forgotten], [true, false])
+    func whoPutsOffAnAnswerDeniesTheRequest(verdict: ReconciliationReply.Verdict, isOld: Bool) async throws {
+        let pair = try Pair()
+        try await pair.b.keep([row("x")], now: noon + 2000)
+        let age = verdict == .later ? (isOld ? 3 * minute : minute) : isOld ? 2 * 1440 * minute : minute
+        let came = try await pair.b.settle(
+            [row("x")], by: [ReconciliationReply(verdict)], now: noon + 1100 + age, patience: minute)
+        #expect(came == tally(disputed: (verdict == .later) == isOld ? 1 : 0))
+    }
+
+    /// A node that stopped in order has all in its books.
+    @Test(arguments: [true, false]) func anOrderlyStopIsNoGapToBookInto(isEnded: Bool) async throws {
+        let pair = try Pair()
+        try await pair.a.extendSpan(now: noon + 1050, isEnd: isEnded)
+        let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
+        let came = try await back.answer([row("invented")], now: noon + 5 * minute, patience: minute)
+        #expect(came.tally == (isEnded ? tally(disputed: 1) : tally(adopted: 1)))
+        let large = row("large", input: 1 << 30)
+        #expect(try await back.answer([large], now: noon + 5 * minute, patience: minute).tally == tally(disputed: 1))
+    }
+
+    @Test(arguments: [true, false])
+    func whatAKillTookIsTakenOverFromTheOther(entryDied: Bool) async throws {
+        let pair = try Pair()
+        let (dead, name) = entryDied ? (pair.folders[0], "a/a1") : (pair.folders[1], "b/b1")
+        let (whole, wholeName) = entryDied ? (pair.b, "b/b1") : (pair.a, "a/a1")
+        try await (entryDied ? pair.a : pair.b).extendSpan(now: noon + 900)
+        try await whole.keep([row("lost")], now: noon + 2000)
+        let back = try Pair.open(dead, name, now: noon + 5000)
+        let open = try await whole.rowsToReport(name, served: noon + 9000, entered: noon + 9000, after: 0, limit: 9)
+        #expect(open.rows.count == 1)
+        let came = try await back.answer(open.rows, now: noon + 9000, patience: minute)
+        #expect(came.tally == tally(adopted: 1))
+        #expect(try await whole.settle(open.rows, by: came.answers, now: noon + 9000, patience: minute) == tally(agreed: 1))
+        #expect(try await back.all() == whole.all())
+        #expect(try await back.unreconciledPeers().isEmpty, "nothing is left to be said to \(wholeName)")
+    }
+
+    @Test func aClaimOfUseThatNeverWasIsDisputedWithPatience() async throws {
+        let pair = try Pair()
+        try await pair.b.keep([row("invented")], now: noon + 2000)
+        // It may still be on its way into the other's books.
+        #expect(try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000).told == tally())
+        #expect(try await pair.b.unreconciledPeers() == ["a/a1"])
+        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 2 * minute)
+        #expect(came.teller == tally(disputed: 1) && came.told == tally(disputed: 1))
+        #expect(try await pair.a.all().isEmpty, "it is not booked on their word")
+        let theirs = try #require(try await pair.a.disputes(limit: 9).first)
+        #expect(theirs.reason == .notInOurs && theirs.ours == nil)
+        #expect(theirs.theirs == AccountDispute.Tokens(input: 10, output: 20))
+        #expect(try await pair.b.disputes(limit: 9).map(\.reason) == [.notInTheirs])
+        // It was true after all: a long answer to a slow client.
+        try await pair.a.keep([row("invented")], now: noon + 3 * minute)
+        try await pair.tell(pair.a, "b/b1", pair.b, now: noon + 4 * minute)
+        #expect(try await pair.a.disputes(limit: 9).isEmpty)
+        #expect(try await pair.b.disputes(limit: 9).isEmpty)
+    }
+
+    @Test(arguments: [(11, 20), (10, 21), (10, 0)])
+    func twoExactCountsThatDifferAreDisputed(input: Int, output: Int) async throws {
+        let pair = try Pair()
+        try await pair.a.keep([row("x")], now: noon + 2000)
+        try await pair.b.keep([row("x", input: input, output: output)], now: noon + 2000)
+        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000)
+        #expect(came.teller == tally(disputed: 1) && came.told == tally(disputed: 1))
+        #expect(try await found("x", in: pair.a)?.outputTokens == 20)
+        #expect(try await found("x", in: pair.b)?.outputTokens == output)
+        #expect(try await pair.a.disputes(limit: 9).map(\.reason) == [.tokens])
+    }
+
+    @Test func anEstimateIsNoLicenceToInvent() async throws {
+        let pair = try Pair()
+        try await pair.a.keep([row("x", output: 50, estimated: true)], now: noon + 2000)
+        try await pair.b.keep([row("x", output: 100_000)], now: noon + 2000)
+        #expect(try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000).told == tally(disputed: 1))
+        #expect(try await found("x", in: pair.a)?.outputTokens == 50)
+    }
+
+    @Test func aTryWhoseAnswerDidNotArriveIsNoRequestMore() async throws {
+        let pair = try Pair()
+        // It was answered at home in the end.
+        try await pair.a.keep([row("t", at: "a/a1")], now: noon + 2000)
+        try await pair.b.keep([row("t", output: 4)], now: noon + 2000)
+        #expect(try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000).told == tally(adopted: 1))
+        let theirs = try await found("t", in: pair.b)
+        #expect(theirs?.requests == 0 && theirs?.outputTokens == 4)
+        #expect(try await pair.a.all().last == theirs)
+    }
+
+    @Test func whatIsOlderThanTheRowsIsNotDisputed() async throws {
+        let pair = try Pair()
+        let came = try await pair.a.answer([row("old", time: noon - minute)], now: noon + 100 * minute, patience: minute)
+        #expect(came.answers == [ReconciliationReply(.forgotten)] && came.tally == tally())
+    }
+
+    @Test func aPeerSpeaksOfItselfAndUsAlone() {
+        let good = row("r")
+        #expect(good.isSound(between: "b/b1", and: "a/a1") && good.isSound(between: "a/a1", and: "b/b1"))
+        var others: [AccountRow] = [row("r", from: "c/c1"), row("r", at: "c/c1"), row(""), row("r", output: -1)]
+        for change in [
+            { (row: inout AccountRow) in row.user = String(repeating: "x", count: 513) }, { $0.key = "k" },
+            { $0.at = .max }, { $0.milliseconds = .max }, { $0.requests = 17 }, { $0.failures = 17 }, { $0.isDirect = true },
+        ] {
+            var row = good
+            change(&row)
+            others.append(row)
+        }
+        for (index, row) in others.enumerated() { #expect(!row.isSound(between: "b/b1", and: "a/a1"), "\(index)") }
+    }
+
+    @Test func holdersOfStaticTokensHaveTheirNamesOfEachSite() {
+        var there = row("r")
+        (there.user, there.subject) = ("user@a", "static:user@a")
+        let home = there.seen(from: "a/a1")
+        #expect(home.user == "user" && home.subject == "static:user")
+        #expect(home.seen(from: "b/b1") == there)
+        #expect(row("r").seen(from: "a/a1") == row("r"))
+    }
+}

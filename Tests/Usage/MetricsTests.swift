@@ -1,0 +1,71 @@
+import Gossip
+import Testing
+
+@testable import Routing
+@testable import Usage
+
+@Suite("Metrics of requests")
+struct MetricsTests {
+    private static let me = NodeID(site: "a", node: "a1")
+    private static let other = NodeID(site: "b", node: "b1")
+
+    private func account(_ model: String, entry: NodeID = Self.me, server: NodeID? = Self.me) -> RequestRecord {
+        RequestRecord(
+            requestID: "r", at: 0, user: "u", subject: "u", model: model, variant: "", route: .chat, entry: entry,
+            server: server, tokens: TokenCount(input: 10, output: 5, cached: 4), firstTokenMilliseconds: 20,
+            milliseconds: 100, outcome: .answered, status: 200)
+    }
+
+    private func lines(_ metrics: ModelMetrics) -> [Substring] {
+        var page = MetricsPage()
+        metrics.addEntered(to: &page)
+        metrics.addServed([], to: &page)
+        return page.document.split(separator: "\n")
+    }
+
+    @Test("A request counts where it came to and where it ran")
+    func sides() {
+        let metrics = ModelMetrics(me: Self.me)
+        metrics.take([account("home")])
+        metrics.take([account("away", server: Self.other)])
+        metrics.take([account("theirs", entry: Self.other)])
+        let lines = lines(metrics)
+        let entered = "meshnode_inference_requests_total"
+        #expect(lines.contains("\(entered){model=\"home\",site=\"a\",outcome=\"answered\"} 1"))
+        #expect(lines.contains("\(entered){model=\"away\",site=\"b\",outcome=\"answered\"} 1"))
+        #expect(!lines.contains { $0.hasPrefix("\(entered){model=\"theirs\"") })
+        #expect(lines.contains("meshnode_cached_tokens_total{model=\"home\",site=\"a\"} 4"))
+        #expect(lines.contains("meshnode_time_to_first_token_seconds_bucket{model=\"away\",site=\"b\",le=\"0.025\"} 1"))
+        #expect(lines.contains("vllm:prompt_tokens_total{model_name=\"theirs\"} 10"))
+        #expect(lines.contains("vllm:request_time_per_output_token_seconds_sum{model_name=\"home\"} 0.02"))
+        #expect(!lines.contains { $0.hasPrefix("vllm:prompt_tokens_total{model_name=\"away\"") })
+    }
+
+    @Test("An answer that two sites gave is one request, with the tokens of both")
+    func parts() {
+        let metrics = ModelMetrics(me: Self.me)
+        var first = account("m")
+        first.wasContinued = true
+        first.outcome = .interrupted
+        var second = account("m", server: Self.other)
+        second.isContinuation = true
+        metrics.take([first])
+        metrics.take([second])
+        let requests = lines(metrics).filter { $0.hasPrefix("meshnode_inference_requests_total{") }
+        #expect(requests == ["meshnode_inference_requests_total{model=\"m\",site=\"b\",outcome=\"answered\"} 1"])
+        let output = lines(metrics).filter { $0.hasPrefix("meshnode_output_tokens_total{") }
+        #expect(output.count == 2 && output.allSatisfy { $0.hasSuffix(" 5") })
+    }
+
+    @Test("However many models other sites name, there are so many series")
+    func limit() {
+        let metrics = ModelMetrics(me: Self.me)
+        for number in 0..<1000 { metrics.take([account("m\(number)", server: Self.other)]) }
+        let requests = lines(metrics).filter { $0.hasPrefix("meshnode_inference_requests_total{") }
+        #expect(requests.count == ModelMetrics.namesAllowed + 1)
+        let others = 1000 - ModelMetrics.namesAllowed
+        #expect(
+            requests.contains(
+                "meshnode_inference_requests_total{model=\"other\",site=\"other\",outcome=\"answered\"} \(others)"))
+    }
+}

@@ -1,0 +1,36 @@
+import Gossip
+import Testing
+
+@testable import Configuration
+@testable import Routing
+@testable import Usage
+
+@Suite("Traces on their way")
+struct TraceExporterTests {
+    private func trace(spans count: Int) -> RecordedTrace {
+        let spans = (1...count).map { TraceSpan("try", id: UInt64($0), parent: 0, began: 1, ended: 2) }
+        return RecordedTrace(traceID: "0af7651916cd43dd8448eb211c80319c", spans: spans, epoch: 0)
+    }
+
+    @Test("While nobody takes them, so many are held, and the others counted")
+    func limit() throws {
+        let exporter = try TraceExporter(
+            TracingConfiguration(endpoint: "http://127.0.0.1:1"), of: NodeID(site: "a", node: "a1"), federation: "f"
+        ) { _ in }
+        let whole = TraceExporter.maxQueuedSpans / 16
+        for _ in 0..<whole + 10 { exporter.take(trace(spans: 16)) }
+        var page = MetricsPage()
+        exporter.addMetrics(to: &page)
+        let lines = page.document.split(separator: "\n")
+        #expect(lines.contains("meshnode_trace_spans_held \(TraceExporter.maxQueuedSpans)"))
+        #expect(lines.contains("meshnode_trace_spans_dropped_total 160"))
+    }
+
+    @Test(
+        "Without a path, traces go where OTLP has them",
+        arguments: [
+            ("http://h:4318", "http://h:4318/v1/traces"), ("http://h:4318/", "http://h:4318/v1/traces"),
+            ("https://h/otlp/v1/traces", "https://h/otlp/v1/traces"),
+        ])
+    func address(given: String, used: String) { #expect(TracingConfiguration(endpoint: given).url == used) }
+}
