@@ -51,6 +51,17 @@ struct QuestionTests {
         #expect(stub.requests[1].path == "/v3/functions")
     }
 
+    @Test func aRefusedRegistrationFailsAsOtherRequestsDo() async throws {
+        let stub = try await StubCompute { _, _ in .json(403, #"{"code": "FORBIDDEN", "detail": "not this client"}"#) }
+        defer { stub.stop() }
+        let service = ComputeService.test(stub)
+        let function = FunctionRegistration(name: "f", source: "def f(x):\n    return x\n")
+        let refusal = await #expect(throws: ComputeFailure.self) { try await service.register(function) }
+        let other = await #expect(throws: ComputeFailure.self) { try await service.endpoint(endpoint) }
+        #expect(refusal == other)
+        #expect(refusal != .invalidResponse)
+    }
+
     @Test func allowedFunctionsAndDescriptions() async throws {
         let stub = try await StubCompute { _, request in
             request.path.hasSuffix("/allowed_functions")

@@ -337,7 +337,8 @@ extension ComputeService {
 
     /// Registers a function. Each call creates a new id, which the caller should store.
     public func register(_ function: FunctionRegistration) async throws(ComputeFailure) -> String {
-        let answer = try? WireJSON.parse(try await query("POST", "/v3/functions", body: function.json))
+        let body = try await query("POST", "/v3/functions", body: function.json)
+        let answer = try? WireJSON.parse(body)
         guard let id = answer?["function_uuid"]?.text, isIdentifier(id) else { throw .invalidResponse }
         return id.lowercased()
     }
