@@ -6,6 +6,8 @@ struct UploadForm {
     /// OpenAI's purposes. Files that are not for batches are only stored.
     static let purposes = ["batch", "user_data", "assistants", "fine-tune", "vision", "evals"]
     private static let fieldBytes = 4096
+    /// Maximum number of fields beside the file. They are held in memory.
+    static let fieldsAllowed = 64
     static let nameBytes = 255
 
     private var input: BatchInput
@@ -38,6 +40,10 @@ struct UploadForm {
                 hasFile = true
                 self.name = Self.sanitized(fileName ?? "file")
             } else {
+                guard fields.count < Self.fieldsAllowed else {
+                    throw HTTPSyntaxError(
+                        status: 400, reason: "the form has more than \(Self.fieldsAllowed) fields beside its file")
+                }
                 fields[name] = []
             }
         case .content(let piece):
