@@ -257,6 +257,8 @@ final class BatchOwnership {
         guard limit != 0, access(path, F_OK) == 0 else { return 0 }
         let file = try AppendFile(path)
         let part = FilePart(path: path, bytes: min(limit ?? .max, file.bytes))
+        // The writer may not have synced the file, and whatever is counted here must survive a power failure.
+        try file.sync(evenIfClean: true)
         var rest: [UInt8] = []
         var (at, whole) = (0, 0)
         while at < part.bytes {
@@ -275,8 +277,6 @@ final class BatchOwnership {
             }
             rest.removeFirst(start)
         }
-        // The writer may not have synced the file.
-        try file.sync(evenIfClean: true)
         return whole
     }
 
