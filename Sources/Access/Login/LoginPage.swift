@@ -1,5 +1,10 @@
 /// The pages of `/login`. All external input goes through `escaped`.
 enum LoginPage {
+    /// Puts the nonce of the response's Content-Security-Policy into a page. Users' text is escaped, so it cannot hold this tag.
+    static func withNonce(_ page: String, _ nonce: String) -> String {
+        page.replacing(#"<style nonce="NONCE">"#, with: #"<style nonce="\#(nonce)">"#)
+    }
+
     private static let style = """
         :root { color-scheme: light dark; --line: #8886; --bad: #b3261e; }
         @media (prefers-color-scheme: dark) { :root { --bad: #ffb4ab; } }

@@ -142,7 +142,7 @@ extension AccessCapability {
     private func show(_ call: HTTPCall, _ status: Int, _ html: String, endsLogin: Bool = false) async {
         let nonce = Digest.hex(Random.bytes(16))
         await call.exchange.respond(
-            status: status, contentType: "text/html; charset=utf-8", body: html.replacing("NONCE", with: nonce)
+            status: status, contentType: "text/html; charset=utf-8", body: LoginPage.withNonce(html, nonce)
         ) {
             $0.field(
                 "Content-Security-Policy",
