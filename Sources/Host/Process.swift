@@ -31,6 +31,8 @@ package enum Environment {
 /// Reads standard input to its end, or until a size limit is exceeded.
 package enum StandardInput {
     package static func read(atMost limit: Int) -> [UInt8] {
+        // The wait may be for a person, who must be able to end it with Ctrl-C.
+        Signals.unblock()
         var bytes: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 4096)
         while bytes.count <= limit {

@@ -3,14 +3,16 @@
 import json
 import os
 import pathlib
+import signal
 import socket
+import subprocess
 
 import pytest
 
 from certificates import Authority
-from harness import ROOT, Mesh, run, write_topology
+from harness import PROGRAM, ROOT, Mesh, run, write_topology
 from nodes import serving, write_configuration
-from processes import free_port
+from processes import free_port, listening_ports, wait_for
 
 COMMANDS = ["demo", "up", "serve", "status", "models", "route", "check", "login", "token", "logout", "keys", "keys create"]
 GOOD = """{
@@ -169,3 +171,30 @@ def test_secrets_are_in_no_argument(mesh: Mesh):
         for token in mesh.tokens.values():
             assert token.encode() not in arguments
     assert os.stat(mesh.ready_file).st_mode & 0o077 == 0, "the ready file holds tokens and is readable by others"
+
+
+def test_up_restarts_a_simulated_server_as_it_was(tmp_path: pathlib.Path):
+    with Mesh(write_topology("fragile.json5", tmp_path), tmp_path, restarts=True) as mesh:
+        pid, url = mesh.backend("common")
+        os.kill(pid, signal.SIGKILL)
+
+        def successors() -> list[int]:
+            port = int(url.rsplit(":", 1)[1])
+            return [other for other in mesh.descendants() - {pid} if port in listening_ports(other)]
+
+        wait_for("the server is back at its port", successors, 30)
+        wait_for("it answers", lambda: mesh.chat(mesh.node("alpha"), "common").status_code == 200, 30)
+
+
+def test_ctrl_c_ends_a_wait_for_standard_input(tmp_path: pathlib.Path):
+    Authority("tests", tmp_path)
+    roots = tmp_path / "ca.pem"
+    with subprocess.Popen([PROGRAM, "verify", "-", "--ca", roots], stdin=subprocess.PIPE) as process:
+        try:
+            # More than a pipe holds: once it is written, the command is reading.
+            process.stdin.write(b" " * 100_000)
+            process.stdin.flush()
+            process.send_signal(signal.SIGINT)
+            assert process.wait(timeout=30) == -signal.SIGINT
+        finally:
+            process.kill()

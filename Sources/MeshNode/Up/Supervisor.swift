@@ -142,7 +142,7 @@ final class Supervisor {
                 let address = String(decoding: text, as: UTF8.self).split(separator: "\n").first.map(String.init) ?? ""
                 // A restarted server must use the same port.
                 if let port = address.split(separator: ":").last {
-                    let fixed = arguments.map { $0 == "0" ? String(port) : $0 }
+                    let fixed = zip([""] + arguments, arguments).map { $0 == "--port" ? String(port) : $1 }
                     children[pid]?.role = .server(name: name, arguments: fixed)
                 }
                 return address
