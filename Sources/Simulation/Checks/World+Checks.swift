@@ -210,7 +210,7 @@ struct SendLimitChecker {
             senders[node].begun += 1
             // Allow twice the limit, because some conversations in a round's first tick belong to the previous round.
             if senders[node].begun > 2 * settings.peersPerTick {
-                return "begins \(senders[node].begun) conversations in one period; \(settings.peersPerTick) allowed"
+                return "begins \(senders[node].begun) conversations in one period; \(2 * settings.peersPerTick) allowed"
             }
         }
         if message.claims.count > WireLimits.claims { return "sends \(message.claims.count) claims" }
