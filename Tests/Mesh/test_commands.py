@@ -1,5 +1,6 @@
 """The command line: bad files and bad usage are said in one line, with the right exit code."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -7,6 +8,7 @@ import signal
 import socket
 import subprocess
 
+import httpx
 import pytest
 
 from certificates import Authority
@@ -198,3 +200,25 @@ def test_ctrl_c_ends_a_wait_for_standard_input(tmp_path: pathlib.Path):
             assert process.wait(timeout=30) == -signal.SIGINT
         finally:
             process.kill()
+
+
+@pytest.mark.parametrize("seconds, is_whole", [(1, False), (3600, True)])
+def test_a_stopping_node_waits_for_streams_as_long_as_configured(tmp_path: pathlib.Path, seconds: int, is_whole: bool):
+    topology = tmp_path / "drain.json5"
+    topology.write_text(json.dumps({
+        "federation": "tests", "timing": {"timeouts": {"drainSeconds": seconds}},
+        "sites": [{"site": "alpha", "models": [{"id": "slow", "backend": {"kind": "simulated", "tokensPerSecond": 20}}]}]}))
+    with Mesh(topology, tmp_path) as mesh:
+        node = mesh.node("alpha")
+        # The stream that is to be cut would last for minutes.
+        body = {"model": "slow", "prompt": "a", "stream": True, "max_tokens": 60 if is_whole else 4000}
+        received = ""
+        with httpx.stream("POST", node.api + "/v1/completions", json=body, headers=mesh.headers("user"), timeout=20) as answer:
+            with contextlib.suppress(httpx.RemoteProtocolError, httpx.ReadError):
+                for text in answer.iter_text():
+                    if not received:
+                        os.kill(node.pid, signal.SIGTERM)
+                    received += text
+        assert ("[DONE]" in received) == is_whole
+        # At 20 tokens a second, the default of 30 s would let 600 through.
+        assert 0 < received.count("data: ") < 400

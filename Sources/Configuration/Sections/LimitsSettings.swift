@@ -39,6 +39,8 @@ package struct TimeoutConfiguration: Equatable, Sendable {
     var streamKeepAliveSeconds = 15.0
     /// Interval between keep-alives on a link to another node. Should be less than half of any proxy's idle timeout.
     package var linkKeepAliveSeconds = 25.0
+    /// How long in-flight requests may take after the node has begun to stop.
+    package var drainSeconds = 30.0
 }
 
 /// The interval and timeout of server health checks, in seconds.
@@ -81,6 +83,7 @@ extension TimeoutConfiguration: ConfigurationSection {
         table.seconds("startSeconds", &startSeconds, in: 0...3600)
         table.seconds("streamKeepAliveSeconds", &streamKeepAliveSeconds, in: 0.1...300)
         table.seconds("linkKeepAliveSeconds", &linkKeepAliveSeconds, in: 0.1...300)
+        table.written(if: drainSeconds != Self.initial.drainSeconds).seconds("drainSeconds", &drainSeconds, in: 1...3600)
     }
 }
 

@@ -135,9 +135,6 @@ final class Node {
 
     // MARK: Stopping
 
-    /// How long in-flight requests may take after the node has left the mesh.
-    private static let drainSeconds = 30
-
     private func stop() {
         log.info("stopping: leaving the mesh, \(api.inFlightCount) requests under way")
         environment.audit.record(.operator, actor: "\(environment.me)", subject: "node", detail: "stops: a signal came")
@@ -150,7 +147,7 @@ final class Node {
             if areIdle { await workers[0].run { await Alarm(loop: $0.loop).sleep(nanoseconds: Ports.drainGrace) } }
             hasLeft.raise()
         }
-        let limit = mesh_monotonic_ns() + UInt64(Self.drainSeconds) * 1_000_000_000
+        let limit = mesh_monotonic_ns() + nanoseconds(configuration.timeouts.drainSeconds)
         while mesh_monotonic_ns() < limit, !(hasLeft.isRaised && api.inFlightCount == 0 && capabilities.allSatisfy(\.isIdle))
         {
             // A second signal stops the node immediately.
