@@ -31,6 +31,24 @@ extension AccessCapability {
             .init(
                 .keys, "List your projects", text: "Use any of them in a request's `OpenAI-Project` header.",
                 answer: ["object": .text, "data": [["id": .text, "object": .text, "name": .text, "default": .boolean]]]))
+        registry.route(
+            "whoami", .get, "/v1/whoami", role: .user, handler: showCaller,
+            .init(
+                .keys, "Who this node takes you for", text: "`key` is the id of the API key that you sent, if you sent one.",
+                answer: ["username": .text, "subject": .text, "role": .text, "groups": [.text], "key": .maybe(.text)]))
+    }
+
+    /// `GET /v1/whoami`: the identity to which access rules and quotas apply.
+    private func showCaller(_ call: HTTPCall) async {
+        guard let caller = call.caller else { return }
+        await call.json(
+            JSONWriter.object {
+                $0.field("username", caller.name)
+                $0.field("subject", caller.user.identity.subject)
+                $0.field("role", caller.role.name)
+                $0.field("groups", caller.user.identity.groups)
+                $0.field("key", caller.key?.id)
+            })
     }
 
     private func keyStore(_ call: HTTPCall) throws(APIError) -> (keys: KeyStore, caller: Caller) {

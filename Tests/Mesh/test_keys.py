@@ -252,3 +252,14 @@ def test_many_keys_made_and_revoked_at_once(guarded: Mesh):
     for thread in threads:
         thread.join()
     assert ended == [200] * 160
+
+
+def test_whoami_names_the_owner_of_a_key(guarded: Mesh):
+    url = guarded.node("alpha").api + "/v1/whoami"
+    own = httpx.get(url, headers=guarded.headers("operator"), timeout=30).json()
+    assert (own["role"], own["key"]) == ("operator", None)
+    made = make(guarded, role="operator")
+    by_key = httpx.get(url, headers={"Authorization": f"Bearer {made['key']}"}, timeout=30).json()
+    assert by_key == {**own, "role": "user", "key": made["id"]}
+    assert own["username"] == made["owner"]
+    assert httpx.get(url, timeout=30).status_code == 401
