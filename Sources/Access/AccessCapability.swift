@@ -23,6 +23,9 @@ package struct AccessCapability: Capability {
         registerAudit(in: &registry)
         registry.personalData.append(access.keys)
         registry.databaseWriters.append(audit)
+        registry.metrics.append {
+            $0.gauge("meshnode_api_keys", "API keys stored at this node.", access.keys.list(of: nil).count)
+        }
     }
 
     package func prepareReload(_ next: NodeConfiguration) -> () -> Void {

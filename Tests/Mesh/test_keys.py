@@ -263,3 +263,13 @@ def test_whoami_names_the_owner_of_a_key(guarded: Mesh):
     assert by_key == {**own, "role": "user", "key": made["id"]}
     assert own["username"] == made["owner"]
     assert httpx.get(url, timeout=30).status_code == 401
+
+
+def test_keys_are_counted(guarded: Mesh):
+    def counted() -> int:
+        lines = guarded.get("/metrics", node=guarded.node("alpha")).text.splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith("meshnode_api_keys "))
+
+    before = counted()
+    make(guarded)
+    assert counted() == before + 1
