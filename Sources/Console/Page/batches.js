@@ -29,17 +29,17 @@ export const batches = {
     load: async () => await hasRoute("/v1/batches") ? (await read("/v1/batches?limit=100")).data : null,
     view: (data, { isLoaded }) => [
         h("h1", { tabindex: -1 }, "Batches"),
-        !isLoaded ? null : data === null ? h("p", {}, "This node takes no batches.") : [
-            h("p", { class: "lead" }, "Yours: those of this token's user."),
+        !isLoaded ? null : data === null ? h("p", {}, "This node does not accept batches.") : [
+            h("p", { class: "lead" }, "Batches owned by this token's user."),
             table("Batches, the latest first", [
                 { title: "Batch", cell: batch => h("code", {}, batch.id) },
                 { title: "State", cell: batch => state(LOOKS[batch.status] ?? "starting", batch.status.replaceAll("_", " ")) },
                 { title: "Progress", cell: progress },
-                { title: "Left", isNumber: true, cell: batch => batch.mesh?.etaSeconds ? span(batch.mesh.etaSeconds) : DASH },
+                { title: "Time left", isNumber: true, cell: batch => batch.mesh?.etaSeconds ? span(batch.mesh.etaSeconds) : DASH },
                 { title: "Tokens", isNumber: true, cell: tokens },
                 { title: "Runs at", isWide: true, cell: batch => batch.mesh?.sites?.length ? sites(batch) : DASH },
-                { title: "Made", cell: batch => when(new Date(batch.created_at * 1000).toISOString()) },
-            ], data, { key: batch => batch.id, empty: "You have none." }),
+                { title: "Created", cell: batch => when(new Date(batch.created_at * 1000).toISOString()) },
+            ], data, { key: batch => batch.id, empty: "You have no batches." }),
         ],
     ],
 };

@@ -1,4 +1,4 @@
-// What this node's operator has switched off here, at once and without asking anybody.
+// Blocks page: what the operator has blocked at this node. Blocks apply immediately and need no approval.
 
 import { h } from "./dom.js";
 import { actionButton, post } from "./dialog.js";
@@ -9,23 +9,24 @@ import { choice, field, table } from "./parts.js";
 const KINDS = [["user", "User"], ["key", "API key"], ["model", "Model"], ["peer", "Site, or SITE/NODE"]];
 const SPANS = [["", "until it is lifted"], ["3600", "for an hour"], ["86400", "for a day"], ["604800", "for a week"]];
 const reason = () => field("Reason, for other operators", "reason", { required: true, maxlength: 500 });
-const seconds = () => choice("It lasts", "seconds", SPANS, "");
+const seconds = () => choice("Duration", "seconds", SPANS, "");
 const order = values => ({ ...values, seconds: values.seconds ? Number(values.seconds) : null });
 
-/** @param known what is certain of `kind` and `subject`; the rest is asked */
+/** @param known preset `kind` and `subject`; the dialog asks for the rest */
 export const blockQuestion = (known = {}) => ({
     title: known.subject ? `Block ${known.subject} at this node?` : "Block at this node",
-    text: "It holds here, at once: what is under way ends within 5 seconds. Other nodes decide for themselves.",
+    text: "The block applies to this node immediately: in-flight requests end within 5 seconds. Other nodes manage their own blocks.",
     action: "Block",
     fields: [
-        !known.kind && choice("What", "kind", KINDS, "user"), !known.subject && field("Its name", "subject", { required: true }),
+        !known.kind && choice("Type", "kind", KINDS, "user"), !known.subject && field("Name", "subject", { required: true }),
         reason(), seconds(),
     ],
     perform: async values => void await post("/mesh/blocks", order({ ...known, ...values })),
 });
 
 const isolation = isIsolated => isIsolated ? {
-    title: "End the isolation?", text: "Requests from other nodes are taken again, and ours may go to them.", action: "End it",
+    title: "End the isolation?", text: "Requests from other nodes are accepted again, and this node may forward requests to them.",
+    action: "End isolation",
     perform: async () => void await post("/mesh/isolate", { isolated: false }),
 } : {
     title: "Isolate this node?", text: "It serves its own users on its own models, and nothing else.", action: "Isolate",
@@ -38,15 +39,15 @@ export const blocks = {
     load: () => read("/mesh/blocks"),
     view: data => [
         h("h1", { tabindex: -1 }, "Blocks"),
-        h("p", { class: "lead" }, "What is switched off at this node alone."),
-        data && h("p", { class: "buttons" }, actionButton("Block something", blockQuestion()),
+        h("p", { class: "lead" }, "These blocks apply to this node only."),
+        data && h("p", { class: "buttons" }, actionButton("Add a block", blockQuestion()),
             actionButton(data.isolated ? "End the isolation" : "Isolate this node", isolation(data.isolated))),
-        data && table("Blocks in force", [
+        data && table("Active blocks", [
             { title: "What", cell: block => block.kind === "isolation" ? "this node is isolated" : `${block.kind} ${block.subject}` },
             { title: "Reason", isWide: true, cell: block => block.reason },
             { title: "By", cell: block => block.by },
             { title: "Since", cell: block => when(block.at) },
-            { title: "Ends", cell: block => block.until ? when(block.until) : "when it is lifted" },
+            { title: "Expires", cell: block => block.until ? when(block.until) : "when it is lifted" },
             { title: "", cell: block => actionButton("Lift", {
                 title: `Lift the block on ${block.subject || "this node"}?`, action: "Lift",
                 text: `It was set by ${block.by}: ${block.reason}`,

@@ -1,13 +1,13 @@
-// Two charts. Their numbers stand beside them as text.
+// Two charts. Their numbers are also shown as text.
 
 import { h, s } from "./dom.js";
 import { count, many, short } from "./format.js";
 
-/** Requests that run over time, of so many that could: `{ at, running, slots }` each. */
+/** Line chart of running requests over time, against the available slots: `{ at, running, slots }` each. */
 export function lines(samples) {
     const [width, height] = [600, 80];
     const latest = samples.at(-1);
-    if (samples.length < 2) return h("p", { class: "none" }, "A line begins in a few seconds.");
+    if (samples.length < 2) return h("p", { class: "none" }, "The chart appears in a few seconds.");
     const most = Math.max(...samples.map(sample => Math.max(sample.running, 1)));
     const from = samples[0].at;
     const x = at => width * (at - from) / Math.max(latest.at - from, 1);
@@ -17,7 +17,7 @@ export function lines(samples) {
         s("svg", { class: "lines", viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: "none", "aria-hidden": "true" },
             s("path", { class: "area", d: `M0 ${height}L${points.join("L")}L${width} ${height}z` }),
             s("path", { d: `M${points.join("L")}` })),
-        h("figcaption", {}, `${many(latest.running, "request")} now, ${count(most)} at most, of ${many(latest.slots, "slot")}; `
+        h("figcaption", {}, `${many(latest.running, "request")} now, ${count(most)} at peak, of ${many(latest.slots, "slot")}; `
             + `${Math.max(1, Math.round((latest.at - from) / 60_000))} min`));
 }
 

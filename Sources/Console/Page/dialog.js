@@ -1,14 +1,14 @@
-// What changes something is asked once, with what it will do, and then done by the node, which writes down who did it.
+// Confirmation dialogs. Each change is described and confirmed once; the node then performs it and records who asked.
 
 import { h } from "./dom.js";
 import { changed } from "./known.js";
 import { call } from "./node.js";
 
 /**
- * @param action the word on the button: what will happen
- * @param text what that means
- * @param fields of the order, beside those that are certain
- * @param perform given the fields' values; what it returns is shown, if it returns something
+ * @param action the button label, naming the action
+ * @param text explains the effect of the action
+ * @param fields inputs for the values that are not preset
+ * @param perform receives the field values; its result, if any, is shown
  */
 export function ask({ title, text, action, fields = [], perform }) {
     const problem = h("p", { role: "alert", class: "problem" });
@@ -39,12 +39,12 @@ export function ask({ title, text, action, fields = [], perform }) {
     dialog.showModal();
 }
 
-/** A button that asks first. */
+/** A button that asks for confirmation. */
 export const actionButton = (text, question) => h("button", { type: "button", onclick: () => ask(question) }, text);
 
 export const post = (path, body = {}) => call(path, { method: "POST", body });
 
-/** Takes this node out of the mesh's choice, or back in. */
+/** A button that removes this node from routing, or restores it. */
 export const drainButton = (name, isDraining) => isDraining
     ? actionButton("Undrain this node", {
         title: `Undrain ${name}?`, text: "The mesh sends requests here again.", action: "Undrain",
@@ -52,6 +52,6 @@ export const drainButton = (name, isDraining) => isDraining
     })
     : actionButton("Drain this node", {
         title: `Drain ${name}?`, action: "Drain",
-        text: "The mesh sends no new requests here; those under way go on to their end. It stays so until somebody undrains it.",
+        text: "The mesh sends no new requests here; in-flight requests run to completion. The node stays drained until it is undrained.",
         perform: async () => void await post("/mesh/drain"),
     });

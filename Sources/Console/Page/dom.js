@@ -1,4 +1,4 @@
-// Elements are made of text: nothing that a site sends can become markup. Strings given as children are text, always.
+// DOM helpers. String children always become text nodes, so data from a site cannot inject markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -6,7 +6,7 @@ function fill(element, properties, children) {
     for (const [name, value] of Object.entries(properties ?? {})) {
         if (value === undefined || value === null || value === false) continue;
         if (name.startsWith("on")) element[name] = value;
-        // The page's policy forbids style attributes; single properties may be set.
+        // The Content Security Policy forbids style attributes; single properties may be set.
         else if (name === "style") for (const [key, one] of Object.entries(value)) element.style.setProperty(key, one);
         else element.setAttribute(name, value === true ? "" : value);
     }
@@ -14,15 +14,15 @@ function fill(element, properties, children) {
     return element;
 }
 
-/** An element of HTML. Properties that begin with `on` are handlers. */
+/** Creates an HTML element. Properties that begin with `on` are handlers. */
 export const h = (name, properties, ...children) => fill(document.createElement(name), properties, children);
 
-/** An element of SVG. */
+/** Creates an SVG element. */
 export const s = (name, properties, ...children) => fill(document.createElementNS(SVG, name), properties, children);
 
 /**
- * Makes what is shown like `next`, and leaves alone what is so already: focus, selection and what was typed stay. Elements with
- * `data-key` are found again wherever they have moved; what is in those with `data-own` is their owner's.
+ * Updates `shown` to match `next`, changing only what differs, so focus, selection and input are preserved. Elements with
+ * `data-key` are matched even if they moved; the content of elements with `data-own` is managed by their owner.
  */
 export function morph(shown, next) {
     if (shown === next) return;
@@ -38,7 +38,7 @@ export function morph(shown, next) {
 
 const owners = new Map();
 
-/** Has `update` called, with the element, whenever the page was drawn that has an element with `data-own` of this name. */
+/** Registers `update`, which is called after each render with the element whose `data-own` is `name`. */
 export const owner = (name, update) => owners.set(name, update);
 
 export function updateOwned(root) {
@@ -46,7 +46,7 @@ export function updateOwned(root) {
 }
 
 const HANDLERS = ["onclick", "onsubmit", "onchange", "oninput"];
-// What the reader has opened or typed is theirs.
+// Preserve what the user has opened or typed.
 const KEPT = new Set(["open", "style"]);
 
 function copyAttributes(shown, next) {
@@ -58,7 +58,7 @@ function copyAttributes(shown, next) {
     for (const { name, value } of next.attributes) {
         if (KEPT.has(name) || shown.getAttribute(name) === value) continue;
         shown.setAttribute(name, value);
-        // Once somebody has used a field, its attribute is no longer what it shows.
+        // After the user edits a field, its attribute no longer controls the displayed value.
         if (name === "selected") shown.selected = true;
         if (name === "value" && "value" in shown) shown.value = value;
     }

@@ -1,4 +1,4 @@
-// Who belongs to the federation, by whose word, and until when.
+// Federation page: members, who admitted them, and expiry dates.
 
 import { h } from "./dom.js";
 import { actionButton, post } from "./dialog.js";
@@ -10,7 +10,7 @@ import { siteLink } from "./troubles.js";
 
 const invite = {
     title: "Invite a site", action: "Invite",
-    text: "The answer is a token, shown this once. With it, meshnode federation join makes the site's nodes members.",
+    text: "Creates a token that is shown only once. The site's nodes use it with meshnode federation join to become members.",
     fields: [
         field("Name of the site", "site", { required: true, pattern: "[a-z0-9]([a-z0-9\\-]{0,61}[a-z0-9])?" }),
         field("Nodes that may join", "nodes", { type: "number", value: 1, min: 1, max: 1000 }),
@@ -22,25 +22,27 @@ const invite = {
         });
         const made = await answer.json();
         return h("div", {},
-            h("p", {}, `For ${made.site}, good until `, when(made.expiresAt), ". Copy it now:"),
+            h("p", {}, `For ${made.site}, valid until `, when(made.expiresAt), ". Copy it now:"),
             h("code", { class: "token" }, made.token));
     },
 };
 
 const revoke = member => ({
     title: `Revoke ${member.site}/${member.node}?`, action: "Revoke",
-    text: "Every node of the federation refuses it from then on. It can come back by a new invitation only.",
+    text: "Every node of the federation will reject it. It can rejoin only with a new invitation.",
     fields: [field("Reason", "reason", { required: true })],
     perform: async ({ reason }) => void await post("/mesh/federation/revoke", { site: member.site, node: member.node, reason }),
 });
 
 const withdraw = invite => ({
-    title: `Withdraw the invitation of ${invite.site}?`, text: "Nobody joins by it any more. Who has joined stays.", action: "Withdraw",
+    title: `Withdraw the invitation of ${invite.site}?`,
+    text: "The invitation can no longer be used. Nodes that have joined remain members.", action: "Withdraw",
     perform: async () => void await call(`/mesh/federation/invites/${encodeURIComponent(invite.id)}`, { method: "DELETE" }),
 });
 
 const renew = {
-    title: "Renew this node's certificate?", text: "It renews itself at half its life. No connection is cut.", action: "Renew",
+    title: "Renew this node's certificate?", text: "It renews automatically at half its lifetime. No connections are closed.",
+    action: "Renew",
     perform: async () => void await post("/mesh/federation/renew"),
 };
 
@@ -52,8 +54,8 @@ function rollover({ bundle, members }) {
 }
 
 const renewals = ({ renewals, failedRenewals }) =>
-    (renewals ? `renewed ${many(renewals, "time")} since the start` : "not renewed since the start")
-    + (failedRenewals ? `, ${many(failedRenewals, "try", "tries")} failed since` : "");
+    (renewals ? `renewed ${many(renewals, "time")} since startup` : "not renewed since startup")
+    + (failedRenewals ? `, ${many(failedRenewals, "attempt", "attempts")} failed since` : "");
 
 const vouched = domains => domains.includes("*") ? "any domain" : domains.join(", ") || "none";
 
@@ -62,7 +64,7 @@ export const federation = {
     every: 10,
     async load() {
         const federation = await read("/mesh/federation");
-        // Operators alone see them, at a registration authority.
+        // Only operators can list invitations, and only at a registration authority.
         const open = federation.self.issuer ? await read("/mesh/federation/invites").then(answer => answer.invites, () => null) : null;
         return { ...federation, open };
     },
@@ -77,16 +79,16 @@ export const federation = {
         section("Members", table("Members", [
             { title: "Node", cell: member => link(siteLink(member.site), `${member.site}/${member.node}`) },
             { title: "State", cell: member => state(member.state) },
-            { title: "Certificate ends", cell: member => when(member.certificateExpires) },
-            { title: "Takes joins and renewals", cell: member => member.issues ? "yes" : "no" },
-            { title: "Serial of its roots", isNumber: true, cell: member => count(member.bundle) },
+            { title: "Certificate expires", cell: member => when(member.certificateExpires) },
+            { title: "Accepts joins and renewals", cell: member => member.issues ? "yes" : "no" },
+            { title: "Trust bundle serial", isNumber: true, cell: member => count(member.bundle) },
             { title: "", cell: member => data.self.issuer && member.site !== data.self.site && actionButton("Revoke", revoke(member)) },
         ], data.members, { key: member => `${member.site}/${member.node}` })),
         data.open && section("Open invitations", table("Open invitations", [
             { title: "Site", cell: one => one.site },
             { title: "Nodes that may still join", isNumber: true, cell: one => count(one.nodes - one.used) },
             { title: "Invited by", cell: one => one.createdBy },
-            { title: "Good until", cell: one => when(one.expiresAt) },
+            { title: "Valid until", cell: one => when(one.expiresAt) },
             { title: "", cell: one => actionButton("Withdraw", withdraw(one)) },
         ], data.open, { key: one => one.id, empty: "None." })),
         section("Admitted sites", table("Admitted sites", [
@@ -95,13 +97,13 @@ export const federation = {
             { title: "Nodes", isNumber: true, cell: one => count(one.nodes) },
         ], data.admissions, { key: one => one.site })),
         section("Roots of trust", table("Roots of trust", [
-            { title: "Root", cell: root => root.subject }, { title: "Ends", cell: root => when(root.expires) },
+            { title: "Root", cell: root => root.subject }, { title: "Expires", cell: root => when(root.expires) },
             { title: "SHA-256", cell: root => h("code", {}, root.sha256.slice(0, 16)) },
         ], data.bundle.roots, { key: root => root.sha256 })),
         section("Revoked", table("Revocations", [
-            { title: "Who", cell: one => one.node ? `${one.site}/${one.node}` : one.site },
+            { title: "Site or node", cell: one => one.node ? `${one.site}/${one.node}` : one.site },
             { title: "When", cell: one => when(one.revokedAt) },
             { title: "Reason", isWide: true, cell: one => one.reason || DASH },
-        ], data.revocations, { key: one => String(one.serial), empty: "Nobody." })),
+        ], data.revocations, { key: one => String(one.serial), empty: "None." })),
     ] : h("h1", { tabindex: -1 }, "Federation"),
 };

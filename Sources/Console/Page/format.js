@@ -1,4 +1,4 @@
-// Numbers and times as people read them. What is not known is a dash.
+// Formats numbers and times for display. Unknown values are shown as a dash.
 
 import { h } from "./dom.js";
 import { now } from "./known.js";
@@ -25,7 +25,7 @@ export function span(seconds) {
 
 const secondsUntil = time => (Date.parse(time) - now()) / 1000;
 
-/** `3 min ago`, or `in 5 days`; the time itself, in UTC, shows when it is pointed at. */
+/** `3 min ago`, or `in 5 days`; the time itself, in UTC, shows on hover. */
 export function when(time) {
     if (!time) return DASH;
     const left = secondsUntil(time);
@@ -35,7 +35,7 @@ export function when(time) {
 
 export const utc = time => `${time.slice(0, 10)} ${time.slice(11, 19)} UTC`;
 const isToday = time => time.slice(0, 10) === new Date(now()).toISOString().slice(0, 10);
-/** The time of day, with the day before it where that is not today's. */
+/** The time of day, preceded by the date if it is not today. */
 export const clock = time => h("time", { datetime: time, title: utc(time) },
     isToday(time) ? time.slice(11, 19) : `${time.slice(5, 10)} ${time.slice(11, 16)}`);
 export const hoursSince = time => time ? -secondsUntil(time) / 3600 : Infinity;

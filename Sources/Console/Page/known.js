@@ -1,4 +1,4 @@
-// What the page knows of the mesh, kept up to date: events say that something is new, and then it is read.
+// Client-side mesh state. Events signal a change, which triggers a fetch.
 
 import { load } from "./mesh.js";
 import { call, hasToken, onToken, read } from "./node.js";
@@ -7,35 +7,35 @@ import { events } from "./stream.js";
 const REQUESTS = 300;
 const EVENTS = 1000;
 const SAMPLES = 360;
-/** Loads change without an event. */
+/** Polling interval: load changes produce no event. */
 const READ_SECONDS = 5;
-/** All nodes are asked for it. */
+/** Health polling interval: each check queries all nodes. */
 const HEALTH_SECONDS = 15;
 const SOONEST_MILLISECONDS = 100;
-/** Signs of life come every 5 s. */
+/** Event stream timeout. Heartbeats arrive every 5 s. */
 const SILENCE_SECONDS = 15;
 
 export const known = {
-    /** The latest answer of `/mesh/topology`. */
+    /** The latest `/mesh/topology` response. */
     mesh: null,
-    /** The latest of `/mesh/health`, the worst first; null until it has answered. */
+    /** The latest `/mesh/health` findings, most severe first; null until the first response. */
     findings: null,
-    /** Requests that came to this node, the latest first. */
+    /** Requests received by this node, newest first. */
     requests: [],
-    /** How many went to each site in each second of the last minute: `{ second, site, number }`. */
+    /** Request counts per site and second for the last minute: `{ second, site, number }`. */
     sent: [],
-    /** What else happened, the latest first. */
+    /** All other events, newest first. */
     events: [],
-    /** Of each site, since the page was opened: `{ at, running, slots }`. */
+    /** Load samples per site since the page was opened: `{ at, running, slots }`. */
     loads: new Map(),
-    /** Whether events come. */
+    /** Whether the event stream is connected. */
     isLive: false,
     problem: null,
 };
 
 const watchers = new Set();
 const requestWatchers = new Set();
-/** Calls `watcher` when something is new. */
+/** Calls `watcher` when the state changes. */
 export const watch = watcher => watchers.add(watcher);
 /** Calls `watcher` with each request that has just ended. */
 export const watchRequests = watcher => requestWatchers.add(watcher);
@@ -51,10 +51,10 @@ export function changed() {
 }
 
 let ahead = 0;
-/** The node's clock, milliseconds since 1970: the reader's may be wrong. */
+/** The node's clock, milliseconds since 1970: the browser's clock may be wrong. */
 export const now = () => Date.now() + ahead;
 
-/** A browser has six connections to a node for all its tabs, and one that listens keeps one: those that nobody sees rest. */
+/** All tabs share six connections per node and each event stream holds one, so hidden tabs pause. */
 const isActive = () => hasToken() && !document.hidden;
 
 // The mesh
@@ -98,7 +98,7 @@ async function readHealth() {
     if (isReadingHealth || Date.now() - healthReadAt < HEALTH_SECONDS * 1000) return;
     healthReadAt = Date.now();
     isReadingHealth = true;
-    // `readMesh` says what is wrong with the node.
+    // `readMesh` reports node errors.
     const answer = await read("/mesh/health").catch(() => null);
     isReadingHealth = false;
     known.findings = hasToken() ? answer?.findings ?? null : null;
@@ -153,7 +153,7 @@ function take({ id, event, data, comment }) {
     if (event === "route") {
         note(entry);
         count(entry);
-        // Those that were remembered for us are no news.
+        // Do not notify watchers of replayed events.
         if (now() - Date.parse(entry.at) < 10_000) for (const watcher of requestWatchers) watcher(entry);
     } else {
         known.events.unshift(entry);
@@ -166,7 +166,7 @@ function take({ id, event, data, comment }) {
     changed();
 }
 
-/** Requests arrive in the order of their ends, and are shown with the time of their beginnings. */
+/** Requests arrive in completion order but are shown by start time. */
 export const latestFirst = (a, b) => Date.parse(b.at) - Date.parse(a.at);
 
 function note(request) {
@@ -176,7 +176,7 @@ function note(request) {
     known.requests.length = Math.min(known.requests.length, REQUESTS);
 }
 
-/** However many there are: the list of them has an end. */
+/** Counts requests separately, because the request list is capped. */
 function count({ at, site, leftOut }) {
     const second = Math.floor(Date.parse(at) / 1000);
     const add = (where, number) => {
@@ -196,7 +196,7 @@ async function keepListening(signal) {
             await listen(signal);
             pause = 500;
         } catch {
-            // `readMesh` says what is wrong.
+            // `readMesh` reports the error.
         }
         if (!signal.aborted) await new Promise(done => setTimeout(done, pause));
     }
@@ -224,7 +224,7 @@ async function begin() {
         for (const receipt of (await read("/mesh/receipts?limit=30")).receipts.reverse()) note(receipt);
         changed();
     } catch {
-        // As above.
+        // `readMesh` reports the error.
     }
 }
 

@@ -1,4 +1,4 @@
-// What changed, the latest first: as long as this node remembers, and from now on as it happens.
+// Events page, newest first: the events this node has retained, then live ones.
 
 import { h } from "./dom.js";
 import { clock, utc } from "./format.js";
@@ -13,14 +13,15 @@ const KINDS = [
 ];
 const SHOWN = 300;
 const ACTS = {
-    operator: "An operator did something here", block: "A block was set, lifted or met", policy: "The configuration's rules changed",
-    invite: "A site was invited", join: "A node joined the federation", revocation: "A place in the federation was revoked",
+    operator: "An operator action ran on this node", block: "A block was set, lifted or triggered",
+    policy: "The configuration's rules changed",
+    invite: "A site was invited", join: "A node joined the federation", revocation: "A federation membership was revoked",
     rollover: "The federation's roots changed",
 };
 
 function change({ state: now, was, draining }) {
-    if (!now) return "is gone";
-    if (now === was) return draining ? state("draining", "drains") : state(now, "takes requests again");
+    if (!now) return "was removed";
+    if (now === was) return draining ? state("draining", "is draining") : state(now, "accepts requests again");
     return [state(now), was && h("span", { class: "muted" }, ` was ${was}`)];
 }
 
@@ -29,7 +30,7 @@ function told(event) {
     switch (event.event) {
     case "node": return [node, " ", change(event)];
     case "model": return [link(modelLink(event.model), event.model), " at ", node, " ", change(event)];
-    case "certificate": return [node, ` has a new certificate, until ${utc(event.expires)}`];
+    case "certificate": return [node, ` has a new certificate, valid until ${utc(event.expires)}`];
     case "batch": return `${event.batch} at ${event.site}/${event.node} is ${event.state}`
         + (event.lines ? `, ${event.done} of ${event.lines} lines` : "");
     case "operator": return event.detail ? `This node: ${event.detail}` : ACTS[event.kind] ?? event.kind;
@@ -52,7 +53,7 @@ function history(changes, moment) {
         h("h1", { tabindex: -1 }, "History"),
         h("p", { class: "lead" }, moment
             ? [`What changed within five minutes of ${utc(new Date(moment).toISOString())}. `, link("#/events?history", "The whole week")]
-            : `The latest ${SHOWN} changes of nodes and models; meshnode history prints all of the week.`),
+            : `The latest ${SHOWN} changes of nodes and models; meshnode history prints the whole week.`),
         nearest.size
             ? h("ol", { class: "events" }, changes.filter(one => nearest.has(one)).reverse().map(one => h("li", {}, clock(one.at),
                 h("div", {}, told({ ...one, event: one.model ? "model" : "node" }), one.reason && `: ${one.reason}`))))
@@ -75,7 +76,7 @@ export const log = {
         return [
             h("h1", { tabindex: -1 }, "Events"),
             h("p", { class: "lead" }, "What changed in the mesh, as this node saw it. ",
-                link("#/events?history", "The history"), " has the states of a week. ",
+                link("#/events?history", "The history"), " shows a week of state changes. ",
                 link("#/events?audit", "The audit log"), " says who did what; it is for operators."),
             filter("#/events", choice("Show", "kind", KINDS, kind)),
             fitting.length

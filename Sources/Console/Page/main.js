@@ -1,4 +1,4 @@
-// Which page is shown, and with what.
+// Routing, data loading and rendering of pages.
 
 import { batches } from "./batches.js";
 import { blocks } from "./blocks.js";
@@ -20,14 +20,14 @@ import { tryIt } from "./try.js";
 import { usage } from "./usage.js";
 
 /**
- * By the first part of the address. A page has a `title`, a `view(data, place)`, and, where it shows more than `known`, a `load(place)` for
- * its data, which is called anew after `every` seconds.
+ * Pages by first URL segment. A page has a `title`, a `view(data, place)`, and, where it shows more than `known`, a `load(place)` for
+ * its data, which is called again after `every` seconds.
  */
 const PAGES = {
     "": overview, sites, models, requests, usage, batches, federation, blocks, events: log, try: tryIt, site, model, request,
 };
 const MENU = ["", "sites", "models", "requests", "usage", "batches", "federation", "blocks", "events", "try"];
-/** In the menu, the page that one is part of. */
+/** The parent menu entry of each detail page. */
 const ABOVE = { site: "sites", model: "models", request: "requests" };
 
 const find = id => document.getElementById(id);
@@ -41,13 +41,13 @@ function parse(hash) {
     try {
         name = decodeURIComponent(name);
     } catch {
-        // As it is.
+        // Use the name undecoded.
     }
     return { hash, key, page: PAGES[key] ?? overview, name, query: new URLSearchParams(query) };
 }
 
 let place = parse(location.hash);
-/** Of the page that is shown: what it loaded, and what went wrong then. */
+/** The current page's loaded data and load error. */
 let loaded = {};
 let timer;
 
@@ -71,7 +71,7 @@ async function load() {
 function go() {
     const before = place;
     place = parse(location.hash);
-    // Another filter of the same page: what it shows stays until there is better.
+    // If only the filter changed, keep the current content until new data arrives.
     const isSame = before.key === place.key && before.name === place.name;
     loaded = isSame ? loaded : {};
     if (!isSame) main.replaceChildren();
@@ -94,15 +94,15 @@ function logIn() {
             load();
         },
     }, h("h1", {}, "See the mesh"),
-    h("p", {}, "This page shows what your token may see: it needs the role viewer, and operator to change something. "
-        + "It stays in this tab."),
+    h("p", {}, "This page shows what your token may see: viewing needs the viewer role, and changes need the operator role. "
+        + "The token is stored in this tab only."),
     field("Token", "token", { type: "password", required: true, autofocus: true }), h("button", { class: "strong" }, "Show the mesh"),
     known.problem && complaint(known.problem));
 }
 
 function content() {
     if (!hasToken()) return logIn();
-    if (!known.mesh) return known.problem ? complaint(known.problem) : h("p", { class: "none" }, "Reading the mesh …");
+    if (!known.mesh) return known.problem ? complaint(known.problem) : h("p", { class: "none" }, "Loading the mesh …");
     return [
         loaded.problem && complaint(loaded.problem),
         place.page.view(loaded.data, { ...place, isLoaded: loaded.isLoaded }),
@@ -115,7 +115,7 @@ function draw() {
     updateOwned(main);
     document.title = mesh && hasToken() ? `${place.page.title} – ${mesh.federation}` : "MeshNode";
     find("where").textContent = mesh ? `${mesh.federation}, seen from ${mesh.self.site}/${mesh.self.node}` : "";
-    const link = known.problem ? [mark("bad"), "no answer"] : known.isLive ? [mark("good"), "live"] : [mark("begins"), "connecting"];
+    const link = known.problem ? [mark("bad"), "no response"] : known.isLive ? [mark("good"), "live"] : [mark("begins"), "connecting"];
     morph(find("link"), h("span", { id: "link", role: "status" }, mesh && link));
     find("forget").hidden = !hasToken();
     const shown = ABOVE[place.key] ?? place.key;
@@ -130,7 +130,7 @@ find("forget").onclick = () => {
 addEventListener("hashchange", go);
 document.addEventListener("visibilitychange", load);
 watch(draw);
-// What the one before could see is not for whoever comes next; a load under way is theirs, too. Before `start`, which draws.
+// On a token change, discard the previous user's data and any in-flight load. Must precede `start`, which renders.
 onToken(() => {
     place = { ...place };
     loaded = {};

@@ -8,7 +8,7 @@ import { places } from "./places.js";
 import { findingsAbout, siteLink, worstLook } from "./troubles.js";
 import { LOOKS, outcomeKind } from "./words.js";
 
-/** Beyond these numbers sites are points, and of models there is a count. */
+/** Above these counts, sites are drawn as dots and models are shown as a count. */
 const NAMED = 24;
 const DESCRIBED = 10;
 const LISTED = 6;
@@ -16,7 +16,7 @@ const PIPS = 6;
 const FLIGHT_MILLISECONDS = 900;
 const FLIGHTS = 40;
 
-/** Where the map is to be. */
+/** The container for the map. */
 export const map = () => h("div", { class: "map", "data-own": "map" });
 
 let box;
@@ -50,7 +50,7 @@ function draw() {
     const sent = sentLately();
     const next = s("svg", {
         viewBox: `0 0 ${width} ${height}`, width, height, class: isCrowded ? "crowded" : null, role: "group",
-        "aria-label": "Map of the mesh; the Sites table says the same",
+        "aria-label": "Map of the mesh; the Sites table has the same information",
     },
     found.rings.map(ring => s("g", { class: "ring", "aria-hidden": "true" },
         s("ellipse", { cx: found.center.x, cy: found.center.y, rx: ring.rx, ry: ring.ry }),
@@ -65,7 +65,7 @@ function draw() {
 
 const lately = () => known.sent.filter(one => one.second >= now() / 1000 - 60);
 
-/** Requests of the last minute that this node did not tell one by one. */
+/** Requests of the last minute that this node did not report individually. */
 export const notTold = () => lately().reduce((sum, one) => sum + (one.site === null ? one.number : 0), 0);
 
 /** Requests that went to each site in the last minute. */
@@ -94,7 +94,7 @@ function spot(mesh, { site, link, x, y }, { isCrowded, isListed, isNarrow, isSel
     const radius = isCrowded && !isSelf ? 5 : isListed ? 16 : 11;
     const told = [site.site, word, findingsAbout("site", site.site)[0]?.what, many(site.models.length, "model"), slots && `${running} of ${slots} slots busy`,
         link && (link.milliseconds === null ? null : `${span(link.milliseconds / 1000)} away`),
-        link?.isOutbound && `reached by way of ${link.via.join(", ") || "nobody"}`].filter(Boolean).join(", ");
+        link?.isOutbound && `reached via ${link.via.join(", ") || "no node"}`].filter(Boolean).join(", ");
     return s("a", {
         class: `spot ${look} ${isSelf ? "self" : ""}`, href: siteLink(site.site), "data-key": site.site, "aria-label": told,
         transform: `translate(${x} ${y})`, tabindex: isCrowded ? -1 : null,
@@ -124,7 +124,7 @@ function shape(look) {
 
 const cut = name => name.length > 28 ? `${name.slice(0, 27)}…` : name;
 
-/** Models by name, where there is room. */
+/** Lists models by name, if there is room. */
 function list(models, y) {
     const shown = models.slice(0, models.length > PIPS ? PIPS - 1 : PIPS);
     const left = -Math.max(...shown.map(model => cut(model.id).length), 0) * 3.1;
@@ -134,7 +134,7 @@ function list(models, y) {
         models.length > shown.length && s("text", { x: 2, y: shown.length * 16 + 4 }, `and ${models.length - shown.length} more`));
 }
 
-/** Models: full for one that runs, half for one that starts, empty for a cold one, a cross for one that failed. */
+/** Model markers: filled for running, half-filled for starting, empty for cold, a cross for failed. */
 function pips(models, y) {
     const shown = models.slice(0, PIPS);
     const left = -(shown.length - 1) * 5;
@@ -151,7 +151,7 @@ function pip(look, x) {
     return s("circle", { r: 3, class: "open", transform: place });
 }
 
-// Requests on their way. They are told of when they end: a point is one that was answered, and a square one that failed.
+// Request animations. Requests are reported when they finish: a dot was answered, a square failed.
 
 const isCalm = matchMedia("(prefers-reduced-motion: reduce)");
 
@@ -169,7 +169,7 @@ watchRequests(request => {
     flight.animate(way, { duration: FLIGHT_MILLISECONDS, easing: "ease-in-out" }).onfinish = () => flight.remove();
 });
 
-/** What the map's signs mean. */
+/** The map legend. */
 export const legend = () => h("p", { class: "legend" },
-    "Distance from the middle is round-trip time. The ring around a site fills with its load, a line is thicker the more requests took it "
-    + "in the last minute. Small circles are models: full ones run, half ones start, empty ones are cold, crosses cannot be had.");
+    "Distance from the center is round-trip time. The ring around a site fills with its load. A thicker line means more requests "
+    + "in the last minute. Small circles are models: filled is running, half-filled is starting, empty is cold, a cross is unavailable.");

@@ -11,7 +11,7 @@ const SHAPES = {
     bad: () => s("path", { d: "M1.5 1.5h9v9h-9z" }),
 };
 
-/** The shape alone, for a place where the word stands beside it. */
+/** The shape alone, for use next to a text label. */
 export const mark = look => s("svg", { class: `mark ${look}`, viewBox: "0 0 12 12", "aria-hidden": "true" }, SHAPES[look]());
 
 /** A state with its shape. */

@@ -1,4 +1,4 @@
-// Questions to an answer of `/mesh/topology`.
+// Queries on a `/mesh/topology` response.
 
 export const nameOf = (site, node) => `${site.site}/${node.node}`;
 
@@ -13,7 +13,7 @@ export function siteState(site) {
     return best === "alive" && site.nodes.filter(isThere).every(node => node.draining) ? "draining" : best;
 }
 
-/** The way from this node to a site: the shortest of those to its nodes. */
+/** The link from this node to a site: the fastest of the links to its nodes. */
 export function linkTo(mesh, site) {
     const names = new Set(site.nodes.map(node => nameOf(site, node)));
     const links = mesh.links.filter(link => names.has(link.to));
@@ -26,14 +26,14 @@ export function linkTo(mesh, site) {
     };
 }
 
-/** Slots and who takes them, over those of some models that run. */
+/** Total slots, running requests and queued requests of the running models. */
 export function load(models) {
     const running = models.filter(model => model.state === "running");
     const sum = name => running.reduce((total, model) => total + (model[name] ?? 0), 0);
     return { slots: sum("slots"), running: sum("running"), waiting: sum("waiting") };
 }
 
-/** Every model with the places where it is, by its id. */
+/** Every model with the sites that offer it, keyed by model ID. */
 export function models(mesh) {
     const found = new Map();
     for (const site of mesh.sites) {
@@ -47,5 +47,5 @@ export function models(mesh) {
 
 const ORDER = ["running", "starting", "queued", "stopped", "maintenance", "unknown", "failed", "offline", "disconnected"];
 
-/** The best that a model is anywhere. */
+/** A model's best state across all sites. */
 export const bestState = places => ORDER.find(word => places.some(place => place.state === word)) ?? "unknown";

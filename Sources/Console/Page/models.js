@@ -1,4 +1,4 @@
-// What runs where.
+// Models page: which models run at which sites.
 
 import { h } from "./dom.js";
 import { known } from "./known.js";
@@ -7,7 +7,7 @@ import { bestState, load, models as modelsOf } from "./mesh.js";
 import { busy, field, filter, link, table } from "./parts.js";
 import { modelLink, siteLink, worstLook } from "./troubles.js";
 
-/** More sites than this are counted by state. */
+/** Above this number of sites, show a count per state. */
 const SITES = 8;
 
 function where(places) {
@@ -23,7 +23,7 @@ function where(places) {
         }), place.state !== "running" && h("span", { class: "muted" }, ` ${place.state}`))));
 }
 
-/** When a model ends at all of its sites, and what follows it. */
+/** The date by which all sites retire a model, and its successor. */
 export function retirement(places) {
     if (places.length === 0 || !places.every(place => place.retires)) return "";
     const order = places.toSorted((a, b) => a.retires.localeCompare(b.retires));

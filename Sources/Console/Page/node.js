@@ -1,4 +1,4 @@
-// The node that serves this page, and the token for it, which this tab alone keeps.
+// API client for the node that serves this page. The token is stored in this tab only.
 
 const KEY = "token";
 const listeners = new Set();
@@ -11,10 +11,10 @@ export function setToken(token) {
     for (const listener of listeners) listener();
 }
 
-/** Calls `listener` when there is another token, or none any more. */
+/** Calls `listener` when the token changes or is removed. */
 export const onToken = listener => listeners.add(listener);
 
-/** What went wrong, in words for people. `status` is that of the answer; 0: there was none. */
+/** An error with a user-facing message. `status` is the HTTP status, or 0 if there was no response. */
 export class Refusal extends Error {
     constructor(status, message) {
         super(message);
@@ -23,17 +23,17 @@ export class Refusal extends Error {
 }
 
 async function refusal(answer) {
-    if (answer.status === 401) return new Refusal(401, "This token is not known here, or has ended.");
+    if (answer.status === 401) return new Refusal(401, "This token is not known to this node, or has expired.");
     let message;
     try {
         message = (await answer.json()).error.message;
     } catch {
-        message = `The node answered ${answer.status}.`;
+        message = `The node returned HTTP ${answer.status}.`;
     }
     return new Refusal(answer.status, message);
 }
 
-/** Sends a request with the token; the answer is a good one. */
+/** Sends a request with the token. Throws unless the response is successful. */
 export async function call(path, { method = "GET", body, headers, signal } = {}) {
     const fields = { Authorization: `Bearer ${sessionStorage.getItem(KEY)}`, ...headers };
     if (body !== undefined) fields["Content-Type"] = "application/json";
@@ -44,7 +44,7 @@ export async function call(path, { method = "GET", body, headers, signal } = {})
         });
     } catch (error) {
         if (error.name === "AbortError") throw error;
-        throw new Refusal(0, "This node does not answer.");
+        throw new Refusal(0, "This node is not responding.");
     }
     if (answer.ok) return answer;
     const problem = await refusal(answer);
@@ -54,7 +54,7 @@ export async function call(path, { method = "GET", body, headers, signal } = {})
 
 export const read = async (path, options) => (await call(path, options)).json();
 
-/** A path with a query, without what is empty. */
+/** A path with a query, omitting empty values. */
 export function withQuery(path, query) {
     const text = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
     return text ? `${path}?${text}` : path;

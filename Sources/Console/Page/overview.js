@@ -1,4 +1,4 @@
-// In ten seconds: what is wrong and what to do, who is in, what runs where, where requests go and why.
+// Overview page: problems and advice, members, models, and where requests are routed and why.
 
 import { h } from "./dom.js";
 import { clock, count, many } from "./format.js";
@@ -18,9 +18,9 @@ const REQUESTS = 10;
 const TROUBLES = 8;
 
 function health(found) {
-    if (!found) return "Asking the nodes";
+    if (!found) return "Checking the nodes";
     const wrong = found.length;
-    return wrong ? `${many(wrong, "thing")} ${wrong === 1 ? "needs" : "need"} a look` : "Nothing is wrong";
+    return wrong ? `${many(wrong, "problem")} ${wrong === 1 ? "needs" : "need"} attention` : "Nothing is wrong";
 }
 
 const summary = mesh => {
@@ -32,7 +32,7 @@ const summary = mesh => {
 
 const wrong = (found, shown) => [
     troubles(found.slice(0, shown)),
-    found.length > shown && h("p", {}, link("#/?all", `and ${found.length - shown} lesser ones`)),
+    found.length > shown && h("p", {}, link("#/?all", `and ${found.length - shown} less severe`)),
 ];
 
 function whatRuns(mesh) {
@@ -48,8 +48,8 @@ function flow() {
         sent.length
             ? h("ul", { class: "sent" }, sent.slice(0, 6).map(([site, number]) => h("li", { "data-key": site },
                 link(siteLink(site), site), bar(number / most), h("span", {}, count(number)))))
-            : known.requests.length === 0 && h("p", { class: "none" }, "None came to this node in the last minute."),
-        notTold() > 0 && h("p", { class: "muted" }, `and ${count(notTold())} more, too many to tell of each`),
+            : known.requests.length === 0 && h("p", { class: "none" }, "This node received no requests in the last minute."),
+        notTold() > 0 && h("p", { class: "muted" }, `and ${count(notTold())} more, too many to report individually`),
         known.requests.length > 0 && h("ol", { class: "latest" }, known.requests.slice(0, REQUESTS).map(latest)),
         h("p", {}, link("#/requests", "All requests")));
 }
@@ -72,7 +72,7 @@ export const overview = {
             h("p", { class: "lead" }, summary(mesh)),
             wrong(known.findings ?? [], query.has("all") ? Infinity : TROUBLES),
             h("div", { class: "beside" },
-                h("div", {}, section("The mesh from here", map(), legend()), whatRuns(mesh)),
+                h("div", {}, section("Mesh as seen from this node", map(), legend()), whatRuns(mesh)),
                 flow()),
             section("Sites", siteTable(mesh, sites.slice(0, SHOWN)),
                 sites.length > SHOWN && h("p", {}, link("#/sites", `All ${sites.length} sites`))),

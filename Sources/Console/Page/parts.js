@@ -1,4 +1,4 @@
-// What pages are put together from.
+// Shared page components.
 
 import { h } from "./dom.js";
 import { count } from "./format.js";
@@ -8,14 +8,14 @@ export const section = (title, ...content) => h("section", {}, h("h2", {}, title
 export const link = (target, text, properties) => h("a", { href: target, ...properties }, text);
 
 /**
- * @param caption what the table shows, for those who do not see it
+ * @param caption describes the table for screen readers
  * @param columns `{ title, cell: row => content, isNumber, isWide }`
- * @param key names a row, so that it is found again
+ * @param key identifies a row across renders
  */
 export function table(caption, columns, rows, { key, empty = "None.", rowClass } = {}) {
     if (!rows.length) return h("p", { class: "none" }, empty);
     const name = column => [column.isNumber && "number", column.isWide && "wide"].filter(Boolean).join(" ") || null;
-    // Where it is wider than the screen the keyboard moves it.
+    // Focusable, so that a wide table can be scrolled with the keyboard.
     return h("div", { class: "scroll", tabindex: 0 }, h("table", {},
         h("caption", { class: "unseen" }, caption),
         h("thead", {}, h("tr", {}, columns.map(column => h("th", { scope: "col", class: name(column) }, column.title)))),
@@ -25,29 +25,29 @@ export function table(caption, columns, rows, { key, empty = "None.", rowClass }
                 : h("td", { class: name(column) }, column.cell(row))))))));
 }
 
-/** Terms and what they are; those that are not known are left out. */
+/** A definition list. Entries with unknown values are omitted. */
 export const facts = entries => h("dl", { class: "facts" }, entries
     .filter(([, value]) => value !== null && value !== undefined && value !== false)
     .map(([term, value]) => h("div", {}, h("dt", {}, term), h("dd", {}, value))));
 
-/** A share from 0 to 1, drawn; what it means stands beside it. */
+/** A bar for a fraction from 0 to 1. The caller puts a label next to it. */
 export const bar = (share, look = "") => h("span", {
     class: `bar ${look}`, "aria-hidden": "true", style: { "--share": Math.min(Math.max(share || 0, 0), 1) },
 });
 
-/** How many of some places are taken. */
+/** Busy slots out of the total. */
 export const busy = ({ running, slots, waiting }) => slots
     ? h("span", { class: "busy" }, bar(running / slots, running >= slots ? "full" : ""),
         `${count(running)} of ${count(slots)}${waiting ? ` + ${count(waiting)} waiting` : ""}`)
     : h("span", { class: "muted" }, "–");
 
-/** A choice that is part of the page's address. */
+/** A select field whose value is part of the page URL. */
 export const choice = (label, name, options, chosen) => h("label", {}, label, h("select", { name },
     options.map(([value, text]) => h("option", { value, selected: value === chosen }, text))));
 
 export const field = (label, name, properties) => h("label", {}, label, h("input", { name, autocomplete: "off", ...properties }));
 
-/** A form whose fields become the query of the page's address. */
+/** A form whose fields become the query of the page URL. */
 export function filter(page, ...fields) {
     const apply = form => {
         const query = new URLSearchParams([...new FormData(form)].filter(([, value]) => value)).toString();

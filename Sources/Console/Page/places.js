@@ -1,17 +1,17 @@
-// Where sites stand on the map: this node's own in the middle, the others around it in the order of their names, and the farther away the
-// longer a message takes. So a slow link is a long one, and a site that does not answer is at the edge.
+// Map layout: this node's site is at the center, the others around it in name order, at a distance that grows with
+// round-trip time. A slow link is long, and an unreachable site is at the edge.
 
 import { isOwn, linkTo } from "./mesh.js";
 
-/** Of the way from the middle to the edge. */
+/** Fractions of the distance from the center to the edge. */
 const NEAREST = 0.42;
 const FARTHEST = 0.88;
 
-/** Decades of milliseconds that the map spans. It only grows, so that sites do not jump where a time swings around a round number. */
+/** The map's range, in powers of ten of milliseconds. It only grows, so sites do not jump when a time crosses a boundary. */
 let low = Infinity;
 let high = -Infinity;
 
-/** `{ center, sites: [{ site, link, x, y }], rings: [{ milliseconds, rx, ry }] }` for a map of so many pixels. */
+/** `{ center, sites: [{ site, link, x, y }], rings: [{ milliseconds, rx, ry }] }` for a map of the given size in pixels. */
 export function places(mesh, width, height, { side, end }) {
     const center = { x: width / 2, y: height / 2 - end / 3 };
     const [rx, ry] = [width / 2 - side, height / 2 - end];
@@ -23,7 +23,7 @@ export function places(mesh, width, height, { side, end }) {
     }
     const share = milliseconds => NEAREST + (FARTHEST - NEAREST) * (Math.log10(milliseconds) - low) / (high - low);
     const sites = others.map(({ site, link }, index) => {
-        // The first stands at the left, so that two are beside each other and not in a column.
+        // Start at the left, so that two sites are side by side and not stacked.
         const angle = Math.PI + 2 * Math.PI * index / others.length;
         const distance = link.state === "down" ? 1 : link.milliseconds > 0 ? share(link.milliseconds) : NEAREST;
         return { site, link, x: center.x + Math.cos(angle) * rx * distance, y: center.y + Math.sin(angle) * ry * distance };

@@ -1,4 +1,4 @@
-// One request's way: each try on a line of time, and what the choice knew.
+// Request page: a timeline of attempts and the routing candidates.
 
 import { h } from "./dom.js";
 import { count, span, utc } from "./format.js";
@@ -9,17 +9,17 @@ import { outcome } from "./requests.js";
 import { modelLink, siteLink } from "./troubles.js";
 import { LOOKS, REASONS, outcomeKind } from "./words.js";
 
-/** The steps of a receipt's decision, each with the place that it went to. */
+/** The steps of a receipt's decision, each with its target. */
 function tries(decision) {
     let { places } = decision;
     return decision.steps.map(step => {
         places = step.places ?? places;
         const place = step.direct ?? (step.picked && `${places[step.picked.index].site}/${places[step.picked.index].node}`);
-        return { ...step, place: place ?? "no place left", reason: step.picked?.reason };
+        return { ...step, place: place ?? "no candidate left", reason: step.picked?.reason };
     });
 }
 
-const ENDS = { clientGone: "The client left", outrun: "Another was faster", refused: "It was full" };
+const ENDS = { clientGone: "The client disconnected", outrun: "Another attempt was faster", refused: "The site was full" };
 const sentence = text => text[0].toUpperCase() + text.slice(1);
 
 function timeline(decision) {
@@ -32,8 +32,8 @@ function timeline(decision) {
             class: LOOKS[outcomeKind(step.ended)] ?? "idle",
             style: { left: share(step.afterSeconds), width: `max(${share(step.tookSeconds)}, 3px)` },
         })),
-        h("p", {}, `${step.afterSeconds > 0.0005 ? `${span(step.afterSeconds)} later` : "At once"}: `
-            + `${REASONS[step.reason] ?? "nothing was left to try"}. `
+        h("p", {}, `${step.afterSeconds > 0.0005 ? `${span(step.afterSeconds)} later` : "Immediately"}: `
+            + `${REASONS[step.reason] ?? "no candidates remained"}. `
             + (step.ended && `${ENDS[step.ended] ?? sentence(step.ended)}, after ${span(step.tookSeconds)}.`)))));
 }
 
@@ -47,14 +47,14 @@ export const request = {
             h("h1", { tabindex: -1 }, `Request for ${receipt.model}`),
             facts([
                 ["Outcome", outcome(receipt.outcome)],
-                ["Came", utc(receipt.at)], ["By", receipt.user], ["To", receipt.entry],
+                ["Received", utc(receipt.at)], ["User", receipt.user], ["Entry node", receipt.entry],
                 ["Ran at", receipt.site && link(siteLink(receipt.site), receipt.site)],
                 ["Model", link(modelLink(receipt.model), receipt.model)],
-                ["Tries", count(receipt.tries)], ["Refused as full", count(receipt.bounces)],
+                ["Attempts", count(receipt.tries)], ["Rejected as full", count(receipt.bounces)],
                 ["Request id", h("code", {}, name)],
             ]),
             receipt.decision?.steps.length > 0 && section("Its way", timeline(receipt.decision)),
-            section("What there was to choose from", candidates(
+            section("Candidates", candidates(
                 receipt.candidates, chosen && { site: chosen[0], node: chosen[1] }, "went here first")),
         ];
     },

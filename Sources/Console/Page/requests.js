@@ -1,4 +1,4 @@
-// What became of requests, and why.
+// Requests page: outcomes and routing reasons.
 
 import { h } from "./dom.js";
 import { DASH, clock, count } from "./format.js";
@@ -21,8 +21,8 @@ export const requestTable = receipts => table("Requests, the latest first", [
     { title: "Outcome", isWide: true, cell: one => outcome(one.outcome) },
     { title: "Model", cell: one => link(modelLink(one.model), one.model) },
     { title: "Site", cell: one => one.site ? link(siteLink(one.site), one.site) : DASH },
-    { title: "Why there", cell: one => BRIEFLY[one.reason] ?? DASH },
-    { title: "Tries", isNumber: true, cell: one => count(one.tries) },
+    { title: "Routing reason", cell: one => BRIEFLY[one.reason] ?? DASH },
+    { title: "Attempts", isNumber: true, cell: one => count(one.tries) },
     { title: "User", cell: one => one.user ?? DASH },
 ], receipts.toSorted(latestFirst), { key: one => one.requestId, empty: "None." });
 
@@ -38,11 +38,12 @@ export const requests = {
         const value = name => query.get(name) ?? "";
         return [
             h("h1", { tabindex: -1 }, "Requests"),
-            h("p", { class: "lead" }, "Those that came to this node. What went wrong is kept for long, of the others the latest."),
+            h("p", { class: "lead" },
+                "Requests received by this node. Those with errors are retained longer; of the others, only the most recent."),
             filter("#/requests",
                 field("Model", "model", { value: value("model") }),
-                field("Site that was tried", "site", { value: value("site") }),
-                choice("Why there", "reason", options(BRIEFLY), value("reason")),
+                field("Attempted site", "site", { value: value("site") }),
+                choice("Routing reason", "reason", options(BRIEFLY), value("reason")),
                 choice("Outcome", "outcome", options(OUTCOMES), value("outcome")),
                 choice("Since", "since", SINCE, value("since"))),
             data && requestTable(data.receipts),

@@ -1,4 +1,4 @@
-// Who is in.
+// Sites page: the members of the mesh.
 
 import { h } from "./dom.js";
 import { DASH, count, span, when } from "./format.js";
@@ -10,7 +10,7 @@ import { busy, field, filter, link, section, table } from "./parts.js";
 import { siteLink, worstLook } from "./troubles.js";
 import { LOOKS } from "./words.js";
 
-/** What is wrong first, then this node's own site, then the busiest. */
+/** Sorts sites with problems first, then this node's own site, then the busiest. */
 export function byImportance(mesh) {
     const rank = site => {
         const look = worstLook("site", site.site) ?? LOOKS[siteState(site)];
@@ -34,7 +34,7 @@ function way(mesh, site) {
 
 function condition(site) {
     const [word, look] = [siteState(site), worstLook("site", site.site)];
-    return word === "alive" && look ? state(look === "bad" ? "failed" : "suspect", "alive, in trouble") : state(word);
+    return word === "alive" && look ? state(look === "bad" ? "failed" : "suspect", "alive, with problems") : state(word);
 }
 
 export function siteTable(mesh, sites) {
@@ -46,16 +46,16 @@ export function siteTable(mesh, sites) {
         { title: "Nodes", isNumber: true, cell: site => count(site.nodes.length) },
         { title: "Round trip", isNumber: true, cell: site => way(mesh, site) },
         { title: "Models", isNumber: true, cell: site => count(site.models.length) },
-        { title: "Sent there, last minute", isNumber: true, cell: site => count(sent.get(site.site) ?? 0) },
+        { title: "Requests sent, last minute", isNumber: true, cell: site => count(sent.get(site.site) ?? 0) },
         { title: "Version", cell: versions },
-        { title: "Certificate ends", cell: site => when(firstEnd(site)) },
-    ], sites, { key: site => site.site, empty: "No site fits." });
+        { title: "Certificate expires", cell: site => when(firstEnd(site)) },
+    ], sites, { key: site => site.site, empty: "No matching sites." });
 }
 
 const linkedTable = nodes => table("Nodes of linked federations that serve models here", [
     { title: "Node", cell: node => `${node.federation}:${node.site}/${node.node}` },
     { title: "Models", isWide: true, cell: node => node.models.join(", ") },
-    { title: "Heard", cell: node => `${span(node.heardSecondsAgo)} ago` },
+    { title: "Last seen", cell: node => `${span(node.heardSecondsAgo)} ago` },
 ], nodes, { key: node => `${node.federation}:${node.site}/${node.node}` });
 
 export const sites = {
@@ -68,7 +68,7 @@ export const sites = {
             h("h1", { tabindex: -1 }, "Sites"),
             filter("#/sites", field("Find a site, a model or a state", "find", { type: "search", value: wanted })),
             siteTable(known.mesh, byImportance(known.mesh).filter(fits)),
-            known.mesh.linked.length > 0 && section("Of linked federations", linkedTable(known.mesh.linked)),
+            known.mesh.linked.length > 0 && section("Linked federations", linkedTable(known.mesh.linked)),
         ];
     },
 };

@@ -1,5 +1,6 @@
 /**
- * Server-sent events of an answer, as they come: `{ id, event, data, comment }`, the comment being what stood before. The browser's own reader cannot send a token.
+ * Yields the server-sent events of a response: `{ id, event, data, comment }`, where `comment` precedes the event.
+ * `EventSource` cannot send a token.
  * (WHATWG HTML, 9.2.6.)
  */
 export async function* events(answer) {

@@ -1,4 +1,4 @@
-// What is wrong and what to do about it: the findings of `/mesh/health`, in its order.
+// Problems and advice: the findings of `/mesh/health`, in the order returned.
 
 import { h } from "./dom.js";
 import { clock, many } from "./format.js";
@@ -14,7 +14,7 @@ const lookOf = finding => finding.level === "fail" ? "bad" : "doubt";
 /** The findings about one `site` or `model`. */
 export const findingsAbout = (kind, name) => (known.findings ?? []).filter(finding => finding[kind] === name);
 
-/** The look of the worst finding about one `site` or `model`; undefined if there is none. */
+/** The style of the worst finding about one `site` or `model`; undefined if there is none. */
 export const worstLook = (kind, name) => findingsAbout(kind, name).map(lookOf)[0];
 
 const subject = ({ site, model }) => model ? modelLink(model) : site ? siteLink(site) : "#/sites";
@@ -24,5 +24,5 @@ export const troubles = findings => h("ul", { class: "troubles", "aria-live": "p
         link(subject(finding), finding.what),
         h("p", {},
             finding.since && [link(`#/events?history&at=${encodeURIComponent(finding.since)}`, ["since ", clock(finding.since)]), " · "],
-            finding.requests > 0 && `hit ${many(finding.requests, "request")} of ${many(finding.users, "user")} · `,
+            finding.requests > 0 && `affected ${many(finding.requests, "request")} of ${many(finding.users, "user")} · `,
             finding.advice)))));

@@ -1,4 +1,4 @@
-// A chat with a model, and where it ran and why.
+// Test chat with a model. Shows which site served each request and why.
 
 import { h, owner } from "./dom.js";
 import { many, span } from "./format.js";
@@ -61,7 +61,7 @@ async function ask(name, question) {
     const started = performance.now();
     const seconds = () => (performance.now() - started) / 1000;
     const said = h("p", { class: "said" });
-    const where = h("p", { class: "ran", role: "status" }, "Looking for a place …");
+    const where = h("p", { class: "ran", role: "status" }, "Selecting a site …");
     talk.append(h("article", {}, h("p", { class: "asked" }, question), said, where));
     text.value = "";
     messages.push({ role: "user", content: question });
@@ -71,13 +71,13 @@ async function ask(name, question) {
             body: { model: name, messages, stream: true, stream_options: { include_usage: true }, max_tokens: LONGEST_ANSWER },
         });
         const site = answer.headers.get("x-mesh-site");
-        const ran = [site && ["Ran at ", link(siteLink(site), site), `, since ${REASONS[route(answer).reason] ?? "it was chosen"}. `],
+        const ran = [site && ["Ran at ", link(siteLink(site), site), `, because ${REASONS[route(answer).reason] ?? "it was chosen"}. `],
             link(`#/request/${encodeURIComponent(answer.headers.get("x-request-id"))}`, "Its way")].flat().filter(Boolean);
         where.replaceChildren(...ran);
         const figures = await take(answer, said, seconds);
         messages.push({ role: "assistant", content: said.textContent });
         where.append(`. First word after ${span(figures.first)}, ${many(figures.tokens, "token")}`
-            + (figures.rate ? `, ${Math.round(figures.rate)} a second.` : "."));
+            + (figures.rate ? `, ${Math.round(figures.rate)} tokens/s.` : "."));
     } catch (error) {
         messages.pop();
         where.textContent = error.name === "AbortError" ? "Stopped." : error.message;
@@ -118,7 +118,7 @@ export const tryIt = {
         }
         return [
             h("h1", { tabindex: -1 }, "Try it"),
-            h("p", { class: "lead" }, "Your message goes to the best site, as any user's would, and counts as yours."),
+            h("p", { class: "lead" }, "Your message is routed to the best site like any other request and counts toward your usage."),
             h("div", { "data-own": "try" })];
     },
 };

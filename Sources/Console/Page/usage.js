@@ -1,4 +1,4 @@
-// Who used what, and how much is left of limits.
+// Usage page: consumption and remaining quotas.
 
 import { h } from "./dom.js";
 import { columns } from "./chart.js";
@@ -6,10 +6,10 @@ import { count, many, short, span } from "./format.js";
 import { read, withQuery } from "./node.js";
 import { bar, choice, filter, section, table } from "./parts.js";
 
-const BY = [["user", "User"], ["model", "Model"], ["site", "Site that ran it"], ["project", "Project"], ["institution", "Institution"],
+const BY = [["user", "User"], ["model", "Model"], ["site", "Serving site"], ["project", "Project"], ["institution", "Institution"],
     ["key", "API key"], ["peer", "Other node"]];
 const SINCE = [["24h", "a day"], ["7d", "a week"], ["30d", "30 days"]];
-const SCOPE = [["entered", "came to this node"], ["served", "ran at this node"]];
+const SCOPE = [["entered", "arrived at this node"], ["served", "ran at this node"]];
 
 const tokens = row => row.inputTokens + row.outputTokens;
 const sum = (rows, of) => rows.reduce((total, row) => total + of(row), 0);
@@ -19,17 +19,17 @@ const inOrder = days => days
 
 function limits(quotas) {
     const used = quota => quota.limit ? 1 - quota.remaining / quota.limit : 1;
-    return table("Limits, the fullest first", [
-        { title: "Whose", cell: quota => quota.subject || quota.rule },
+    return table("Limits, most used first", [
+        { title: "Subject", cell: quota => quota.subject || quota.rule },
         { title: "Limit", cell: quota => `${short(quota.limit)} ${quota.unit}, ${quota.window}` },
         { title: "Used", cell: quota => h("span", { class: "busy" },
             bar(used(quota), quota.remaining <= 0 ? "full" : ""), `${Math.round(used(quota) * 100)} %`) },
-        { title: "Left", isNumber: true, cell: quota => count(quota.remaining) },
-        { title: "Full again", isNumber: true, cell: quota => quota.resetSeconds ? `in ${span(quota.resetSeconds)}` : "now" },
+        { title: "Remaining", isNumber: true, cell: quota => count(quota.remaining) },
+        { title: "Resets", isNumber: true, cell: quota => quota.resetSeconds ? `in ${span(quota.resetSeconds)}` : "now" },
         { title: "Rule", cell: quota => quota.rule },
     ], quotas, {
         key: quota => [quota.rule, quota.subject, quota.unit, quota.window].join(" "),
-        empty: "No limit was touched in the present minute or day.",
+        empty: "No usage counted toward a limit in the current minute or day.",
     });
 }
 
@@ -54,17 +54,17 @@ export const usage = {
                 choice("Requests that", "scope", SCOPE, query.get("scope") ?? "entered")),
             data && [
                 h("p", { class: "lead" }, `${many(sum(data.days, row => row.requests), "request")}, ${short(sum(data.days, tokens))} tokens`),
-                data.days.length > 1 && section("Tokens a day", columns(inOrder(data.days), "tokens")),
-                section("Who used most", table("Usage, the most tokens first", [
+                data.days.length > 1 && section("Tokens per day", columns(inOrder(data.days), "tokens")),
+                section("Top usage", table("Usage, the most tokens first", [
                     { title: BY.find(([word]) => word === by)?.[1] ?? by, cell: row => row[by] || "none" },
                     { title: "Tokens", cell: row => h("span", { class: "busy" }, bar(tokens(row) / most), short(tokens(row))) },
-                    { title: "Read", isNumber: true, cell: row => count(row.inputTokens) },
-                    { title: "Of them cached", isNumber: true, cell: row => count(row.cachedTokens) },
-                    { title: "Written", isNumber: true, cell: row => count(row.outputTokens) },
+                    { title: "Input", isNumber: true, cell: row => count(row.inputTokens) },
+                    { title: "Cached input", isNumber: true, cell: row => count(row.cachedTokens) },
+                    { title: "Output", isNumber: true, cell: row => count(row.outputTokens) },
                     { title: "Requests", isNumber: true, cell: row => count(row.requests) },
                     { title: "Failed", isNumber: true, cell: row => count(row.failures) },
-                ], data.rows, { key: row => row[by], empty: "Nothing was used in that time." })),
-                data.more && h("p", { class: "muted" }, "There are more: meshnode usage has them all."),
+                ], data.rows, { key: row => row[by], empty: "No usage in this period." })),
+                data.more && h("p", { class: "muted" }, "More rows exist: run meshnode usage to list them all."),
                 section("Limits", limits(data.quotas)),
             ],
         ];

@@ -1,34 +1,34 @@
-// What the mesh's own words mean.
+// Display text for the mesh's reason, outcome and state codes.
 
 /** Why a site was chosen, as a part of a sentence. */
 export const REASONS = {
     home: "this node's own site had a slot free",
-    affinity: "it has read the beginning of this prompt before",
-    spill: "it was expected to begin the soonest",
-    only: "no other could take it",
-    failover: "the site tried before had failed",
-    bounce: "the site asked before was full",
-    direct: "its node is away, but its endpoint takes requests from here",
-    continued: "it went on with a stream that had broken",
+    affinity: "it has processed this prompt's prefix before",
+    spill: "it was expected to start soonest",
+    only: "no other site could serve it",
+    failover: "the previous site had failed",
+    bounce: "the previous site was full",
+    direct: "its node is unavailable, but its endpoint accepts requests from this node",
+    continued: "it continued an interrupted stream",
     pinned: "the request, or the model's policy, names it",
-    hedged: "it was asked as well, since the first was late",
+    hedged: "the first site was slow, so a hedged request was sent",
 };
 
-/** The same in a few words, for lists. */
+/** Short forms of the reasons, for lists. */
 export const BRIEFLY = {
-    home: "free slot at home", affinity: "prompt in its cache", spill: "soonest to begin", only: "only one able",
-    failover: "another had failed", bounce: "another was full", direct: "its node is away", continued: "took over a stream",
-    pinned: "named by request or policy", hedged: "beside one that was late",
+    home: "free local slot", affinity: "prompt in its cache", spill: "earliest start", only: "only candidate",
+    failover: "failover", bounce: "previous site full", direct: "node unavailable", continued: "took over a stream",
+    pinned: "named by request or policy", hedged: "hedged request",
 };
 
 export const OUTCOMES = {
-    answered: "answered", failed: "failed", interrupted: "broke off", clientGone: "client left", retried: "sent again",
+    answered: "answered", failed: "failed", interrupted: "interrupted", clientGone: "client disconnected", retried: "retried",
 };
 
 /** The first word of an outcome. */
 export const outcomeKind = outcome => outcome.split(":", 1)[0];
 
-/** What a state looks like: the shape says what the colour says. */
+/** The style of each state. Shape and colour carry the same information. */
 export const LOOKS = {
     alive: "good", running: "good", up: "good", answered: "good", refused: "idle", outrun: "idle", retried: "idle",
     suspect: "doubt", starting: "begins", queued: "begins", draining: "doubt", maintenance: "idle", stopped: "idle",
