@@ -34,7 +34,7 @@ func capability(_ name: String, _ dependencies: [Target.Dependency] = []) -> Tar
 
 func tests(_ name: String, _ dependencies: [Target.Dependency] = [], data: [String] = []) -> Target {
     .testTarget(
-        name: "\(name)Tests", dependencies: [.target(name: name), "TestSupport"] + dependencies, path: "Tests/\(name)",
+        name: "\(name)Tests", dependencies: [.byName(name: name), "TestSupport"] + dependencies, path: "Tests/\(name)",
         exclude: data, swiftSettings: unoptimized)
 }
 
@@ -114,6 +114,16 @@ let package = Package(
             "MeshNode",
         ].map { tests($0) }
 )
+
+// SwiftPM compiles a module again only when a direct dependency changes, and would leave it with an old layout of any other's types.
+// So each target depends directly on all that its dependencies depend on; they stand above it in the list.
+var below: [String: [String]] = [:]
+for target in package.targets {
+    let named = target.dependencies.compactMap { if case .byNameItem(let name, _) = $0 { name } else { nil } }
+    let all = Set(named + named.flatMap { below[$0] ?? [] }).sorted()
+    below[target.name] = all
+    target.dependencies = all.map { .byName(name: $0) }
+}
 
 // `scripts/quick` names the module whose tests it wants: nothing else is compiled for them.
 if let tested = Context.environment["MESHNODE_TESTS_OF"] {

@@ -44,7 +44,7 @@ extension Capability {
 }
 
 /// The core of a running node, on which all capabilities build.
-package struct NodeContext: Sendable {
+package final class NodeContext: Sendable {
     package let environment: NodeEnvironment
     package let api: NodeAPI
     package let mesh: MeshShell

@@ -9,7 +9,7 @@ import Storage
 import Transport
 
 /// The resources that a node opens first and closes last: its threads and its audit log.
-package struct NodeEnvironment: Sendable {
+package final class NodeEnvironment: Sendable {
     /// The configuration at startup. Capabilities receive later versions through `prepareReload`.
     package let configuration: NodeConfiguration
     package let me: NodeID
