@@ -68,44 +68,76 @@ public struct TextBuffer: ~Copyable {
     }
 
     /// Appends a quoted JSON string (RFC 8259 §7).
-    public mutating func append(json text: String) {
+    public mutating func append(json text: String, escapes: JSONEscapes = .terminalSafe) {
         append(byte: UInt8(ascii: "\""))
-        appendEscaped(text)
+        appendEscaped(text, escapes: escapes)
         append(byte: UInt8(ascii: "\""))
     }
 
     /// Appends the text with JSON escapes but without quotes.
-    public mutating func appendEscaped(_ text: String) {
+    public mutating func appendEscaped(_ text: String, escapes: JSONEscapes = .terminalSafe) {
         var text = text
         text.withUTF8 { (text: UnsafeBufferPointer<UInt8>) in
             var start = 0
             var index = 0
             while index < text.count {
                 let byte = text[index]
-                // Some terminals interpret C1 controls. In UTF-8 they are two bytes: 0xC2 and the code.
-                let isC1 = byte == 0xC2 && index + 1 < text.count && text[index + 1] < 0xA0
-                if byte < 0x20 || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") || byte == 0x7F || isC1 {
+                if byte < 0x20 || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\")
+                    || byte >= 0x7F && escapes.includes(scalarAt: index, in: text)
+                {
                     append(UnsafeBufferPointer(rebasing: text[start..<index]))
-                    if isC1 { index += 1 }
-                    escape(text[index])
-                    start = index + 1
+                    // In UTF-8, the leading ones of a scalar's first byte count its bytes. ASCII has none.
+                    start = index + max(1, (~byte).leadingZeroBitCount)
+                    escape(UnsafeBufferPointer(rebasing: text[index..<start]), escapes)
+                    index = start
+                } else {
+                    index += 1
                 }
-                index += 1
             }
             append(UnsafeBufferPointer(rebasing: text[start...]))
         }
     }
 
-    private mutating func escape(_ byte: UInt8) {
-        switch byte {
+    /// - Parameter scalar: the UTF-8 of one Unicode scalar.
+    private mutating func escape(_ scalar: UnsafeBufferPointer<UInt8>, _ escapes: JSONEscapes) {
+        switch scalar[0] {
         case UInt8(ascii: "\""): append("\\\"")
         case UInt8(ascii: "\\"): append("\\\\")
         case 10: append("\\n")
         case 13: append("\\r")
         case 9: append("\\t")
+        case 8 where escapes != .terminalSafe: append("\\b")
+        case 12 where escapes != .terminalSafe: append("\\f")
         default:
-            append("\\u00")
-            for digit in [byte >> 4, byte & 15] { append(byte: digit < 10 ? 48 + digit : 87 + digit) }
+            // A string this short is stored inline, so this does not allocate.
+            for unit in String(decoding: scalar, as: UTF8.self).utf16 {
+                append("\\u")
+                for shift in stride(from: 12, through: 0, by: -4) {
+                    let digit = UInt8(unit >> shift & 15)
+                    append(byte: digit < 10 ? 48 + digit : 87 + digit)
+                }
+            }
+        }
+    }
+}
+
+/// What a JSON string escapes beyond the minimum of RFC 8259 §7. Signed records and audit entries are digested as written, so the bytes of each
+/// case must never change.
+public enum JSONEscapes: Sendable {
+    /// Also DEL and the C1 controls, which some terminals interpret. Backspace and form feed are written as `\u` escapes.
+    case terminalSafe
+    /// Nothing more, like Python's `json.dumps` with `ensure_ascii=False`.
+    case python
+    /// Everything but printable ASCII, like Python's `json.dumps`.
+    case pythonASCII
+
+    /// Whether to escape the scalar that starts at `index`, whose first byte is DEL or not ASCII.
+    fileprivate func includes(scalarAt index: Int, in text: UnsafeBufferPointer<UInt8>) -> Bool {
+        switch self {
+        // In UTF-8, a C1 control is two bytes: 0xC2 and the code.
+        case .terminalSafe: text[index] == 0x7F || text[index] == 0xC2 && index + 1 < text.count && text[index + 1] < 0xA0
+        case .python: false
+        case .pythonASCII: true
         }
     }
 }

@@ -40,7 +40,7 @@ public enum WireJSON {
     public static func write(_ value: WireValue, style: Style, ascii: Bool = true) -> String {
         var writer = WireJSONWriter(style: style, ascii: ascii)
         writer.value(value)
-        return String(decoding: writer.bytes, as: UTF8.self)
+        return writer.text
     }
 
     /// The end offset of the JSON value that begins at `start`; nil if there is none.
@@ -67,17 +67,19 @@ public struct JSONError: Error, Sendable, Equatable {
 }
 
 /// Writes JSON (RFC 8259) as Python's `json.dumps` does.
-struct WireJSONWriter {
+struct WireJSONWriter: ~Copyable {
     let style: WireJSON.Style
     let ascii: Bool
-    private(set) var bytes: [UInt8] = []
+    private var buffer = TextBuffer()
 
     init(style: WireJSON.Style, ascii: Bool) {
         self.style = style
         self.ascii = ascii
     }
 
-    private mutating func raw(_ text: String) { bytes.append(contentsOf: text.utf8) }
+    var text: String { buffer.text }
+
+    private mutating func raw(_ text: String) { buffer.append(text) }
 
     mutating func value(_ value: WireValue) {
         switch value {
@@ -122,39 +124,7 @@ struct WireJSONWriter {
         }
     }
 
-    private mutating func string(_ text: String) {
-        bytes.append(UInt8(ascii: "\""))
-        if ascii {
-            for scalar in text.unicodeScalars { self.scalar(scalar) }
-        } else {
-            for byte in text.utf8 {
-                if byte < 0x80, byte != 0x7F { scalar(Unicode.Scalar(byte)) } else { bytes.append(byte) }
-            }
-        }
-        bytes.append(UInt8(ascii: "\""))
-    }
-
-    private mutating func scalar(_ scalar: Unicode.Scalar) {
-        switch scalar {
-        case "\"": raw("\\\"")
-        case "\\": raw("\\\\")
-        case "\n": raw("\\n")
-        case "\r": raw("\\r")
-        case "\t": raw("\\t")
-        case "\u{8}": raw("\\b")
-        case "\u{C}": raw("\\f")
-        case " "..."~": bytes.append(UInt8(truncatingIfNeeded: scalar.value))
-        default: for unit in UTF16.encode(scalar) ?? .init() { escape(unit) }
-        }
-    }
-
-    private mutating func escape(_ unit: UInt16) {
-        raw("\\u")
-        for shift in [12, 8, 4, 0] {
-            let digit = UInt8(truncatingIfNeeded: unit >> UInt16(shift) & 0xF)
-            bytes.append(digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10)
-        }
-    }
+    private mutating func string(_ text: String) { buffer.append(json: text, escapes: ascii ? .pythonASCII : .python) }
 }
 
 /// Formats floats as Python's `repr` does: the shortest digits that round-trip, with an exponent below 1e-4 and from 1e16.
