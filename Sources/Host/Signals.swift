@@ -3,13 +3,16 @@ import Glibc
 
 /// Synchronous signal handling: signals are blocked in every thread and received by the main thread.
 package enum Signals {
-    private static let taken: [Int32] = [SIGINT, SIGTERM, SIGHUP, SIGCHLD]
+    private static var taken: sigset_t {
+        var set = sigset_t()
+        sigemptyset(&set)
+        for signal in [SIGINT, SIGTERM, SIGHUP, SIGCHLD] { sigaddset(&set, signal) }
+        return set
+    }
 
     /// Blocks the signals. Call this before any thread is created, so that all threads inherit the mask.
     package static func block() {
-        var set = sigset_t()
-        sigemptyset(&set)
-        for signal in taken { sigaddset(&set, signal) }
+        var set = taken
         pthread_sigmask(SIG_BLOCK, &set, nil)
         signal(SIGPIPE, SIG_IGN)
         // If SIGCHLD were inherited as ignored, the kernel would discard our children's exit statuses.
@@ -18,17 +21,13 @@ package enum Signals {
 
     /// Unblocks the signals, so that they immediately end a command that waits for a user or another machine.
     package static func unblock() {
-        var set = sigset_t()
-        sigemptyset(&set)
-        for signal in taken { sigaddset(&set, signal) }
+        var set = taken
         pthread_sigmask(SIG_UNBLOCK, &set, nil)
     }
 
     /// The next signal; nil after `milliseconds` without one.
     package static func wait(milliseconds: Int? = nil) -> Int32? {
-        var set = sigset_t()
-        sigemptyset(&set)
-        for signal in taken { sigaddset(&set, signal) }
+        var set = taken
         guard let milliseconds else {
             var signal: Int32 = 0
             return sigwait(&set, &signal) == 0 ? signal : nil

@@ -31,6 +31,7 @@ struct Program {
             // `doctor` reports FIPS problems itself.
             if invocation.command != .doctor { try FIPSRequirement.applyFromEnvironment() }
             Width.choose(for: invocation)
+            if !invocation.command.startsWithSignalsBlocked { Signals.unblock() }
             switch invocation.command {
             case .demo: try DemoCommand.run(invocation)
             case .up: try UpCommand.run(invocation)
@@ -112,5 +113,16 @@ struct Program {
         var line = message.hasSuffix("\n") ? "meshnode: \(message)" : "meshnode: \(message)\n"
         line.withUTF8 { _ = write(2, $0.baseAddress, $0.count) }
         Exit.leave(code)
+    }
+}
+
+extension CommandName {
+    /// Whether the command waits for signals, or unblocks them itself when it needs to. A signal ends any other command at once.
+    fileprivate var startsWithSignalsBlocked: Bool {
+        switch self {
+        case .demo, .up, .serve, .simulate, .connect, .top, .emulateInference, .emulateGlobus: true
+        case .check, .verify, .federationSign, .completions, .manual: true
+        default: false
+        }
     }
 }

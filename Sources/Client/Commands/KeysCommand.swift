@@ -35,7 +35,6 @@ package enum KeysCommand {
     struct Keys: Decodable { var data: [Key] }
 
     package static func create(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let wanted = Wanted(
             name: invocation.positional(CommandSpecification.keyName) ?? "",
             expiresInSeconds: invocation.integer(.days).map { $0 * daySeconds }, models: invocation.list(.keyModel),
@@ -60,7 +59,6 @@ package enum KeysCommand {
     }
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let body = try NodeClient(invocation).get(invocation.flag(.all) ? "\(path)?all=true" : path)
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         var table = Table([
@@ -77,7 +75,6 @@ package enum KeysCommand {
     }
 
     package static func revoke(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let id = invocation.positional(CommandSpecification.keyID) ?? ""
         _ = try NodeClient(invocation).get("\(path)/\(percentEncoded(id))", method: "DELETE")
         Output.write("revoked \(Quoting.cut(id))\n")

@@ -6,7 +6,6 @@ import Host
 /// `meshnode models`: lists the available models and where they run.
 package enum ModelsCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let client = try NodeClient(invocation)
         let body = try client.get(invocation.flag(.json) ? "/v1/models" : "/v1/models?all=true")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
@@ -37,7 +36,6 @@ package enum ModelsCommand {
 /// `meshnode peers`: lists the nodes, the queried node's links to them, and when their certificates expire.
 package enum PeersCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let body = try NodeClient(invocation).get("/mesh/topology")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         let mesh = try decode(TopologyAnswer.self, body)

@@ -8,7 +8,6 @@ import Trust
 /// `meshnode login`: obtains consent for all sites of a federation in the user's browser, and stores the tokens for later commands.
 package enum LoginCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let store = try TokenStore.own()
         let node = try node(invocation, store)
         let discovery = try NodeDiscovery.fetch(node)
@@ -155,7 +154,6 @@ package enum TokenCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let keeper = LoginTokenProvider(store: try TokenStore.own())
         let issued = try keeper.token(
             node: invocation.text(.node), federation: invocation.text(.federation), renewed: invocation.flag(.force))
@@ -177,7 +175,6 @@ package enum TokenCommand {
 /// `meshnode logout`: deletes the stored tokens and revokes them at the authorization server.
 package enum LogoutCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let wanted = invocation.text(.federation)
         let ended = try TokenStore.own().update { (logins) throws(CommandFailure) -> [String: FederationLogin] in
             let ended = logins.federations.filter { wanted ?? $0.key == $0.key }

@@ -9,7 +9,6 @@ import Trust
 /// `meshnode provenance`: prints the signed record of the caller's own request.
 package enum ProvenanceCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let id = invocation.positional(CommandSpecification.requestID) ?? ""
         let body = try NodeClient(invocation).get("/v1/provenance/\(percentEncoded(id))")
         Output.write(String(decoding: body, as: UTF8.self) + "\n")

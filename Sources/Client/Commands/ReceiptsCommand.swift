@@ -22,7 +22,6 @@ package enum ReceiptsCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         guard let id = invocation.positional(CommandSpecification.receipt) else { return try list(invocation) }
         let given = filters.compactMap { invocation.text($0.option) == nil ? nil : $0.option.name }
         guard given.isEmpty else {

@@ -5,7 +5,6 @@ import Host
 /// `meshnode route MODEL`: where a request would go now, and why not elsewhere.
 package enum RouteCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let model = invocation.positional(CommandSpecification.model) ?? ""
         var query = "model=\(percentEncoded(model))"
         if let user = invocation.text(.routedUser) { query += "&user=\(percentEncoded(user))" }

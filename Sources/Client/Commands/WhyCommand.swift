@@ -43,7 +43,6 @@ package enum WhyCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let id = invocation.positional(CommandSpecification.requestID) ?? ""
         let body = try NodeClient(invocation).get("/mesh/requests/\(percentEncoded(id))")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }

@@ -117,7 +117,6 @@ package enum ConnectCommand {
     }
 
     package static func status(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let (_, status) = try ask(ConnectFiles())
         if invocation.flag(.json) { return Output.write(try encode(status)) }
         var nodes = Table(["NODE", "ROUND TRIP", "STATE", "ADDRESS"])
@@ -137,7 +136,6 @@ package enum ConnectCommand {
     }
 
     package static func stop() throws(CommandFailure) {
-        Signals.unblock()
         let files = try ConnectFiles()
         let wasRunning = files.isLocked
         ConnectService(files: files).remove()

@@ -9,7 +9,6 @@ import Trust
 /// `meshnode setup CLIENT --model MODEL`: configures a client to use a model of the federation, and verifies that it works.
 package enum SetupCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         guard let client = invocation.positional(CommandSpecification.client).flatMap(Client.named),
             let name = invocation.text(.clientModel)
         else { throw CommandFailure(exitCode: 2, message: "setup: a client and --model are needed") }

@@ -21,7 +21,6 @@ enum AuditListCommand {
     private struct Entries: Decodable { var entries: [Entry] }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         var query = "limit=\(invocation.integer(.limit) ?? 100)"
         if let after = invocation.integer(.after) { query += "&after=\(after)" }
         let body = try NodeClient(invocation).get("/mesh/audit?\(query)")
@@ -62,7 +61,6 @@ enum AuditVerifyCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let configuration = try ServeCommand.load(invocation.text(.config) ?? "")
         var heads: [ChainHead] = []
         for witness in invocation.list(.witness) ?? [] {

@@ -6,7 +6,6 @@ import Storage
 /// `meshnode backup DIR`: backs up a node while it runs.
 enum BackupCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let place = try StateLocation(invocation)
         let target = StateLocation.folder(invocation.positional(CommandSpecification.backupTarget) ?? "")
         let manifest = try Backup(directory: place.directory, files: place.files, node: place.node).write(to: target)
@@ -55,7 +54,6 @@ struct StateLocation {
 /// `meshnode restore BACKUP`: replaces a node's state with a backup, or reverts one database to its copy from before an upgrade.
 enum RestoreCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let source = StateLocation.folder(invocation.positional(CommandSpecification.backupSource) ?? "")
         if let copy = MigrationBackup(path: source), StateDirectory.isFile(source) {
             return try goBack(to: copy, invocation)

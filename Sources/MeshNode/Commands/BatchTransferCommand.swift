@@ -23,7 +23,6 @@ enum BatchTransferCommand {
     }
 
     private static func node(_ invocation: Invocation) throws(CommandFailure) -> NodeConfiguration {
-        Signals.unblock()
         do throws(ConfigurationErrors) {
             return try NodeConfiguration.loadWithFiles(path: invocation.text(.config) ?? "").0
         } catch { throw CommandFailure(exitCode: 2, message: error.description) }

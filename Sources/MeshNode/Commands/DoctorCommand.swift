@@ -11,7 +11,6 @@ enum DoctorCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let configuration = try ServeCommand.read(invocation.text(.doctorConfig) ?? "")
         let asJSON = invocation.flag(.json)
         if invocation.flag(.firewall) {

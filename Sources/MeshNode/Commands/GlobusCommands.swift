@@ -16,7 +16,6 @@ enum GlobusRegisterCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let (configuration, compute) = try GlobusCommand.load(invocation)
         let isPublic = invocation.flag(.isPublic)
         let group = invocation.text(.group)
@@ -67,7 +66,6 @@ enum GlobusCheckCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let (configuration, compute) = try GlobusCommand.load(invocation)
         let site = try GlobusCommand.site(configuration, compute)
         let models = configuration.models.compactMap { model -> GlobusCheck.Model? in

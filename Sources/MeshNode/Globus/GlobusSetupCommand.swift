@@ -15,7 +15,6 @@ enum GlobusSetupCommand {
     static let loginEndpoint = "meshnode-status"
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let endpoint = try endpointFiles(invocation)
         let (client, auth) = (invocation.text(Options.clientID) ?? "", invocation.text(Options.authURL) ?? "")
         guard let address = WebAddress(auth), address.scheme == "https" || address.isLoopback else {

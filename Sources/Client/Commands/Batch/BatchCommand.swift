@@ -26,7 +26,6 @@ package enum BatchCommand {
     private struct Batches: Decodable { var data: [BatchAnswer] }
 
     package static func submit(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let metadata = try metadata(invocation.list(.batchMetadata))
         let client = try NodeClient(invocation)
         let upload = try BatchUpload(invocation.positional(CommandSpecification.batchInput) ?? "-")
@@ -59,23 +58,19 @@ package enum BatchCommand {
     }
 
     package static func status(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         try show(try NodeClient(invocation).get(path(of: invocation)), invocation)
     }
 
     package static func cancel(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         try show(try NodeClient(invocation).get(path(of: invocation) + "/cancel", method: "POST"), invocation)
     }
 
     package static func watch(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let id = invocation.positional(CommandSpecification.batch) ?? ""
         try BatchWatch(try NodeClient(invocation), id, asJSON: invocation.flag(.json)).run()
     }
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let body = try NodeClient(invocation).get("\(path)?limit=\(invocation.integer(.batchLimit) ?? 20)")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         var table = Table(["ID", "STATUS", "LINES", "DONE", "FAILED", "ENDPOINT", "CREATED"])

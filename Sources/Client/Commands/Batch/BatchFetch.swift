@@ -18,7 +18,6 @@ package enum BatchFetch {
     private static let maximumStalledAttempts = 5
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let id = invocation.positional(CommandSpecification.batch) ?? ""
         let client = try NodeClient(invocation)
         let wantsErrors = invocation.flag(.batchErrors)

@@ -12,7 +12,6 @@ package enum EventsCommand {
     private static let (minimumBackoffSeconds, maximumBackoffSeconds): (UInt32, UInt32) = (1, 16)
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let client = try NodeClient(invocation)
         let filter = EventFilter(
             kinds: invocation.list(.eventKind),

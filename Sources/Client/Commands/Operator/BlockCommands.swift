@@ -31,7 +31,6 @@ package enum BlockCommands {
     }
 
     package static func block(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let order = BlockRequest(
             kind: invocation.positional(CommandSpecification.blockKind),
             subject: invocation.positional(CommandSpecification.blockSubject),
@@ -41,7 +40,6 @@ package enum BlockCommands {
     }
 
     package static func isolate(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         var order = BlockRequest(isolated: !invocation.flag(.off))
         if !invocation.flag(.off) {
             order.reason = try reason(invocation, "isolate")
@@ -53,7 +51,6 @@ package enum BlockCommands {
     }
 
     package static func unblock(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let client = try NodeClient(invocation)
         let what = invocation.positional(CommandSpecification.blockOrKind) ?? ""
         var id = what
@@ -71,7 +68,6 @@ package enum BlockCommands {
     }
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let body = try NodeClient(invocation).get(path)
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         let found = try decode(Entries.self, body)

@@ -14,7 +14,6 @@ package enum DrainCommand {
     private static let path = "/mesh/drain"
 
     package static func undrain(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let body = try NodeClient(invocation).get("/mesh/undrain", method: "POST")
         let answer = try decode(Answer.self, body)
         Output.write(
@@ -24,7 +23,6 @@ package enum DrainCommand {
     }
 
     package static func drain(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let client = try NodeClient(invocation)
         var body = try client.get(path, method: "POST")
         var answer = try decode(Answer.self, body)
@@ -70,7 +68,6 @@ package enum LogLevelCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let client = try NodeClient(invocation)
         let body: [UInt8]
         if let level = invocation.positional(CommandSpecification.logLevel) {
@@ -97,7 +94,6 @@ package enum PinCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let order = PinSetting(
             model: invocation.positional(CommandSpecification.model) ?? "", pinned: !invocation.flag(.off))
         let body = try NodeClient(invocation).get("/mesh/pin", method: "POST", json: Array(try encode(order).utf8))
@@ -115,7 +111,6 @@ package enum PurgeCommand {
     private struct Purged: Decodable { var removed: [String: Int] }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let user = invocation.text(.purgedUser) ?? ""
         let body = try NodeClient(invocation).get(
             "/mesh/purge", method: "POST", json: Array(try encode(PurgeRequest(user: user)).utf8))

@@ -6,7 +6,6 @@ import Host
 /// `meshnode status`: a one-screen overview, problems first. With `--without SITE`, shows the impact of losing that site.
 package enum StatusCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let client = try NodeClient(invocation)
         let body = try client.get("/mesh/topology")
         let mesh = try decode(TopologyAnswer.self, body)
@@ -177,7 +176,6 @@ package enum HistoryCommand {
     private struct Answer: Decodable { var changes: [StateChange] }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let query = [("site", invocation.text(.historySite)), ("model", invocation.text(.historyModel))]
             .compactMap { name, value in value.map { "\(name)=\(percentEncoded($0))" } }
         let body = try NodeClient(invocation).get("/mesh/history?" + query.joined(separator: "&"))

@@ -6,7 +6,6 @@ import Storage
 /// `meshnode usage`: shows usage from one node's records. `meshnode usage report`: shows one month by institution and project.
 package enum UsageCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let isOwn = invocation.flag(.ownUsage)
         let parts = try invocation.text(.usageParts).map(readParts) ?? (isOwn ? [.model, .day] : [.user])
         var query = ""
@@ -54,7 +53,6 @@ package enum UsageCommand {
     }
 
     package static func report(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let text = invocation.text(.month) ?? ""
         guard let month = Month(text) else {
             throw CommandFailure(
@@ -175,7 +173,6 @@ extension UsageCommand {
 
     /// - Returns: the response body, or nil if it was already printed as JSON.
     private static func list(_ path: String, _ invocation: Invocation) throws(CommandFailure) -> [UInt8]? {
-        Signals.unblock()
         let body = try NodeClient(invocation).get("\(path)?limit=\(invocation.integer(.limit) ?? 100)")
         guard invocation.flag(.json) else { return body }
         Output.write(String(decoding: body, as: UTF8.self) + "\n")

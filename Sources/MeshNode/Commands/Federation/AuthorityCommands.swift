@@ -15,7 +15,6 @@ enum CreateCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let name = invocation.positional(CommandSpecification.federationName) ?? ""
         let directory = JoinFolder(invocation.text(.foundingDirectory) ?? name).path
         let authority: FederationAuthority
@@ -151,7 +150,6 @@ enum SignCommand {
 /// `meshnode federation site-root SITE --root FILE`: lets a site's own authority issue certificates for that site's nodes.
 enum SiteRootCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let site = invocation.positional(CommandSpecification.ownedSite) ?? ""
         guard Names.isLabel(site) else {
             throw CommandFailure(

@@ -10,7 +10,6 @@ import Trust
 /// `meshnode federation join`: makes this machine a node of a federation.
 enum JoinCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         switch (invocation.text(.requestOut), invocation.text(.certificateIn)) {
         case (nil, nil): try join(invocation)
         case (let file?, nil): try request(file, invocation)

@@ -10,7 +10,6 @@ import Trust
 /// `meshnode federation members`: lists the federation's members, their certificates, and revocations.
 enum MembersCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let body = try NodeClient(invocation).get("/mesh/federation")
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         let answer = try decode(FederationAnswer.self, body)
@@ -47,7 +46,6 @@ enum RenewCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let body = try NodeClient(invocation).get("/mesh/federation/renew", method: "POST", json: [])
         if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
         let renewed = try decode(Renewed.self, body)
@@ -76,7 +74,6 @@ enum InviteCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let order = InviteRequest(
             site: invocation.positional(CommandSpecification.invitedSite) ?? "", nodes: invocation.integer(.nodes),
             expiresInSeconds: invocation.text(.expires).flatMap { Lifetime.seconds($0) },
@@ -116,7 +113,6 @@ enum InviteCommand {
 
     /// `meshnode federation invites [--withdraw ID]`: lists or withdraws open invitations.
     static func list(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let client = try NodeClient(invocation)
         let path = "/mesh/federation/invites"
         if let id = invocation.text(.withdrawn) {
@@ -148,7 +144,6 @@ enum RevokeCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         let whom = invocation.positional(CommandSpecification.member) ?? ""
         let parts = whom.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard (1...2).contains(parts.count), parts.allSatisfy({ !$0.isEmpty }) else {

@@ -60,7 +60,6 @@ enum RolloverCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        Signals.unblock()
         var context = try Context(invocation)
         switch invocation.positional(CommandSpecification.rolloverPhase) ?? "" {
         case "start": try start(&context)
