@@ -28,13 +28,13 @@ package struct NodeAccess: Sendable {
         let tokens = Snapshot(Self.digests(of: configuration.tokens))
         self.tokens = tokens
         let roles = RoleRules(configuration.access.roles)
-        do throws(StorageError) {
-            keys = try KeyStore(
+        keys = try orFail {
+            try KeyStore(
                 path: configuration.stateDirectory + "/keys.db", site: configuration.site,
                 settings: KeySettings(configuration.keys), roles: roles, thread: thread,
                 nowSeconds: mesh_realtime_ns() / 1_000_000_000,
                 staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
         let globus = try Self.globus(configuration)
         self.globus = globus
         let providers = try IdentityProviders(configuration, globus: globus)
@@ -80,15 +80,15 @@ package struct NodeAccess: Sendable {
     private static func blockStore(
         _ configuration: NodeConfiguration, on thread: StorageThread, _ audit: AuditLog, log: Logger
     ) throws(CommandFailure) -> BlockStore {
-        do throws(StorageError) {
-            return try BlockStore(
+        try orFail {
+            try BlockStore(
                 path: configuration.stateDirectory + "/blocks.db", thread: thread,
                 nowSeconds: mesh_realtime_ns() / 1_000_000_000
             ) { level, message in
                 log.log(level, message)
                 if level == .error { audit.record(.block, actor: "this node", subject: "blocks.db", detail: message) }
             }
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
     }
 
     private static func digests(of tokens: [TokenConfiguration]) -> [String: SHA256Digest] {

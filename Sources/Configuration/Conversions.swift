@@ -66,9 +66,7 @@ extension GlobusServicesConfiguration {
 extension TLSContext {
     /// For calls to servers whose certificates come from `caFile`, or from the system's authorities.
     package static func client(caFile: String?) throws(CommandFailure) -> TLSContext {
-        do throws(TransportError) {
-            return try TLSContext(TLSContext.Settings(role: .client, verification: .authorities(file: caFile)))
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        try orFail { try TLSContext(TLSContext.Settings(role: .client, verification: .authorities(file: caFile))) }
     }
 }
 

@@ -12,6 +12,11 @@ package struct CommandFailure: Error, Sendable {
     }
 }
 
+/// Runs `body`, and turns a library's error into a command's failure, with the error's description as the message.
+package func orFail<Value>(exitCode: Int32 = 1, _ body: () throws -> Value) throws(CommandFailure) -> Value {
+    do { return try body() } catch { throw CommandFailure(exitCode: exitCode, message: "\(error)") }
+}
+
 /// Writes to standard output and standard error. If the reader closes standard output, the program exits quietly, as `head` expects.
 package enum Output {
     /// Writes a line for the user to standard error, which keeps standard output machine-readable.

@@ -16,9 +16,7 @@ package enum StateDirectory {
     package static func claim(_ path: String) throws(CommandFailure) -> FileLock {
         try refuseShared(path)
         if access(path, F_OK) != 0 {
-            do throws(TrustError) {
-                try SecretFile.makeDirectory(path)
-            } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+            try orFail { try SecretFile.makeDirectory(path) }
         }
         let hold = try FileLock.take(
             "\(path)/\(lockName)", seconds: lockSeconds,

@@ -20,15 +20,10 @@ package enum EmulateCommand {
         settings.startupSeconds = speed.startupSeconds
         settings.failureRate = speed.failureRate
         settings.contextTokens = speed.contextTokens
-        let handle: SimulatedServerHandle
-        do throws(TransportError) {
-            handle = try SimulatedServer.start(settings)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let handle = try orFail { try SimulatedServer.start(settings) }
         Output.write("simulated inference server of \(settings.model) at \(handle.address)\n")
         if let path = invocation.text(.readyFile) {
-            do {
-                try SecretFile.write(path, Array("\(handle.address)\n".utf8))
-            } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+            try orFail { try SecretFile.write(path, Array("\(handle.address)\n".utf8)) }
         }
         while let signal = Signals.wait() {
             if signal == SIGINT || signal == SIGTERM { break }
@@ -40,24 +35,16 @@ package enum EmulateCommand {
 package enum EmulateGlobusCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let path = invocation.text(.emulationConfig) ?? ""
-        var settings: GlobusEmulationSettings
-        do throws(TransportError) {
-            settings = try GlobusEmulationSettings(configuration: try read(path), path: path)
-        } catch { throw CommandFailure(exitCode: 2, message: error.message) }
+        var settings = try orFail(exitCode: 2) { try GlobusEmulationSettings(configuration: try read(path), path: path) }
         settings.address = invocation.text(.address) ?? "127.0.0.1"
         settings.port = UInt16(invocation.integer(.port) ?? 0)
         settings.seed = invocation.integer(.seed).map { UInt64($0) } ?? UInt64.random(in: 0...UInt64(Int.max))
-        let handle: GlobusEmulationHandle
-        do throws(TransportError) {
-            handle = try GlobusEmulation.start(settings)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let handle = try orFail { try GlobusEmulation.start(settings) }
         Output.write(
             "globus emulation at \(handle.address) (not Globus: people, tokens and tasks are made up; seed \(settings.seed))\n"
         )
         if let path = invocation.text(.readyFile) {
-            do {
-                try SecretFile.write(path, Array("\(handle.address)\n".utf8))
-            } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+            try orFail { try SecretFile.write(path, Array("\(handle.address)\n".utf8)) }
         }
         while let signal = Signals.wait() {
             if signal == SIGINT || signal == SIGTERM { break }

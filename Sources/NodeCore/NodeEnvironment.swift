@@ -25,8 +25,9 @@ package final class NodeEnvironment: Sendable {
     package init(_ configuration: NodeConfiguration, log: Logger) throws(CommandFailure) {
         (self.configuration, self.log) = (configuration, log)
         me = NodeID(site: configuration.site, node: configuration.node)
-        disk = StorageThread()
-        do throws(StorageError) { try disk.start() } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let disk = StorageThread()
+        try orFail { try disk.start() }
+        self.disk = disk
         (audit, syslog) = try Self.auditLog(configuration, on: disk, log: log)
         workers = try Self.startWorkers(configuration.loops)
         try Self.startSyslog(syslog, configuration.audit, audit, on: workers[0].loop, log: log)
@@ -61,14 +62,13 @@ package final class NodeEnvironment: Sendable {
             SyslogSink(source: source, stateDirectory: configuration.stateDirectory)
         }
         if let syslog { sinks.append(syslog) }
-        let audit: AuditLog
-        do throws(StorageError) {
-            audit = try AuditLog(
+        let audit = try orFail {
+            try AuditLog(
                 directory: configuration.stateDirectory, federation: configuration.federation, site: configuration.site,
                 node: configuration.node, thread: thread, sinks: sinks,
                 // Failed writes are retried every few seconds, so rate-limit the warning.
                 log: { log.warnThrottled($0, $0) })
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
         if let missing = syslog?.undelivered(upTo: audit.head.sequence) {
             let detail =
                 "\(missing.count) entries were not sent before the node stopped: \(missing.lowerBound) to \(missing.upperBound)"
@@ -98,9 +98,7 @@ package final class NodeEnvironment: Sendable {
     private static func startWorkers(_ loops: Int) throws(CommandFailure) -> [Worker] {
         let count = loops > 0 ? loops : max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
         var workers: [Worker] = []
-        do throws(TransportError) {
-            for index in 0..<count { workers.append(try Worker(index: index)) }
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        try orFail { for index in 0..<count { workers.append(try Worker(index: index)) } }
         guard workers.allSatisfy({ $0.start() }) else {
             throw CommandFailure(
                 exitCode: 1, message: "cannot start \(count) threads: lower `loops`, or raise TasksMax or ulimit -u")

@@ -33,9 +33,7 @@ package final class GlobusSite: Sendable {
         self.log = log
         callbackURL = Self.bare(compute.callbackURL ?? apiURL)
         callbackCA = try compute.callbackCAFile.map { (path) throws(CommandFailure) in
-            do {
-                return String(decoding: try PublicFile.read(path), as: UTF8.self)
-            } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+            try orFail { String(decoding: try PublicFile.read(path), as: UTF8.self) }
         }
         inference = configuration.models.contains(where: \.isOffered) ? .inference.opened : .inference
         store = FunctionStore(stateDirectory: configuration.stateDirectory)
@@ -247,11 +245,7 @@ extension GlobusComputeConfiguration {
     /// The secret with which FIRST's functions authenticate, or nil if none run here.
     package func internalSecret() throws(CommandFailure) -> [UInt8]? {
         guard internalSecretFile != nil || internalSecretEnvironment != nil else { return nil }
-        let secret: String
-        do throws(GlobusError) {
-            secret = try SecretSource(file: internalSecretFile, environment: internalSecretEnvironment)
-                .read()
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let secret = try orFail(SecretSource(file: internalSecretFile, environment: internalSecretEnvironment).read)
         // FIRST's documented default is known to everyone.
         guard secret.utf8.count >= 16, secret != "default-secret-change-me" else {
             throw CommandFailure(

@@ -49,7 +49,7 @@ package actor FileStore {
 
     /// - Throws: if the directory is unusable.
     init(directory: String, thread: StorageThread, limits: Limits) throws(StorageError) {
-        do throws(TrustError) { try SecretFile.makeDirectory(directory) } catch { throw StorageError(.file, error.message) }
+        try withStorageError { try SecretFile.makeDirectory(directory) }
         self.directory = directory
         self.thread = thread
         self.limits = limits
@@ -196,9 +196,7 @@ extension FileStore {
         guard let about = try? JSONEncoder().encode(file) else {
             throw StorageError(.library, "cannot encode the file's metadata")
         }
-        do throws(TrustError) { try SecretFile.write("\(partial(file.id))/\(Self.metadataFileName)", Array(about)) } catch {
-            throw StorageError(.file, error.message)
-        }
+        try withStorageError { try SecretFile.write("\(partial(file.id))/\(Self.metadataFileName)", Array(about)) }
         guard rename(partial(file.id), folder) == 0 else { throw .ofFile("make", folder) }
         uploads[file.id] = nil
         let part = FilePart(path: "\(folder)/\(Self.contentName)", bytes: file.bytes)

@@ -115,10 +115,7 @@ struct BatchDirectory: Sendable, Equatable {
     // MARK: Files
 
     private static func read<Value: Decodable>(_ path: String) throws(StorageError) -> Value {
-        let bytes: [UInt8]
-        do throws(TrustError) { bytes = try PublicFile.read(path, maximumBytes: fileBytes) } catch {
-            throw StorageError(.file, error.message)
-        }
+        let bytes = try withStorageError { try PublicFile.read(path, maximumBytes: fileBytes) }
         do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {
             throw StorageError(.damaged, "\(path) has invalid content: \(error)")
         }
@@ -130,7 +127,7 @@ struct BatchDirectory: Sendable, Equatable {
         guard let bytes = try? encoder.encode(value) else {
             throw StorageError(.library, "\(path) cannot be written as JSON")
         }
-        do throws(TrustError) { try SecretFile.write(path, Array(bytes)) } catch { throw StorageError(.file, error.message) }
+        try withStorageError { try SecretFile.write(path, Array(bytes)) }
     }
 }
 
@@ -304,4 +301,9 @@ final class BatchOwnership {
 
     /// What this owner has written so far.
     var segment: BatchSegment { BatchSegment(epoch: epoch, output: output.bytes, errors: errors.bytes) }
+}
+
+/// Runs `body`, and turns its failure to use a file into a storage error.
+func withStorageError<Value>(_ body: () throws -> Value) throws(StorageError) -> Value {
+    do { return try body() } catch { throw StorageError(.file, "\(error)") }
 }

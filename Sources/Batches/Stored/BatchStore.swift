@@ -28,7 +28,7 @@ actor BatchStore {
 
     /// - Throws: if the directory is unusable.
     init(directory: String, files: FileStore) throws(StorageError) {
-        do throws(TrustError) { try SecretFile.makeDirectory(directory) } catch { throw StorageError(.file, error.message) }
+        try withStorageError { try SecretFile.makeDirectory(directory) }
         self.directory = directory
         self.files = files
         thread = files.thread

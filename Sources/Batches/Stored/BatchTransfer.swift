@@ -36,7 +36,7 @@ package struct BatchTransfer: Sendable {
         }
         for kind in Self.kinds {
             let (from, to) = ("\(source)/\(kind.name)", "\(target)/\(kind.name)")
-            do throws(TrustError) { try SecretFile.makeDirectory(to) } catch { throw StorageError(.file, error.message) }
+            try withStorageError { try SecretFile.makeDirectory(to) }
             try checkOwner(of: to)
             for name in DirectoryNames.all(in: from) {
                 guard !name.hasSuffix(kind.unfinished), !name.hasSuffix(Self.goneSuffix) else { continue }

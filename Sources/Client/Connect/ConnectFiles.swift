@@ -67,13 +67,11 @@ struct ConnectFiles: Sendable {
     }
 
     func prepare() throws(CommandFailure) {
-        do { try SecretFile.makeDirectory(directory) } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        try orFail { try SecretFile.makeDirectory(directory) }
     }
 
     func write(_ text: String, to path: String) throws(CommandFailure) {
-        do { try SecretFile.write(path, Array(text.utf8)) } catch {
-            throw CommandFailure(exitCode: 1, message: error.message)
-        }
+        try orFail { try SecretFile.write(path, Array(text.utf8)) }
     }
 
     /// Listens on the user's port. If another process holds it, that process may have received the key, so this picks a new port and a new key.

@@ -199,9 +199,7 @@ package struct CallerCredential: Sendable {
         guard let file = invocation.text(.tokenFile) else {
             return Environment.value("MESHNODE_TOKEN").map { SecretText.token(in: Array($0.utf8)) }
         }
-        do { return SecretText.token(in: try SecretFile.read(file)) } catch {
-            throw CommandFailure(exitCode: 1, message: error.message)
-        }
+        return try orFail { SecretText.token(in: try SecretFile.read(file)) }
     }
 
     /// Finds the operator token of a node set up on this machine, preferring a registration authority. The token is sent only to that node's own

@@ -43,10 +43,7 @@ struct TokenStore: Sendable {
     func read() throws(CommandFailure) -> StoredLogins {
         var status = stat()
         if lstat(path, &status) != 0, errno == ENOENT || errno == ENOTDIR { return StoredLogins() }
-        let bytes: [UInt8]
-        do throws(TrustError) {
-            bytes = try SecretFile.readOwn(path)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let bytes = try orFail { try SecretFile.readOwn(path) }
         struct Head: Decodable { var version: Int }
         let data = Data(bytes)
         if let head = try? JSONDecoder().decode(Head.self, from: data), head.version > StoredLogins.currentVersion {
@@ -61,9 +58,7 @@ struct TokenStore: Sendable {
 
     /// Updates the stored logins under a lock. A concurrent command waits, and then sees this update.
     func update<Value>(_ change: (inout StoredLogins) throws(CommandFailure) -> Value) throws(CommandFailure) -> Value {
-        do throws(TrustError) {
-            try SecretFile.makeDirectory(directory)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        try orFail { try SecretFile.makeDirectory(directory) }
         return try FileLock.holding(lockPath, seconds: Self.lockSeconds) { () throws(CommandFailure) -> Value in
             let before = try read()
             var logins = before
@@ -85,9 +80,7 @@ struct TokenStore: Sendable {
         guard let data = try? encoder.encode(logins) else {
             throw CommandFailure(exitCode: 1, message: "the tokens cannot be written as JSON")
         }
-        do throws(TrustError) {
-            try SecretFile.write(path, Array(data) + [UInt8(ascii: "\n")])
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        try orFail { try SecretFile.write(path, Array(data) + [UInt8(ascii: "\n")]) }
     }
 }
 

@@ -181,18 +181,16 @@ struct ClientKey {
     func store(_ key: String) throws(CommandFailure) {
         let text = try read()
         let start = text.isEmpty ? Array("# The key of your clients for MeshNode. In a shell: . \(path)\n".utf8) : text
-        do throws(TrustError) {
+        try orFail {
             try SecretFile.makeDirectory(String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
             try SecretFile.write(
                 path, VariableSettings.merge([Setting(Self.variable, .text(key))], into: start, exported: true))
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
     }
 
     private func read() throws(CommandFailure) -> [UInt8] {
         guard FileText.exists(path) else { return [] }
-        do throws(TrustError) { return try SecretFile.readOwn(path) } catch {
-            throw CommandFailure(exitCode: 1, message: error.message)
-        }
+        return try orFail { try SecretFile.readOwn(path) }
     }
 
     /// Extracts the id from a key of the form `mk_SITE_ID_SECRET`.

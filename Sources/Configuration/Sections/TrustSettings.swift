@@ -72,8 +72,6 @@ extension FIPSRequirement {
     ///
     /// - Throws: a failure with exit code 1 and one line of advice.
     package static func enforce() throws(CommandFailure) {
-        do throws(TrustError) {
-            try FIPS.require()
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        _ = try orFail { try FIPS.require() }
     }
 }

@@ -34,14 +34,10 @@ package struct FederationRole: Sendable {
             return
         }
         let path = configuration.stateDirectory + "/federation.db"
-        let store: InviteStore
-        do throws(StorageError) {
-            let opened = try InviteStore.open(path, thread: thread, now: PeerGate.now)
-            store = opened.store
-            if let damaged = opened.damagedFile {
-                log.error("\(path) was damaged and is now \(damaged); open invitations have to be made again")
-            }
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let (store, damagedFile) = try orFail { try InviteStore.open(path, thread: thread, now: PeerGate.now) }
+        if let damaged = damagedFile {
+            log.error("\(path) was damaged and is now \(damaged); open invitations have to be made again")
+        }
         let address = HostAndPort(meshURL: meshURL)?.description ?? meshURL
         let authority = Registrar(
             me: NodeID(site: configuration.site, node: configuration.node), authority: issuer, ledger: ledger, store: store,

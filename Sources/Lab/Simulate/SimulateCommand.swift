@@ -46,9 +46,7 @@ package enum SimulateCommand {
     }
 
     static func load(_ path: String) throws(CommandFailure) -> SimulatedFile {
-        do throws(ConfigurationErrors) {
-            return try SimulatedFile.load(path: path)
-        } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+        try orFail(exitCode: 2) { try SimulatedFile.load(path: path) }
     }
 
     private static func refuse(_ isWrong: Bool, _ message: String) throws(CommandFailure) {

@@ -70,10 +70,7 @@ enum AuditVerifyCommand {
             }
             heads += found
         }
-        let report: AuditVerification
-        do throws(StorageError) {
-            report = try AuditVerification.check(directory: configuration.stateDirectory, witnessed: heads)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let report = try orFail { try AuditVerification.check(directory: configuration.stateDirectory, witnessed: heads) }
         guard report.federation == configuration.federation, report.site == configuration.site,
             report.node == configuration.node
         else {

@@ -34,12 +34,10 @@ struct StateLocation {
     init(_ invocation: Invocation) throws(CommandFailure) {
         switch (invocation.text(.stateConfig), invocation.text(.stateDirectory)) {
         case (let config?, nil):
-            do throws(ConfigurationErrors) {
-                let (node, files) = try NodeConfiguration.loadWithFiles(path: config)
-                directory = node.stateDirectory
-                self.files = [ConfigurationFile.absolute(config)] + files
-                self.node = BackupManifest.Node(federation: node.federation, site: node.site, node: node.node)
-            } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+            let (node, files) = try orFail(exitCode: 2) { try NodeConfiguration.loadWithFiles(path: config) }
+            directory = node.stateDirectory
+            self.files = [ConfigurationFile.absolute(config)] + files
+            self.node = BackupManifest.Node(federation: node.federation, site: node.site, node: node.node)
         case (nil, let state?):
             directory = Self.folder(state)
         default:

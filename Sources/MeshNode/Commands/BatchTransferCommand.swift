@@ -23,9 +23,7 @@ enum BatchTransferCommand {
     }
 
     private static func node(_ invocation: Invocation) throws(CommandFailure) -> NodeConfiguration {
-        do throws(ConfigurationErrors) {
-            return try NodeConfiguration.loadWithFiles(path: invocation.text(.config) ?? "").0
-        } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+        try ServeCommand.read(invocation.text(.config) ?? "")
     }
 
     private static func batchDirectory(of node: NodeConfiguration) throws(CommandFailure) -> String {
@@ -40,10 +38,7 @@ enum BatchTransferCommand {
         guard source != target else {
             throw CommandFailure(exitCode: 2, message: "\(source) is already the node's batch directory")
         }
-        let outcome: BatchTransfer.Outcome
-        do throws(StorageError) { outcome = try BatchTransfer(from: source, to: target, site: node.site).run() } catch {
-            throw CommandFailure(exitCode: 1, message: error.message)
-        }
+        let outcome = try orFail { try BatchTransfer(from: source, to: target, site: node.site).run() }
         Output.write("\(outcome.batches) batches and \(outcome.files) files are in \(target)\n")
         guard outcome.left.isEmpty else {
             throw CommandFailure(

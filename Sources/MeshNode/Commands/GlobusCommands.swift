@@ -24,7 +24,7 @@ enum GlobusRegisterCommand {
         }
         let site = try GlobusCommand.site(configuration, compute)
         let store = FunctionStore(stateDirectory: configuration.stateDirectory)
-        try GlobusCommand.makeDirectory(configuration.stateDirectory)
+        try orFail { try SecretFile.makeDirectory(configuration.stateDirectory) }
         var rows: [Registered] = []
         let isOffered = configuration.models.contains(where: \.isOffered)
         let needsBatch = configuration.models.contains(where: \.needsBatchFunction)
@@ -110,9 +110,4 @@ private enum GlobusCommand {
             log: log)
     }
 
-    static func makeDirectory(_ path: String) throws(CommandFailure) {
-        do {
-            try SecretFile.makeDirectory(path)
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
-    }
 }

@@ -59,10 +59,10 @@ enum PolicyCommand {
         var needs = RequestNeeds(model: model)
         needs.user = RequestUser(described)
         needs.nowSeconds = nowSeconds
-        do throws(UnknownDataClass) {
-            needs.data = try configuration.data.demands(
+        needs.data = try orFail(exitCode: 2) {
+            try configuration.data.demands(
                 of: described, asked: invocation.list(.dataClass) ?? [], nowSeconds: nowSeconds)
-        } catch { throw CommandFailure(exitCode: 2, message: "\(error)") }
+        }
         return PolicyReport(
             model: candidates[0].variant.id, candidates: candidates, needs: needs,
             entryRefusal: configuration.entryRules.refusal(of: described, nowSeconds: nowSeconds), known: configuration.data

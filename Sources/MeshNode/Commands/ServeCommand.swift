@@ -23,8 +23,6 @@ enum ServeCommand {
 
     /// Loads the configuration without enforcing FIPS.
     static func read(_ path: String) throws(CommandFailure) -> NodeConfiguration {
-        do throws(ConfigurationErrors) {
-            return try NodeConfiguration.load(path: path)
-        } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+        try orFail(exitCode: 2) { try NodeConfiguration.load(path: path) }
     }
 }

@@ -33,9 +33,7 @@ enum UpCommand {
     }
 
     static func load(_ path: String) throws(CommandFailure) -> Topology {
-        do throws(ConfigurationErrors) {
-            return try Topology.load(path: path)
-        } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+        try orFail(exitCode: 2) { try Topology.load(path: path) }
     }
 }
 

@@ -23,9 +23,7 @@ enum GlobusSetupCommand {
         let (secret, folder) = (
             absolute(invocation.text(Options.secretFile) ?? ""), absolute(invocation.text(Options.directory) ?? "")
         )
-        do throws(TrustError) { try SecretFile.makeDirectory(folder) } catch {
-            throw CommandFailure(exitCode: 1, message: error.message)
-        }
+        try orFail { try SecretFile.makeDirectory(folder) }
         let registration = ClientRegistration(
             client: GlobusClient(clientID: client, secret: SecretSource(file: secret, environment: nil).read),
             services: GlobusServices(everythingAt: address.origin), web: BlockingHTTP.client(for: auth))
@@ -117,9 +115,7 @@ enum GlobusSetupCommand {
             }
             return
         }
-        do throws(TrustError) { try PublicFile.write(path, Array(text.utf8)) } catch {
-            throw CommandFailure(exitCode: 1, message: error.message)
-        }
+        try orFail { try PublicFile.write(path, Array(text.utf8)) }
         Output.write("wrote \(path)\n")
     }
 

@@ -38,7 +38,7 @@ struct NodeSetup {
     /// - Throws: exit code 1 if a file cannot be written, or exit code 2 with the validation errors.
     func finish(_ invocation: Invocation) throws(CommandFailure) {
         let unit = SystemdUnit(federation: answer.federation, site: answer.site, node: answer.node, folder: folder)
-        do throws(TrustError) {
+        try orFail {
             let digest = Digest.hex(Digest.sha256(Array(try folder.operatorToken().utf8)))
             let file = NodeFile(
                 federation: answer.federation, site: answer.site, node: answer.node, addresses: addresses,
@@ -46,10 +46,8 @@ struct NodeSetup {
                 isAuthority: isAuthority)
             if invocation.flag(.systemd) { try PublicFile.write(unit.path, Array(unit.render().utf8)) }
             try SecretFile.write(folder.configurationFile, Array(file.render().utf8))
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
-        do throws(ConfigurationErrors) {
-            _ = try NodeConfiguration.load(path: folder.configurationFile, validatingFiles: true)
-        } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+        }
+        _ = try orFail(exitCode: 2) { try NodeConfiguration.load(path: folder.configurationFile, validatingFiles: true) }
         try PackagedService.handOver(folder)
         if PackagedService.isInstalled, folder.path != PackagedService.directory {
             Output.note(

@@ -117,9 +117,7 @@ final class Node {
 
     /// Loads and validates the configuration as `meshnode check` does.
     private static func checked(_ path: String) throws(CommandFailure) -> NodeConfiguration {
-        do throws(ConfigurationErrors) {
-            return try NodeConfiguration.load(path: path, validatingFiles: true)
-        } catch { throw CommandFailure(exitCode: 2, message: error.description) }
+        try orFail(exitCode: 2) { try NodeConfiguration.load(path: path, validatingFiles: true) }
     }
 
     private func tell(of change: ConfigurationChange) -> String {

@@ -40,9 +40,7 @@ struct Ports: Sendable {
 
     static func apiTLS(_ configuration: NodeConfiguration) throws(CommandFailure) -> TLSContext? {
         guard let tls = configuration.tls else { return nil }
-        do throws(TransportError) {
-            return try APICertificate.context(tls)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        return try orFail { try APICertificate.context(tls) }
     }
 
     /// Starts accepting connections from other nodes.

@@ -53,7 +53,8 @@ struct Backup {
         }
         var manifest = BackupManifest(at: time, node: node)
         for path in paths { manifest.files.append(try Self.described(path, in: folder)) }
-        try Self.write("\(folder)/\(BackupManifest.fileName)", Array(try encode(manifest).utf8))
+        let text = try encode(manifest)
+        try orFail { try SecretFile.write("\(folder)/\(BackupManifest.fileName)", Array(text.utf8)) }
         return manifest
     }
 
@@ -111,26 +112,18 @@ struct Backup {
 
     /// Copies a file other than a database, creating its parent directories.
     private static func copy(_ path: String, to copy: String) throws(CommandFailure) {
-        do throws(TrustError) {
+        try orFail {
             let bytes = try PublicFile.read(path, maximumBytes: fileBytes)
             try SecretFile.makeDirectory(ConfigurationFile.directory(of: copy))
             try SecretFile.write(copy, bytes)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
-    }
-
-    private static func write(_ path: String, _ bytes: [UInt8]) throws(CommandFailure) {
-        do throws(TrustError) {
-            try SecretFile.write(path, bytes)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
     }
 
     private static func described(_ path: String, in folder: String) throws(CommandFailure) -> BackupManifest.File {
         var status = stat()
         guard stat("\(folder)/\(path)", &status) == 0 else { throw CommandFailure.system("read", "\(folder)/\(path)") }
-        do throws(TrustError) {
-            let digest = try Digest.sha256(file: "\(folder)/\(path)")
-            return BackupManifest.File(path: path, bytes: Int(status.st_size), sha256: digest.hex)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let digest = try orFail { try Digest.sha256(file: "\(folder)/\(path)") }
+        return BackupManifest.File(path: path, bytes: Int(status.st_size), sha256: digest.hex)
     }
 
 }

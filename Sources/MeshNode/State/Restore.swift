@@ -59,16 +59,14 @@ struct Restore {
     /// Keeps the higher generation. Other nodes would treat an earlier one as an impostor, or as gone.
     private func raiseGeneration(in new: String) throws(CommandFailure) {
         guard let generation = [new, directory].compactMap({ GenerationStore.stored(in: $0) }).max() else { return }
-        do throws(TrustError) {
-            try SecretFile.write("\(new)/\(GenerationStore.fileName)", Array(String(generation).utf8))
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        try orFail { try SecretFile.write("\(new)/\(GenerationStore.fileName)", Array(String(generation).utf8)) }
     }
 
     /// Merges both sides' statements from the federation's operator, including revocations. Each statement is signed, and the node ignores
     /// superseded ones.
     private func joinStatements(in new: String) throws(CommandFailure) {
         var lines: [ArraySlice<UInt8>] = []
-        do throws(TrustError) {
+        try orFail {
             for folder in [new, directory] where StateDirectory.isFile("\(folder)/\(StatementStore.fileName)") {
                 let bytes = try PublicFile.read("\(folder)/\(StatementStore.fileName)", maximumBytes: Backup.fileBytes)
                 let known = Set(lines)
@@ -77,7 +75,7 @@ struct Restore {
             guard !lines.isEmpty else { return }
             try PublicFile.write(
                 "\(new)/\(StatementStore.fileName)", Array(lines.map { $0 + [UInt8(ascii: "\n")] }.joined()))
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
     }
 
     /// Preserves the quota used today since the backup.
@@ -96,13 +94,9 @@ struct Restore {
 
     private static func copy(_ path: String, to copy: String) throws(CommandFailure) {
         if StateDirectory.isDatabase(copy) {
-            do throws(StorageError) {
-                return try DatabaseFile.copy(path, to: copy)
-            } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+            return try orFail { try DatabaseFile.copy(path, to: copy) }
         }
-        do throws(TrustError) {
-            try SecretFile.write(copy, try PublicFile.read(path, maximumBytes: Backup.fileBytes))
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        try orFail { try SecretFile.write(copy, try PublicFile.read(path, maximumBytes: Backup.fileBytes)) }
     }
 }
 

@@ -59,9 +59,7 @@ struct EmulatedGlobus {
     }
 
     private static func source(_ path: String) throws(CommandFailure) -> String {
-        do {
-            return String(decoding: try PublicFile.read(path), as: UTF8.self)
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        try orFail { String(decoding: try PublicFile.read(path), as: UTF8.self) }
     }
 
     func client(of site: String) -> Client? { clients.first { $0.site == site } }
@@ -96,9 +94,7 @@ struct EmulatedGlobus {
         let file = File(
             clients: clients.map { ClientFile(id: $0.id, secret: $0.secret, kind: "confidential") }, users: [],
             endpoints: endpoints, functions: functions)
-        do {
-            try SecretFile.write(path, Array(try JSONEncoder().encode(file)))
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        try orFail { try SecretFile.write(path, Array(try JSONEncoder().encode(file))) }
     }
 
     private struct File: Encodable {

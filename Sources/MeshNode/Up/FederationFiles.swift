@@ -66,12 +66,12 @@ struct FederationFiles {
         }
         nodes = planned
         globus = try EmulatedGlobus(topology)
-        do {
+        try orFail {
             try SecretFile.makeDirectory(directory)
             let authority = try Self.authority(topology.federation, directory)
             for node in planned { try Self.issue(node, topology.federation, authority) }
             try Self.admit(topology, planned, by: authority)
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        }
     }
 
     /// Reuses the authority of an earlier `up` in the same directory if it belongs to this federation, or creates one.
@@ -185,9 +185,7 @@ struct FederationFiles {
         configuration.fips = FIPS.isOn ? .required : .off
         (configuration.globusCompute, configuration.models) = (try globusCompute(of: node, globusURL), models)
         let path = node.directory + "/node.json5"
-        do {
-            try SecretFile.write(path, Array(configuration.render().utf8))
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        try orFail { try SecretFile.write(path, Array(configuration.render().utf8)) }
         return path
     }
 
@@ -198,10 +196,10 @@ struct FederationFiles {
         guard let globusURL, let globus, let client = globus.client(of: node.id.site) else { return nil }
         let secretFile = node.directory + "/globus.secret"
         let internalFile = node.directory + "/internal.secret"
-        do {
+        try orFail {
             try SecretFile.write(secretFile, Array(client.secret.utf8))
             try SecretFile.write(internalFile, Array(globus.internalSecret.utf8))
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        }
         // Functions registered with an earlier emulation no longer exist.
         unlink(FunctionStore(stateDirectory: node.directory).path)
         var configuration = GlobusComputeConfiguration.initial

@@ -46,10 +46,7 @@ package final class MeshTrust: Sendable {
         caFile = configuration.trust.caFile
         files = IdentityFiles(
             certificateFile: configuration.trust.certificateFile, keyFile: configuration.trust.keyFile)
-        let identity: IdentityFiles.Identity
-        do throws(TrustError) {
-            identity = try files.load()
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        let identity = try orFail(files.load)
         let key = IdentityKey(key: identity.key, certificate: identity.certificate)
         held = Locked(Snapshot(identity: identity, keys: [key]))
         do throws(PeerRefusal) {
@@ -166,11 +163,10 @@ extension MeshTrust {
         admits: @escaping @Sendable (NodeID) throws -> Void = { _ in }
     ) throws(CommandFailure) -> (MeshTrust, StatementStore) {
         let store = StatementStore(directory: configuration.stateDirectory, log: log)
-        let ledger: TrustLedger
-        do throws(TrustError) {
-            ledger = TrustLedger(
+        let ledger = try orFail {
+            TrustLedger(
                 federation: configuration.federation, roots: try Certificate.load(pemFile: configuration.trust.caFile))
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        }
         store.load(into: ledger, now: PeerGate.now)
         return (try MeshTrust(configuration, ledger: ledger, admits: admits), store)
     }

@@ -113,7 +113,7 @@ enum SignCommand {
         for domain in domains where domain != Admission.anyDomain && !Names.isFederation(domain) {
             throw CommandFailure(exitCode: 2, message: "--domain: \(Quoting.excerpt(domain)) is no domain such as anl.gov")
         }
-        do throws(TrustError) {
+        try orFail {
             let authority = try FederationAuthority.load(directory: invocation.text(.signingDirectory) ?? "")
             let bytes =
                 file == "-"
@@ -143,7 +143,7 @@ enum SignCommand {
             } else {
                 Output.write(String(decoding: text, as: UTF8.self))
             }
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
     }
 }
 
@@ -166,8 +166,7 @@ enum SiteRootCommand {
         }
         let client = try NodeClient(invocation)
         let answer = try FederationAnswer.fetch(client)
-        let token: [UInt8]
-        do throws(TrustError) {
+        let token = try orFail {
             let rollover = try RootRollover(directory: directory)
             guard answer.federation == rollover.federation else {
                 throw TrustError(
@@ -176,10 +175,10 @@ enum SiteRootCommand {
             let roots: [Certificate] = if let file { try Certificate.load(pemFile: file) } else { [] }
             let statements = answer.statements.compactMap { try? Statement(unverified: Array($0.utf8)) }
             let present = statements.compactMap { if case .bundle(let bundle) = $0.body { bundle } else { nil } }.first
-            token = try rollover.bundle(
+            return try rollover.bundle(
                 withRoots: roots, of: site, key: try RootKeys.open(rollover, next: false, invocation), present: present,
                 serial: answer.bundle.serial)
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        }
         _ = try client.get("/mesh/federation/statements", method: "POST", json: token + [UInt8(ascii: "\n")])
         if invocation.flag(.json) { return Output.write(#"{"site":"\#(site)","hasRoot":\#(file != nil)}"# + "\n") }
         Output.write(

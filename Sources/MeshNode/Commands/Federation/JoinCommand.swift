@@ -20,11 +20,8 @@ enum JoinCommand {
     }
 
     private static func join(_ invocation: Invocation) throws(CommandFailure) {
-        let token: InviteToken
         let text = try tokenText(invocation)
-        do throws(TrustError) {
-            token = try InviteToken(text)
-        } catch { throw CommandFailure(exitCode: 2, message: error.message) }
+        let token = try orFail(exitCode: 2) { try InviteToken(text) }
         let folder = JoinFolder(invocation.text(.joinDirectory) ?? token.site)
         let expired = (try? Certificate(pemFile: folder.certificateFile)).flatMap {
             $0.notAfter <= PeerGate.now ? try? SPIFFEID(of: $0) : nil
@@ -86,7 +83,7 @@ enum JoinCommand {
         }
         let node = try NodeName.of(invocation)
         let folder = JoinFolder(invocation.text(.joinDirectory) ?? site)
-        do throws(TrustError) {
+        try orFail {
             let id = try SPIFFEID(federation: federation, site: site, node: node)
             let names = NodeAddresses.names(invocation)
             let request = try CertificateRequest(
@@ -97,7 +94,7 @@ enum JoinCommand {
             } else {
                 try PublicFile.write(file, request.pem)
             }
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        }
         Output.note(
             "key made in \(folder.path); have \(file) signed: meshnode federation sign \(file) --site \(site) --node \(node) "
                 + "--directory FEDERATION; then: meshnode federation join --cert-in ANSWER --directory \(folder.path)")
@@ -105,14 +102,13 @@ enum JoinCommand {
 
     /// Installs a manually signed certificate, for a new or an existing node.
     private static func take(_ file: String, _ invocation: Invocation) throws(CommandFailure) {
-        let answer: JoinResponse
-        do throws(TrustError) {
+        let answer = try orFail(exitCode: 2) {
             let bytes = file == "-" ? StandardInput.read(atMost: JoinResponse.maximumBytes) : try PublicFile.read(file)
             guard let read = JoinJSON.decode(JoinResponse.self, bytes), Names.isLabel(read.site), !read.roots.isEmpty else {
                 throw TrustError(.malformedEncoding, "\(file) is not what meshnode federation sign writes")
             }
-            answer = read
-        } catch { throw CommandFailure(exitCode: 2, message: error.message) }
+            return read
+        }
         let folder = JoinFolder(invocation.text(.joinDirectory) ?? answer.site)
         do {
             guard access(folder.keyFile, F_OK) == 0 else {

@@ -174,8 +174,7 @@ enum RevokeCommand {
         let statements = answer.statements.compactMap { try? Statement(unverified: Array($0.utf8)) }
         let serial = statements.filter { $0.isAbout(site: order.site) }.map(\.serial).max() ?? 0
         let now = FederationAuthority.currentSeconds()
-        let token: [UInt8]
-        do throws(TrustError) {
+        let token = try orFail {
             let issuer = try Issuer(certificateFile: directory + "/issuer.pem", keyFile: directory + "/issuer.key")
             // No certificate can outlive its issuer.
             let revocation = Revocation(
@@ -183,8 +182,8 @@ enum RevokeCommand {
                 expires: UInt64(
                     max(issuer.certificate.notAfter, now + 1) + Int64(TrustConfiguration.maximumRenewalDays) * 86_400),
                 reason: order.reason)
-            token = try issuer.sign(.revocation(revocation), now: now, previous: serial)
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+            return try issuer.sign(.revocation(revocation), now: now, previous: serial)
+        }
         _ = try client.get("/mesh/federation/statements", method: "POST", json: token + [UInt8(ascii: "\n")])
     }
 }

@@ -23,9 +23,7 @@ enum RolloverCommand {
                     exitCode: 2, message: "federation rollover: --directory DIR is missing: the federation's folder")
             }
             client = try NodeClient(invocation)
-            do throws(TrustError) {
-                rollover = try RootRollover(directory: directory)
-            } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+            rollover = try orFail { try RootRollover(directory: directory) }
             answer = try FederationAnswer.fetch(client)
             guard answer.federation == rollover.federation else {
                 throw CommandFailure(
@@ -85,7 +83,9 @@ enum RolloverCommand {
             let token = try context.rollover.bundleOfBoth(
                 key: key, present: context.present, serial: context.answer.bundle.serial)
             if context.answer.bundle.roots.count < 2 { try submitStatements(context, [token]) }
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        } catch {
+            throw CommandFailure(exitCode: 1, message: "\(error)")
+        }
         try context.wait(for: .widened)
     }
 
@@ -107,7 +107,9 @@ enum RolloverCommand {
                 try submitStatements(context, [token])
             }
             try submitStatements(context, try RootRollover.renew(context.statements, by: issuer))
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        } catch {
+            throw CommandFailure(exitCode: 1, message: "\(error)")
+        }
         try context.wait(for: .switched)
     }
 
@@ -151,7 +153,9 @@ enum RolloverCommand {
                 token = made
             }
             try context.rollover.finish(bundle: token ?? [])
-        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        } catch {
+            throw CommandFailure(exitCode: 1, message: "\(error)")
+        }
         if context.invocation.flag(.json) {
             return Output.write(#"{"phase":"finished"}"# + "\n")
         }
