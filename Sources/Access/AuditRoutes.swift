@@ -45,10 +45,8 @@ extension AccessCapability {
         } catch { throw unavailable(error) }
         await call.json(
             JSONWriter.object { root in
-                root.key("head")
-                root.object { describe(head, &$0) }
-                root.key("entries")
-                root.array { list in for entry in found { list.object { describe(entry, &$0) } } }
+                root.object("head") { describe(head, &$0) }
+                root.objects("entries", found) { describe($1, &$0) }
             })
     }
 
@@ -64,16 +62,11 @@ extension AccessCapability {
         await call.json(
             JSONWriter.object { root in
                 root.field("witness", "\(router.me)")
-                root.key("heads")
-                root.array { list in
-                    for witness in found {
-                        list.object {
-                            $0.field("site", witness.site)
-                            $0.field("node", witness.node)
-                            describe(witness.head, &$0)
-                            $0.field("heardAt", Timestamp.text(seconds: witness.heardAt / 1000))
-                        }
-                    }
+                root.objects("heads", found) { item, witness in
+                    item.field("site", witness.site)
+                    item.field("node", witness.node)
+                    describe(witness.head, &item)
+                    item.field("heardAt", Timestamp.text(seconds: witness.heardAt / 1000))
                 }
             })
     }

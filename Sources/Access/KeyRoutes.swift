@@ -105,8 +105,7 @@ extension AccessCapability {
         await call.json(
             JSONWriter.object { root in
                 root.field("object", "list")
-                root.key("data")
-                root.array { list in
+                root.array("data") { list in
                     for key in found { list.object { describe(key, &$0) } }
                 }
             })
@@ -138,16 +137,11 @@ extension AccessCapability {
         await call.json(
             JSONWriter.object { root in
                 root.field("object", "list")
-                root.key("data")
-                root.array { list in
-                    for name in own.names {
-                        list.object {
-                            $0.field("id", name)
-                            $0.field("object", "project")
-                            $0.field("name", name)
-                            $0.field("default", name == own.usual)
-                        }
-                    }
+                root.objects("data", own.names) { item, name in
+                    item.field("id", name)
+                    item.field("object", "project")
+                    item.field("name", name)
+                    item.field("default", name == own.usual)
                 }
             })
     }
@@ -161,24 +155,14 @@ extension AccessCapability {
         writer.field("createdAt", Timestamp.text(seconds: key.createdAt))
         writer.field("expiresAt", Timestamp.text(seconds: key.expiresAt))
         writer.field("lastUsedAt", used.lastUsedAt == 0 ? nil : Timestamp.text(seconds: used.lastUsedAt))
-        writer.key("models")
-        if let models = key.limits.models {
-            writer.array { for model in models { $0.value(model) } }
-        } else {
-            writer.value(nil as String?)
-        }
+        writer.field("models", orNull: key.limits.models)
         writer.field("project", key.limits.project)
         writer.field("tokensPerDay", key.limits.tokensPerDay)
         let spent = key.limits.tokensPerDay.flatMap {
             router.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
         }
         writer.field("tokensToday", spent ?? 0)
-        writer.key("networks")
-        if let networks = key.limits.networks {
-            writer.array { for network in networks { $0.value(network) } }
-        } else {
-            writer.value(nil as String?)
-        }
+        writer.field("networks", orNull: key.limits.networks)
     }
 }
 

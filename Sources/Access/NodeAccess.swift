@@ -1,5 +1,4 @@
 import API
-import CLinux
 import Configuration
 import Gossip
 import Host
@@ -32,7 +31,7 @@ package struct NodeAccess: Sendable {
             try KeyStore(
                 path: configuration.stateDirectory + "/keys.db", site: configuration.site,
                 settings: KeySettings(configuration.keys), roles: roles, thread: thread,
-                nowSeconds: mesh_realtime_ns() / 1_000_000_000,
+                nowSeconds: wallSeconds(),
                 staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
         }
         let globus = try Self.globus(configuration)
@@ -83,7 +82,7 @@ package struct NodeAccess: Sendable {
         try orFail {
             try BlockStore(
                 path: configuration.stateDirectory + "/blocks.db", thread: thread,
-                nowSeconds: mesh_realtime_ns() / 1_000_000_000
+                nowSeconds: wallSeconds()
             ) { level, message in
                 log.log(level, message)
                 if level == .error { audit.record(.block, actor: "this node", subject: "blocks.db", detail: message) }

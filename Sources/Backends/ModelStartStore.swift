@@ -23,7 +23,7 @@ final class ModelStartStore: Sendable {
         var known: [String: PersistedStartState] = [:]
         if StateDirectory.isFile(path) {
             if let bytes = try? PublicFile.read(path, maximumBytes: Self.maximumFileBytes),
-                let found = try? JSONDecoder().decode([String: PersistedStartState].self, from: Data(bytes))
+                let found = JSONCoding.decode([String: PersistedStartState].self, bytes)
             {
                 known = found
             } else {

@@ -1,6 +1,5 @@
 import API
 import Base
-import FoundationEssentials
 import Host
 import NodeCore
 import Routing
@@ -29,7 +28,7 @@ extension BackendsCapability {
     /// `POST /mesh/pin`: pins a local model so that it runs regardless of demand, or unpins it.
     func pinModel(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: Self.pinBytes)
-        guard let order = try? JSONDecoder().decode(PinRequest.self, from: Data(body)) else {
+        guard let order = JSONCoding.decode(PinRequest.self, body) else {
             throw APIError(400, code: "invalid_json", #"send {"model":"NAME","pinned":true} or false"#)
         }
         guard let model = ownModel(order.model) else {

@@ -47,9 +47,7 @@ extension BatchesCapability {
         let job = try await begin(try manifest(of: order, call), call, desk) { (manifest) throws(APIError) in
             try await self.make(manifest, of: order, call, desk)
         }
-        var writer = JSONWriter()
-        job.write(to: &writer)
-        await call.json(writer.text)
+        await call.json(JSONWriter.text(job.write))
     }
 
     /// Creates a batch and starts it.
@@ -160,9 +158,7 @@ extension BatchesCapability {
                 200, "application/json", Array(#"{"id":"\#(question.id)","object":"batch","deleted":true}"#.utf8))
         default: return .refusal(400, "bad_question", "a batch can be read, cancelled and deleted")
         }
-        var writer = JSONWriter()
-        job.write(to: &writer)
-        return MeshResponse(200, "application/json", Array(writer.text.utf8))
+        return MeshResponse(200, "application/json", Array(JSONWriter.text(job.write).utf8))
     }
 
 }

@@ -1,5 +1,6 @@
 import API
 import Base
+import Host
 import Transport
 
 /// Pagination in OpenAI's style: `after` (the ID of the last item seen), `limit` and `order`.
@@ -42,8 +43,7 @@ struct ListPage {
         let page = rest.prefix(limit)
         return JSONWriter.object { root in
             root.field("object", "list")
-            root.key("data")
-            root.array { list in for thing in page { write(thing, &list) } }
+            root.array("data") { list in for thing in page { write(thing, &list) } }
             root.field("first_id", page.first.map(id))
             root.field("last_id", page.last.map(id))
             root.field("has_more", rest.count > page.count)

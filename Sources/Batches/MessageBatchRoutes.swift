@@ -1,6 +1,7 @@
 import API
 import Base
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Transport
@@ -184,8 +185,7 @@ struct MessageBatchPage {
         if let before { rest = rest.prefix(upTo: max(rest.startIndex, try place("before_id", before))) }
         let page = before == nil ? rest.prefix(limit) : rest.suffix(limit)
         return JSONWriter.object { root in
-            root.key("data")
-            root.array { list in for job in page { list.value(json: MessageBatch(job).json) } }
+            root.array("data") { list in for job in page { list.value(json: MessageBatch(job).json) } }
             root.field("has_more", rest.count > page.count)
             root.field("first_id", page.first?.id)
             root.field("last_id", page.last?.id)

@@ -1,6 +1,5 @@
 import API
 import Base
-import FoundationEssentials
 import Host
 import NodeCore
 import Storage
@@ -64,7 +63,7 @@ extension FederationCapability {
     /// `POST /mesh/federation/revoke`: `{"site","node","reason"}`.
     func revokeMember(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: Self.maxRevocationBytes)
-        guard let order = try? JSONDecoder().decode(RevocationRequest.self, from: Data(body)) else {
+        guard let order = JSONCoding.decode(RevocationRequest.self, body) else {
             throw APIError(
                 400, code: "invalid_json", #"send {"site":"NAME","node":"NAME" or null,"reason":"TEXT"}"#)
         }

@@ -1,5 +1,5 @@
 import Configuration
-import FoundationEssentials
+import Host
 import Trust
 
 /// What an unauthenticated client may learn: the federation's name and roots.
@@ -79,20 +79,6 @@ package enum EncodedCertificates {
     }
 }
 
-/// The JSON coding of join messages. Keys are sorted, so equal messages have equal bytes.
-package enum JoinJSON {
-    package static func encode(_ value: some Encodable) -> [UInt8] {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        // The messages contain only strings and lists of strings, so encoding cannot fail.
-        return (try? encoder.encode(value)).map { Array($0) } ?? []
-    }
-
-    package static func decode<Value: Decodable>(_ type: Value.Type, _ bytes: [UInt8]) -> Value? {
-        try? JSONDecoder().decode(type, from: Data(bytes))
-    }
-}
-
 /// Names and addresses that no site owns, because many machines share them.
 package enum SharedNames {
     /// RFC 1918, RFC 4193, link-local (RFC 3927, RFC 4291 §2.5.6) and loopback.
@@ -106,4 +92,10 @@ package enum SharedNames {
     package static func isLoopback(_ name: String) -> Bool {
         name == "localhost" || ListenAddress(address: name, port: 0).isLoopback
     }
+}
+
+/// The JSON of join messages.
+package enum JoinJSON {
+    // The messages contain only strings and lists of strings, so encoding cannot fail.
+    package static func encode(_ value: some Encodable) -> [UInt8] { JSONCoding.encode(value) ?? [] }
 }

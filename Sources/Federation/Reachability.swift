@@ -1,7 +1,6 @@
 import API
 import Base
 import Configuration
-import FoundationEssentials
 import Gossip
 import Host
 import NodeCore
@@ -61,7 +60,7 @@ final class Reachability: Sendable {
                 let answer = try? await mesh.post(
                     MeshPort.dialBackPath, to: peer.id, at: address, body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
                     seconds: 10),
-                let said = try? JSONDecoder().decode(MeshPort.DialBackResponse.self, from: Data(answer.body)), !isReached
+                let said = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body), !isReached
             else { continue }
             hasFailed.withLock { $0 = true }
             keeper.log.warnThrottled(

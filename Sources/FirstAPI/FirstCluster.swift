@@ -1,6 +1,7 @@
 import API
 import Base
 import Gossip
+import Host
 import Routing
 
 /// A site as FIRST's users see it: a cluster, with the models that one user may use there.
@@ -27,11 +28,9 @@ extension [FirstCluster] {
     /// `/list-endpoints`.
     var endpoints: String {
         JSONWriter.object { root in
-            root.key("clusters")
-            root.object { clusters in
+            root.object("clusters") { clusters in
                 for cluster in self {
-                    clusters.key(cluster.name)
-                    clusters.object { cluster.describeEndpoints(&$0) }
+                    clusters.object(cluster.name) { cluster.describeEndpoints(&$0) }
                 }
             }
         }
@@ -41,12 +40,10 @@ extension [FirstCluster] {
 extension FirstCluster {
     fileprivate func describeEndpoints(_ writer: inout JSONWriter) {
         writer.field("base_url", FirstPath.prefix + name)
-        writer.key("frameworks")
-        writer.object { frameworks in
+        writer.object("frameworks") { frameworks in
             for (framework, models) in Dictionary(grouping: models, by: \.framework).sorted(by: { $0.key < $1.key }) {
                 let able = models.reduce(into: Capabilities()) { $0.formUnion($1.able) }
-                frameworks.key(framework)
-                frameworks.object {
+                frameworks.object(framework) {
                     $0.field("models", models.map(\.id))
                     $0.field("endpoints", Self.routes.filter { able.contains($0.capability) }.map(\.path.description))
                 }
@@ -62,17 +59,14 @@ extension FirstCluster {
     func jobs(batches: [SiteBatchReport] = [], nowSeconds: UInt64) -> String {
         JSONWriter.object { root in
             for group in Group.allCases {
-                root.key(group.rawValue)
-                root.array { list in
+                root.array(group.rawValue) { list in
                     for model in models where model.group == group { describe(model, nowSeconds: nowSeconds, &list) }
                 }
             }
             for (name, state) in [("private_batch_running", SiteBatch.State.running), ("private_batch_queued", .pending)] {
-                root.key(name)
-                root.array { list in for batch in batches where batch.state == state { describe(batch, &list) } }
+                root.array(name) { list in for batch in batches where batch.state == state { describe(batch, &list) } }
             }
-            root.key("cluster_status")
-            root.object {
+            root.object("cluster_status") {
                 // FIRST uses -1 for an unknown number.
                 $0.field("free_nodes", -1)
                 $0.field("total_models", models.count)
@@ -118,8 +112,7 @@ extension FirstCluster {
                     $0.field("cluster", name)
                     $0.field("framework", model.framework)
                     $0.field("display_name", model.id)
-                    $0.key("capabilities")
-                    $0.object { model.describeCapabilities(&$0) }
+                    $0.object("capabilities") { model.describeCapabilities(&$0) }
                 }
             }
         }
@@ -137,10 +130,8 @@ extension FirstModel {
         writer.field("api_protocols", protocols.flatMap { able.contains($0) ? $1 : [] })
         if let contextTokens { writer.field("context_window_tokens", contextTokens) }
         writer.field("input_modalities", ["text"] + (known.contains(.images) ? ["image"] : []))
-        writer.key("tool_calling")
-        writer.object { $0.field("supported", able.contains([.chat, .tools])) }
-        writer.key("reasoning")
-        writer.object { $0.field("supported", known.contains(.reasoning)) }
+        writer.object("tool_calling") { $0.field("supported", able.contains([.chat, .tools])) }
+        writer.object("reasoning") { $0.field("supported", known.contains(.reasoning)) }
     }
 }
 

@@ -1,5 +1,6 @@
 import API
 import Base
+import Host
 import Routing
 import Transport
 
@@ -180,15 +181,10 @@ extension APIError {
     init(_ faults: [FirstControlFields.Fault]) {
         self.init(422, code: "invalid_request", "Invalid FIRST control fields.")
         self.info = JSONWriter.object {
-            $0.key("errors")
-            $0.array { list in
-                for fault in faults {
-                    list.object {
-                        $0.field("field", fault.field)
-                        $0.field("message", fault.message)
-                        $0.field("type", fault.type)
-                    }
-                }
+            $0.objects("errors", faults) { item, fault in
+                item.field("field", fault.field)
+                item.field("message", fault.message)
+                item.field("type", fault.type)
             }
         }
     }

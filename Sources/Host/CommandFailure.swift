@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Glibc
 
 /// A command's failure: a one-line message and an exit code, 2 for invalid input or usage and 1 otherwise.
@@ -46,7 +45,7 @@ package struct ErrorBody: Decodable {
     package var error: Inner
 
     package static func message(_ body: [UInt8]) -> String? {
-        (try? JSONDecoder().decode(ErrorBody.self, from: Data(body)))?.error.message
+        JSONCoding.decode(ErrorBody.self, body)?.error.message
     }
 }
 

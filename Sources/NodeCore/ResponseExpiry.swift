@@ -1,4 +1,3 @@
-import CLinux
 import Configuration
 import Host
 import Storage
@@ -15,7 +14,7 @@ extension ResponseStore {
         do throws(StorageError) {
             let opened = try ResponseStore.open(
                 configuration.stateDirectory + "/" + fileName, thread: thread, limits: limits,
-                now: mesh_realtime_ns() / 1_000_000_000)
+                now: wallSeconds())
             if let aside = opened.damagedFile {
                 log.warning("the responses kept so far were damaged; they are set aside as \(aside)")
             }
@@ -52,7 +51,7 @@ actor ResponseExpiry {
         while true {
             await alarm.sleep(nanoseconds: Self.tickNanoseconds)
             do throws(StorageError) {
-                try await shelf.expire(now: mesh_realtime_ns() / 1_000_000_000)
+                try await shelf.expire(now: wallSeconds())
             } catch { log.warnThrottled("expired responses", "old responses cannot be deleted: \(error.message)") }
         }
     }

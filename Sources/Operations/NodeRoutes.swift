@@ -1,6 +1,5 @@
 import API
 import Base
-import FoundationEssentials
 import Gossip
 import Host
 import NodeCore
@@ -90,7 +89,7 @@ extension OperationsCapability {
 
     private func setLogLevel(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: 1024)
-        let order = try? JSONDecoder().decode(LogLevelRequest.self, from: Data(body))
+        let order = JSONCoding.decode(LogLevelRequest.self, body)
         guard let level = LogLevel.allCases.first(where: { $0.name == order?.level }) else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: "level",
@@ -112,7 +111,7 @@ extension OperationsCapability {
     /// `POST /mesh/purge` with `{"user":"NAME"}`: deletes a user's data from this node, except for the audit log and the operator's blocks.
     package func purge(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: Self.purgeBytes)
-        guard let user = try? JSONDecoder().decode(PurgeRequest.self, from: Data(body)).user,
+        guard let user = JSONCoding.decode(PurgeRequest.self, body)?.user,
             (1...Block.subjectBytes).contains(user.utf8.count)
         else {
             throw APIError(
@@ -145,8 +144,7 @@ extension OperationsCapability {
         await call.json(
             JSONWriter.object { root in
                 root.field("user", user)
-                root.key("removed")
-                root.object { for entry in removed { $0.field(entry.holds, entry.count) } }
+                root.object("removed") { for entry in removed { $0.field(entry.holds, entry.count) } }
             })
     }
 }

@@ -102,7 +102,7 @@ package actor QuotaService {
 
     /// The nodes and their states. Peers that our operator has blocked cannot be queried, so they count as dead.
     private static func nodes(_ router: Router) -> [(id: NodeID, state: Gossip.NodeState)] {
-        let now = mesh_realtime_ns() / 1_000_000_000
+        let now = wallSeconds()
         let blocks = router.blocks.current
         return router.view.mesh.nodes.map { node in
             (id: node.id, state: blocks?.peer(node.id, nowSeconds: now) == nil ? node.state : .dead)
@@ -171,7 +171,7 @@ package final class QuotaFile: Sendable {
 
     private static func memory(at path: String) -> QuotaSnapshot? {
         guard let bytes = try? PublicFile.read(path, maximumBytes: maximumFileBytes) else { return nil }
-        return try? JSONDecoder().decode(QuotaSnapshot.self, from: Data(bytes))
+        return JSONCoding.decode(QuotaSnapshot.self, bytes)
     }
 
     /// Saves the counters. After a complete (final) state, nothing more is written.

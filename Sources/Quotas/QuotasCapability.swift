@@ -2,6 +2,7 @@ import API
 import Base
 import Configuration
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Transport
@@ -42,8 +43,7 @@ package struct QuotasCapability: Capability {
     package func quotas() -> String {
         JSONWriter.object { root in
             root.field("at", Timestamp.now)
-            root.key("quotas")
-            root.array { list in
+            root.array("quotas") { list in
                 for report in keeper.ledger.reports(atMost: Self.quotaLimit) {
                     list.object { describe(report, &$0) }
                 }

@@ -32,22 +32,11 @@ package struct PolicyReport {
             root.field("user", needs.user?.identity.username)
             root.field("allowed", verdicts.contains(where: \.isAllowed))
             root.field("dataClasses", needs.data.classes)
-            root.key("paths")
-            root.names(needs.data.paths?.names)
-            root.key("residency")
-            root.names(needs.data.sites?.sorted())
+            root.field("paths", orNull: needs.data.paths?.names)
+            root.field("residency", orNull: needs.data.sites?.sorted())
             root.field("knownDataClasses", known.classes.map(\.name).sorted())
-            root.key("sites")
-            root.array { list in for verdict in verdicts { verdict.write(to: &list) } }
+            root.array("sites") { list in for verdict in verdicts { verdict.write(to: &list) } }
         }
-    }
-}
-
-extension JSONWriter {
-    /// Writes the names, or `null` if there is no restriction.
-    fileprivate mutating func names(_ names: [String]?) {
-        guard let names else { return value(nil as String?) }
-        array { writer in for name in names { writer.value(name) } }
     }
 }
 

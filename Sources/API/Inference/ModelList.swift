@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Host
 import Routing
 import Transport
 
@@ -16,8 +17,7 @@ extension NodeAPI {
         let text = JSONWriter.object { root in
             root.field("object", "list")
             if showsAll { root.field("role", call.caller?.role.name) }
-            root.key("data")
-            root.array { list in
+            root.array("data") { list in
                 for id in view.models {
                     guard let routes = view.routes[id], showsAll || isListed(routes), mayUse(routes, needs, call.caller)
                     else {
@@ -95,8 +95,7 @@ extension NodeAPI {
             // Anthropic's API defines `capabilities` as a different object.
             if !isAnthropicClient { $0.field("capabilities", usable.capabilityNames) }
             $0.fields(of: usable.retirement)
-            $0.key("sites")
-            $0.array { list in
+            $0.array("sites") { list in
                 // Users see all nodes of a site as one entry.
                 for (site, places) in usable.bySite {
                     list.object {

@@ -1,4 +1,5 @@
 import Base
+import Host
 import Routing
 import Transport
 
@@ -22,8 +23,7 @@ enum OpenAPIDocument {
 
     private static func write(_ routes: [Route], to root: inout JSONWriter) {
         root.field("openapi", "3.1.0")
-        root.key("info")
-        root.object {
+        root.object("info") {
             $0.field("title", "MeshNode")
             $0.field("version", "1")
             $0.field(
@@ -31,25 +31,20 @@ enum OpenAPIDocument {
                 "One node of a federation of inference sites. Any node takes a request and sends it to the best site. "
                     + "Objects may have more fields than are described here: ignore those that you do not know.")
         }
-        root.key("servers")
-        root.array { $0.object { $0.field("url", "/") } }
-        root.key("tags")
-        root.array { list in
+        root.array("servers") { $0.object { $0.field("url", "/") } }
+        root.array("tags") { list in
             for group in OperationDescription.Group.allCases { list.object { $0.field("name", group.rawValue) } }
         }
-        root.key("paths")
-        root.object { paths in
+        root.object("paths") { paths in
             for route in routes {
                 write(route, isFirst: routes.first { $0.name == route.name }?.path == route.path, to: &paths)
             }
         }
-        root.key("components")
-        root.object { writeComponents(to: &$0) }
+        root.object("components") { writeComponents(to: &$0) }
     }
 
     private static func write(_ route: Route, isFirst: Bool, to paths: inout JSONWriter) {
-        paths.key(route.template)
-        paths.object { item in
+        paths.object(route.template) { item in
             for operation in route.operations {
                 item.key("\(operation.method)")
                 let id = operationID(route, operation.method, isFirst: isFirst)
@@ -65,16 +60,14 @@ enum OpenAPIDocument {
         operation.field("summary", description.summary)
         if let text = description.text { operation.field("description", text) }
         operation.field("tags", [description.group.rawValue])
-        operation.key("security")
-        operation.array { list in
+        operation.array("security") { list in
             guard route.role != nil else { return }
             for scheme in ["bearer", "apiKey"] { list.object { $0.field(scheme, []) } }
         }
         operation.field("x-role", route.role?.name)
         write(description.parameters, of: route, to: &operation)
         if let body = description.body { write(body, to: &operation) }
-        operation.key("responses")
-        operation.object { write(description.answers, of: route, to: &$0) }
+        operation.object("responses") { write(description.answers, of: route, to: &$0) }
     }
 
     /// A unique operation ID, even for a route with several paths.
@@ -89,8 +82,7 @@ enum OpenAPIDocument {
         to operation: inout JSONWriter
     ) {
         guard route.parameter != nil || !parameters.isEmpty else { return }
-        operation.key("parameters")
-        operation.array { list in
+        operation.array("parameters") { list in
             if let pathName = route.parameter {
                 list.object {
                     $0.field("name", pathName)
@@ -114,13 +106,10 @@ enum OpenAPIDocument {
     }
 
     private static func write(_ body: OperationDescription.Body, to operation: inout JSONWriter) {
-        operation.key("requestBody")
-        operation.object {
+        operation.object("requestBody") {
             $0.field("required", true)
-            $0.key("content")
-            $0.object {
-                $0.key(body.type)
-                $0.object {
+            $0.object("content") {
+                $0.object(body.type) {
                     $0.key("schema")
                     body.schema.write(to: &$0)
                     if let example = body.example {
@@ -147,15 +136,12 @@ extension OpenAPIDocument {
     /// Writes the responses, with errors in the route's dialect.
     static func write(_ answers: [OperationDescription.Answer], of route: Route, to responses: inout JSONWriter) {
         for status in answers.map(\.status).uniqued {
-            responses.key("\(status)")
-            responses.object {
+            responses.object("\(status)") {
                 $0.field("description", status < 300 ? "Success" : "Status \(status)")
                 if route.kind.inference != nil { writeOrigin(to: &$0) }
-                $0.key("content")
-                $0.object { content in
+                $0.object("content") { content in
                     for answer in answers where answer.status == status {
-                        content.key(answer.type)
-                        content.object {
+                        content.object(answer.type) {
                             guard let schema = answer.schema else { return }
                             $0.key("schema")
                             schema.write(to: &$0)
@@ -172,13 +158,10 @@ extension OpenAPIDocument {
         if route.kind.inference != nil { errors += inferenceErrors.map { ("\($0.0)", $0.1) } }
         errors.append(("default", "Any other error"))
         for (status, text) in errors where !answers.contains(where: { "\($0.status)" == status }) {
-            responses.key(status)
-            responses.object {
+            responses.object(status) {
                 $0.field("description", text)
-                $0.key("content")
-                $0.object {
-                    $0.key("application/json")
-                    $0.object {
+                $0.object("content") {
+                    $0.object("application/json") {
                         $0.key("schema")
                         Schema.named(errorName(route.kind.dialect)).write(to: &$0)
                     }
@@ -188,16 +171,14 @@ extension OpenAPIDocument {
     }
 
     private static func writeOrigin(to response: inout JSONWriter) {
-        response.key("headers")
-        response.object { headers in
+        response.object("headers") { headers in
             for (name, text) in [
                 ("X-Request-Id", "the request id, as in its receipt"), ("X-Mesh-Site", "the site that ran it"),
                 ("X-Mesh-Variant", "revision and dtype of the model, as known"),
                 ("X-Mesh-Route", "why that site was chosen"),
                 ("Deprecation", "when the model ends or ended (RFC 9745)"), ("Sunset", "the same moment (RFC 8594)"),
             ] {
-                headers.key(name)
-                headers.object {
+                headers.object(name) {
                     $0.field("description", text)
                     $0.key("schema")
                     Schema.text.write(to: &$0)
@@ -228,24 +209,20 @@ extension OpenAPIDocument {
     ]
 
     static func writeComponents(to components: inout JSONWriter) {
-        components.key("securitySchemes")
-        components.object {
-            $0.key("bearer")
-            $0.object {
+        components.object("securitySchemes") {
+            $0.object("bearer") {
                 $0.field("type", "http")
                 $0.field("scheme", "bearer")
                 $0.field("description", "`Authorization: Bearer TOKEN`: a login token, an API key, or a static token")
             }
-            $0.key("apiKey")
-            $0.object {
+            $0.object("apiKey") {
                 $0.field("type", "apiKey")
                 $0.field("in", "header")
                 $0.field("name", "x-api-key")
                 $0.field("description", "The same token, as Anthropic's clients send it")
             }
         }
-        components.key("schemas")
-        components.object { schemas in
+        components.object("schemas") { schemas in
             for (name, schema) in errors.map({ (errorName($0.0), $0.1) }) + [("Model", .model), ("Receipt", .receipt)] {
                 schemas.key(name)
                 schema.write(to: &schemas)

@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Host
 import Routing
 
 /// A JSON schema, written like the value that it describes: `["site": .text, "models": [.text]]`.
@@ -98,8 +99,7 @@ extension Schema {
         writer.field("type", "object")
         let required = fields.filter { !$0.1.isOptional }.map(\.0)
         if !required.isEmpty { writer.field("required", required) }
-        writer.key("properties")
-        writer.object { properties in
+        writer.object("properties") { properties in
             for (name, schema) in fields {
                 properties.key(name)
                 schema.write(to: &properties)
@@ -108,8 +108,7 @@ extension Schema {
     }
 
     private func write(_ how: String, _ schemas: [Schema], into writer: inout JSONWriter) {
-        writer.key(how)
-        writer.array { list in for schema in schemas { schema.write(to: &list) } }
+        writer.array(how) { list in for schema in schemas { schema.write(to: &list) } }
     }
 
     private var isOptional: Bool { if case .optional = self { true } else { false } }

@@ -1,6 +1,7 @@
 import CLinux
 import FoundationEssentials
 import Gossip
+import Host
 import Trust
 
 /// A user's query about a stored object, as forwarded to the storing node. Its response, including the status, goes to the client unchanged.
@@ -34,7 +35,7 @@ package struct StoredObjectQuery: Codable, Sendable {
     package func encode() -> [UInt8] { (try? JSONEncoder().encode(self)).map { Array($0) } ?? [] }
 
     package static func decode(_ bytes: [UInt8]) -> StoredObjectQuery? {
-        try? JSONDecoder().decode(StoredObjectQuery.self, from: Data(bytes))
+        JSONCoding.decode(StoredObjectQuery.self, bytes)
     }
 }
 

@@ -1,6 +1,5 @@
 import API
 import Base
-import CLinux
 import Gossip
 import Host
 import NodeCore
@@ -43,8 +42,7 @@ extension AccessCapability {
             JSONWriter.object { root in
                 root.field("at", Timestamp.now)
                 root.field("isolated", found.contains { $0.kind == .isolation })
-                root.key("blocks")
-                root.array { list in for block in found { list.object { describe(block, &$0) } } }
+                root.objects("blocks", found) { describe($1, &$0) }
             })
     }
 
@@ -131,7 +129,7 @@ extension AccessCapability {
             Task {
                 await worker.run { await router.enforceBlocks(on: $0) }
                 guard let blocks = router.blocks.current else { return }
-                let now = mesh_realtime_ns() / 1_000_000_000
+                let now = wallSeconds()
                 let error = TransportError(.revoked, "the peer is blocked by this node's operator")
                 await worker.endConnections(error) { peer in
                     (peer as? NodeID).map { blocks.peer($0, nowSeconds: now) != nil } ?? false

@@ -1,6 +1,5 @@
 import API
 import Base
-import FoundationEssentials
 import Gossip
 import Host
 import Routing
@@ -244,7 +243,7 @@ struct BlockRequest: Sendable, Equatable {
     }
 
     private static func read(_ json: [UInt8]) throws(APIError) -> Body {
-        guard let body = try? JSONDecoder().decode(Body.self, from: Data(json)) else {
+        guard let body = JSONCoding.decode(Body.self, json) else {
             throw APIError(400, code: "invalid_json", "the body is not a JSON object with the fields of a block")
         }
         return body

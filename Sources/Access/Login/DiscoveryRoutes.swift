@@ -1,6 +1,7 @@
 import API
 import Base
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Storage
@@ -43,8 +44,7 @@ extension AccessCapability {
             $0.field("cutOff", isCutOff(mesh))
             $0.field("dataRules", !api.settings.data.residency.isEmpty || !api.settings.data.assumed.isEmpty)
             $0.field("proof", call.exchange.query("challenge").flatMap { proof(for: $0, call) })
-            $0.key("nodes")
-            $0.array { list in
+            $0.array("nodes") { list in
                 for node in mesh.nodes {
                     guard let api = node.identity?.api else { continue }
                     list.object {
@@ -54,25 +54,18 @@ extension AccessCapability {
                     }
                 }
             }
-            $0.key("authentication")
-            $0.object {
+            $0.object("authentication") {
                 $0.field(
                     "methods",
                     (api.login == nil ? ["bearer"] : ["bearer", "globus"]) + (api.issuers.isEmpty ? [] : ["openid"]))
-                $0.key("issuers")
-                $0.array { list in for issuer in api.issuers { describe(issuer, &list) } }
+                $0.array("issuers") { list in for issuer in api.issuers { describe(issuer, &list) } }
                 $0.field("authorizationServer", api.login?.authorizationServer)
                 $0.field("nativeClientId", api.login?.nativeClientID)
                 $0.field("session_required_policies", api.login?.policies ?? [])
-                $0.key("scopes")
-                $0.array { list in
-                    for entry in scopes {
-                        list.object {
-                            $0.field("site", entry.site)
-                            $0.field("scope", entry.scope)
-                            $0.field("apis", entry.apis)
-                        }
-                    }
+                $0.objects("scopes", scopes) { item, entry in
+                    item.field("site", entry.site)
+                    item.field("scope", entry.scope)
+                    item.field("apis", entry.apis)
                 }
             }
         }
@@ -168,8 +161,7 @@ extension AccessCapability {
             $0.field("scopes", issuer.scopes)
             $0.field("nativeClientId", issuer.nativeClientID)
             $0.field("nativePort", issuer.nativePort)
-            $0.key("sites")
-            $0.array { list in
+            $0.array("sites") { list in
                 for site in Set([router.me.site] + issuer.sharedWith).sorted() {
                     let apis = others.filter { $0.id.site == site }.compactMap { $0.identity?.api }
                     list.object {

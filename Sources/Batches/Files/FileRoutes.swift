@@ -85,9 +85,7 @@ extension BatchesCapability {
         else { return .refusal(404, "file_not_found", "you have no file \(id): it was deleted, or has expired") }
         switch question.verb {
         case .read:
-            var writer = JSONWriter()
-            file.write(to: &writer)
-            return MeshResponse(200, "application/json", Array(writer.text.utf8))
+            return MeshResponse(200, "application/json", Array(JSONWriter.text(file.write).utf8))
         case .delete:
             await files.delete(id)
             return MeshResponse(200, "application/json", Array(#"{"id":"\#(id)","object":"file","deleted":true}"#.utf8))
@@ -239,9 +237,7 @@ extension BatchesCapability {
             await desk.files.giveUp(file.id, of: owner)
             throw error
         }
-        var writer = JSONWriter()
-        file.write(to: &writer)
-        await call.json(writer.text)
+        await call.json(JSONWriter.text(file.write))
     }
 
     private static func tooLarge(_ limit: Int) -> APIError {

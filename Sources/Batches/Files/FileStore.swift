@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import Host
 import Storage
 import Trust
 
@@ -66,7 +67,7 @@ package actor FileStore {
 
     private static func entry(_ folder: String, _ name: String) -> Entry? {
         guard let bytes = try? PublicFile.read("\(folder)/\(metadataFileName)", maximumBytes: maxMetadataBytes),
-            let file = try? JSONDecoder().decode(StoredFile.self, from: Data(bytes)), file.id == name
+            let file = JSONCoding.decode(StoredFile.self, bytes), file.id == name
         else { return nil }
         return Entry(file: file, parts: [FilePart(path: "\(folder)/\(contentName)", bytes: file.bytes)], folder: folder)
     }

@@ -32,7 +32,7 @@ package final class BatchJob: Sendable {
         self.manifest = manifest
         let text = state.maker?.identity ?? manifest.identity
         let seenAt = state.maker?.seenAt ?? manifest.createdAt
-        let identity = try? JSONDecoder().decode(UserIdentity.self, from: Data(text.utf8))
+        let identity = JSONCoding.decode(UserIdentity.self, text.utf8)
         maker = identity.map { keys?.follow($0, seenAt: seenAt) ?? KeyOwner($0, seenAt: seenAt) }
         // If no token is stored, use the one currently configured under that name.
         token =
@@ -175,21 +175,17 @@ extension BatchJob {
             for status in BatchStatus.allCases where status != .validating {
                 root.field("\(status.rawValue)_at", state.time(of: status))
             }
-            root.key("request_counts")
-            root.object {
+            root.object("request_counts") {
                 $0.field("total", state.lines ?? manifest.requests ?? 0)
                 $0.field("completed", tally.completed)
                 $0.field("failed", tally.failed)
             }
-            root.key("usage")
-            root.object {
+            root.object("usage") {
                 $0.field("input_tokens", tally.inputTokens)
                 // Batches do not count cached or reasoning tokens.
-                $0.key("input_tokens_details")
-                $0.object { $0.field("cached_tokens", 0) }
+                $0.object("input_tokens_details") { $0.field("cached_tokens", 0) }
                 $0.field("output_tokens", tally.outputTokens)
-                $0.key("output_tokens_details")
-                $0.object { $0.field("reasoning_tokens", 0) }
+                $0.object("output_tokens_details") { $0.field("reasoning_tokens", 0) }
                 $0.field("total_tokens", tally.inputTokens + tally.outputTokens)
             }
             root.key("metadata")
@@ -198,24 +194,18 @@ extension BatchJob {
             } else {
                 root.value(json: "null")
             }
-            root.key("mesh")
-            root.object { Self.write(progress: state, tally, speed, to: &$0) }
+            root.object("mesh") { Self.write(progress: state, tally, speed, to: &$0) }
         }
     }
 
     private static func write(_ faults: [BatchFault], to writer: inout JSONWriter) {
         writer.object { errors in
             errors.field("object", "list")
-            errors.key("data")
-            errors.array { list in
-                for fault in faults {
-                    list.object {
-                        $0.field("code", fault.code)
-                        $0.field("line", fault.line)
-                        $0.field("message", fault.message)
-                        $0.field("param", fault.parameter)
-                    }
-                }
+            errors.objects("data", faults) { item, fault in
+                item.field("code", fault.code)
+                item.field("line", fault.line)
+                item.field("message", fault.message)
+                item.field("param", fault.parameter)
             }
         }
     }
@@ -229,15 +219,13 @@ extension BatchJob {
         writer.field("done", tally.done)
         writer.field("failed", tally.failed)
         writer.field("unanswered", state.unanswered)
-        writer.key("tokens")
-        writer.object {
+        writer.object("tokens") {
             $0.field("input", tally.inputTokens)
             $0.field("output", tally.outputTokens)
         }
         writer.field("linesPerSecond", pace ?? 0)
         writer.field("etaSeconds", pace.flatMap { $0 > 0 ? Double(lines - tally.done) / $0 : nil })
-        writer.key("sites")
-        writer.array { list in
+        writer.array("sites") { list in
             for (name, site) in tally.sites.sorted(by: { $0.key < $1.key }) {
                 list.object {
                     $0.field("site", name)

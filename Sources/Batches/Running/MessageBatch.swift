@@ -1,6 +1,7 @@
 import API
 import Base
 import Gossip
+import Host
 import Routing
 import Transport
 
@@ -17,9 +18,7 @@ struct MessageBatch {
     }
 
     init(_ job: BatchJob) {
-        var writer = JSONWriter()
-        job.write(to: &writer)
-        batch = (try? WireJSON.parse(Array(writer.text.utf8))) ?? .null
+        batch = (try? WireJSON.parse(Array(JSONWriter.text(job.write).utf8))) ?? .null
     }
 
     var id: String { batch["id"]?.text ?? "" }
@@ -42,8 +41,7 @@ struct MessageBatch {
             root.field("id", id)
             root.field("type", "message_batch")
             root.field("processing_status", hasEnded ? "ended" : status == .cancelling ? "canceling" : "in_progress")
-            root.key("request_counts")
-            root.object {
+            root.object("request_counts") {
                 // Outcomes are reported only after the batch has ended.
                 $0.field("processing", hasEnded ? 0 : total)
                 $0.field("succeeded", hasEnded ? count("request_counts", "completed") : 0)

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import Host
 import Storage
 import Trust
 
@@ -122,12 +123,10 @@ struct BatchDirectory: Sendable, Equatable {
     }
 
     private static func write(_ path: String, _ value: some Encodable) throws(StorageError) {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        guard let bytes = try? encoder.encode(value) else {
+        guard let bytes = JSONCoding.encode(value) else {
             throw StorageError(.library, "\(path) cannot be written as JSON")
         }
-        try withStorageError { try SecretFile.write(path, Array(bytes)) }
+        try withStorageError { try SecretFile.write(path, bytes) }
     }
 }
 

@@ -1,5 +1,4 @@
 import API
-import FoundationEssentials
 import Host
 import Routing
 
@@ -151,18 +150,15 @@ struct RouteAnswer: Decodable {
 
 /// Encodes a value as one line of JSON.
 package func encode(_ value: some Encodable) throws(CommandFailure) -> String {
-    let encoder = JSONEncoder()
-    encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-    guard let data = try? encoder.encode(value) else {
+    guard let data = JSONCoding.encode(value) else {
         throw CommandFailure(exitCode: 1, message: "cannot encode the value as JSON")
     }
     return String(decoding: data, as: UTF8.self) + "\n"
 }
 
 package func decode<Value: Decodable>(_ type: Value.Type, _ body: [UInt8]) throws(CommandFailure) -> Value {
-    do {
-        return try JSONDecoder().decode(type, from: Data(body))
-    } catch {
+    guard let value = JSONCoding.decode(type, body) else {
         throw CommandFailure(exitCode: 1, message: "cannot parse the node's response: is it a MeshNode of this version?")
     }
+    return value
 }

@@ -1,6 +1,5 @@
 import API
 import Base
-import CLinux
 import Host
 
 /// `meshnode models`: lists the available models and where they run.
@@ -43,7 +42,7 @@ package enum PeersCommand {
     }
 
     static func text(_ mesh: TopologyAnswer, _ palette: Palette) -> String {
-        let now = Timestamp.seconds(mesh.at) ?? Int64(mesh_realtime_ns() / 1_000_000_000)
+        let now = Timestamp.seconds(mesh.at) ?? Int64(wallSeconds())
         var table = Table([
             "NODE", "STATE", "LINK", "ROUND TRIP", "LAST EXCHANGE", "VERSION", "CERTIFICATE ENDS IN", "MESH",
         ])

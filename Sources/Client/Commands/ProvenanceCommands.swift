@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Configuration
 import Gossip
 import Host
@@ -38,7 +37,7 @@ package enum VerifyCommand {
         let records: [VerifiedRecord]
         do throws(RecordFault) {
             records = try VerifiedRecord.check(
-                try read(file), roots: roots, now: mesh_realtime_ns() / 1_000_000_000)
+                try read(file), roots: roots, now: wallSeconds())
             if let request = invocation.text(.requestBody) { try check(records, against: try read(request), request) }
         } catch {
             switch error {

@@ -25,8 +25,6 @@ final class ConnectTokens: Sendable {
         self.federation = federation
     }
 
-    private static var nowSeconds: Int64 { Int64(mesh_realtime_ns() / 1_000_000_000) }
-
     /// Returns the token for a node. Waits only if no valid token is cached.
     func token(for node: String) async throws(CommandFailure) -> String {
         if let given { return given }
@@ -36,7 +34,7 @@ final class ConnectTokens: Sendable {
             return (entries[node]?.result, isDue)
         }
         switch known {
-        case .success(let token) where token.isValid(now: Self.nowSeconds):
+        case .success(let token) where token.isValid(now: Int64(wallSeconds())):
             if isDue { Task.detached { _ = await self.read(node, renewing: false) } }
             return token.accessToken
         case .failure(let failure) where !isDue: throw failure

@@ -1,6 +1,5 @@
 import API
 import Base
-import CLinux
 import Glibc
 import Host
 import Routing
@@ -105,7 +104,7 @@ final class Connector: HTTPHandler {
             let request = try ForwardedRequest(exchange, body: body, dialect, chooser(on: exchange.worker), tokens)
             await request.run()
             let entry = ConnectStatus.Request(
-                at: Int64(mesh_realtime_ns() / 1_000_000_000), path: String(path.prefix(100)), model: request.model,
+                at: Int64(wallSeconds()), path: String(path.prefix(100)), model: request.model,
                 node: request.tried.last?.name, status: exchange.status, tries: request.tried.count,
                 milliseconds: Int((exchange.stream.now - exchange.startedAt) / 1_000_000))
             recent.withLock { $0 = [entry] + $0.prefix(Self.requestsShown - 1) }

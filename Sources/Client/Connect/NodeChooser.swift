@@ -1,5 +1,4 @@
 import API
-import CLinux
 import Configuration
 import Host
 import Transport
@@ -93,7 +92,7 @@ final class NodeChooser {
     }
 
     private func wake() {
-        let now = Int(mesh_realtime_ns() / 1_000_000_000)
+        let now = Int(wallSeconds())
         if abs(now - usedAt) > 2 * Self.surveySeconds { for node in nodes { node.discardConnections() } }
         usedAt = now
         if abs(now - surveyedAt) > Self.surveySeconds {

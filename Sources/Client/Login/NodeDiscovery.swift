@@ -1,5 +1,4 @@
 import Configuration
-import FoundationEssentials
 import Host
 import Trust
 
@@ -43,7 +42,7 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
 
     /// Parses a discovery response. It is untrusted: the server may not be a node at all.
     static func read(_ body: [UInt8], from node: String) throws(CommandFailure) -> NodeDiscovery {
-        guard let found = try? JSONDecoder().decode(NodeDiscovery.self, from: Data(body)) else {
+        guard let found = JSONCoding.decode(NodeDiscovery.self, body) else {
             throw CommandFailure(exitCode: 1, message: "\(node) does not answer as a MeshNode does: is the address right?")
         }
         guard Names.isVisible(found.federation), Names.isVisible(found.site), found.federation.utf8.count <= 256 else {

@@ -1,5 +1,5 @@
 import API
-import FoundationEssentials
+import Host
 
 /// A request to invite a site.
 struct InviteRequest: Sendable, Equatable {
@@ -76,7 +76,7 @@ extension InviteRequest {
 
     /// Parses and validates the body of `POST /mesh/federation/invites`.
     init(json: [UInt8]) throws(APIError) {
-        guard let body = try? JSONDecoder().decode(Body.self, from: Data(json)) else {
+        guard let body = JSONCoding.decode(Body.self, json) else {
             throw APIError(400, code: "invalid_json", "the body is not a JSON object with a \"site\"")
         }
         func fail(_ name: String, _ message: String) -> APIError {

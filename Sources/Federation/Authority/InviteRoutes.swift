@@ -1,5 +1,6 @@
 import API
 import Base
+import Host
 import Transport
 
 extension FederationCapability {
@@ -53,8 +54,7 @@ extension FederationCapability {
         let open = try await authority().openInvitations()
         await call.json(
             JSONWriter.object {
-                $0.key("invites")
-                $0.array { list in for one in open { list.object { one.write(to: &$0) } } }
+                $0.objects("invites", open) { $1.write(to: &$0) }
             })
     }
 

@@ -2,6 +2,7 @@ import API
 import Base
 import Configuration
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Storage
@@ -158,7 +159,7 @@ final class Registrar: Enrolment {
     private func candidate(
         _ body: [UInt8], from source: String
     ) throws(JoinRefusal) -> (InviteStore.Candidate, PublicKey) {
-        guard let wanted = JoinJSON.decode(JoinRequest.self, body) else { throw .badRequest("the body is malformed") }
+        guard let wanted = JSONCoding.decode(JoinRequest.self, body) else { throw .badRequest("the body is malformed") }
         guard Names.isLabel(wanted.node) else { throw .badRequest("invalid node name") }
         guard wanted.names.count <= JoinRequest.namesAllowed else { throw .badRequest("too many host names") }
         for name in wanted.names where HostAndPort.host(name.contains(":") ? "[\(name)]" : name) == nil {

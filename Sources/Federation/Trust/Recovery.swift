@@ -74,7 +74,7 @@ package struct Recovery: Sendable {
                     Upstream(target: address, tls: try .enrolment(), way: way(address.host)), method: "POST",
                     target: EnrolmentRoutes.recoveryPath.description, body: token, limit: EnrolmentRoutes.answerBytes,
                     deadline: context.loop.now &+ 10_000_000_000)
-                if answer.status == 200, let read = JoinJSON.decode(Answer.self, answer.body) { return .success(read) }
+                if answer.status == 200, let read = JSONCoding.decode(Answer.self, answer.body) { return .success(read) }
                 let why =
                     answer.status == 404 ? "its version cannot renew expired certificates" : ErrorBody.message(answer.body)
                 return .failure(
@@ -87,7 +87,7 @@ package struct Recovery: Sendable {
     /// Handles another node's message.
     package func answer(_ token: [UInt8], _ keeper: TrustService) async -> EnrolmentResponse {
         guard let parsed = try? JWS.parse(token, maxBytes: EnrolmentRoutes.bodyBytes), parsed.type == Self.messageType,
-            let message = JoinJSON.decode(Message.self, parsed.payload),
+            let message = JSONCoding.decode(Message.self, parsed.payload),
             let chain = try? EncodedCertificates.decode(message.certificates, atMost: JoinResponse.certificatesAllowed),
             let leaf = chain.first, (try? JWS.verify(parsed, certificate: leaf)) != nil
         else { return .refusal(400, "bad_request", "the message is not signed by its certificate's key") }

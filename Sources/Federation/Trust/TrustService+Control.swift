@@ -2,6 +2,7 @@ import API
 import Base
 import Configuration
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Transport
@@ -116,8 +117,7 @@ extension TrustService {
         return JSONWriter.object { root in
             root.field("federation", trust.federation)
             root.field("at", Timestamp.now)
-            root.key("self")
-            root.object {
+            root.object("self") {
                 $0.field("site", me.site)
                 $0.field("node", me.node)
                 $0.field("revoked", ownRevocation)
@@ -126,29 +126,22 @@ extension TrustService {
                 $0.field("failedRenewals", renewal.failures)
             }
             root.field("ledger", ledger.digest)
-            root.key("bundle")
-            root.object { describe(bundle, &$0) }
-            root.key("members")
-            root.array { list in for node in router.view.mesh.nodes { describe(node, &list) } }
-            root.key("admissions")
-            root.array { list in for entry in held { describeAdmission(entry, &list) } }
-            root.key("revocations")
-            root.array { list in for entry in held { describeRevocation(entry, &list) } }
-            root.key("statements")
-            root.array { list in for entry in held { list.value(String(decoding: entry.token, as: UTF8.self)) } }
+            root.object("bundle") { describe(bundle, &$0) }
+            root.array("members") { list in for node in router.view.mesh.nodes { describe(node, &list) } }
+            root.array("admissions") { list in for entry in held { describeAdmission(entry, &list) } }
+            root.array("revocations") { list in for entry in held { describeRevocation(entry, &list) } }
+            root.array("statements") { list in for entry in held { list.value(String(decoding: entry.token, as: UTF8.self)) }
+            }
         }
     }
 
     private func describe(_ bundle: TrustBundle, _ writer: inout JSONWriter) {
         writer.field("serial", bundle.serial)
         writer.field("renewBefore", bundle.renewBefore.map { Timestamp.text(seconds: $0) })
-        writer.key("roots")
-        writer.array { list in for root in bundle.roots { describe(root, &list) } }
-        writer.key("siteRoots")
-        writer.object { sites in
+        writer.array("roots") { list in for root in bundle.roots { describe(root, &list) } }
+        writer.object("siteRoots") { sites in
             for (site, roots) in bundle.siteRoots.sorted(by: { $0.key < $1.key }) {
-                sites.key(site)
-                sites.array { list in for root in roots { describe(root, &list) } }
+                sites.array(site) { list in for root in roots { describe(root, &list) } }
             }
         }
     }

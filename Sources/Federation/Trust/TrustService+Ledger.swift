@@ -266,7 +266,7 @@ struct StatementExchange: Codable, Sendable, Equatable {
     /// Decodes a message; nil if it is invalid or exceeds the limits.
     static func decode(_ bytes: [UInt8]) -> StatementExchange? {
         guard bytes.count <= messageBytes,
-            let found = try? JSONDecoder().decode(StatementExchange.self, from: Data(bytes)),
+            let found = JSONCoding.decode(StatementExchange.self, bytes),
             found.have.count <= TrustLedger.maximumStatements, found.tokens.count <= TrustLedger.maximumStatements
         else { return nil }
         return found

@@ -1,6 +1,7 @@
 import API
 import Base
 import FoundationEssentials
+import Host
 
 /// A FIRST batch request: run a file of requests that is on a site's file system.
 package struct SiteBatchRequest: Equatable, Sendable {
@@ -126,11 +127,7 @@ struct SiteBatchReport: Codable, Sendable, Equatable {
         }
     }
 
-    var firstJSON: String {
-        var writer = JSONWriter()
-        describe(&writer)
-        return writer.text
-    }
+    var firstJSON: String { JSONWriter.text(describe) }
 
     /// The function's result, as JSON.
     ///

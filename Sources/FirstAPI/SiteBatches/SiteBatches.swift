@@ -1,6 +1,5 @@
 import API
 import Base
-import CLinux
 import Globus
 import Gossip
 import Host
@@ -40,8 +39,6 @@ package final class SiteBatches: Sendable {
         self.places = places
         self.log = log
     }
-
-    package static var now: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
 
     /// Resumes tracking, in the background, the batches that were active before a restart.
     package func start() { Task { await self.resumeActive() } }
@@ -88,7 +85,7 @@ package final class SiteBatches: Sendable {
             model: order.model,
             inputFile: order.inputFile,
             outputFolder: order.outputFolder, endpoint: place.endpoint,
-            secretDigest: secret.map { Digest.sha256(Array($0.utf8)) }, createdAt: Self.now)
+            secretDigest: secret.map { Digest.sha256(Array($0.utf8)) }, createdAt: wallSeconds())
         batch.token = token?.bytes
         if let known = try await written(batch, place) { return known }
         // 3. Submit.
@@ -221,7 +218,7 @@ extension SiteBatches {
         if await task.reached(.submitted) != .ended, let name = task.taskID {
             await persist { try await self.shelf.submitted(batch.id, task: name) }
             if await task.reached(.running) == .running {
-                await persist { try await self.shelf.running(batch.id, at: Self.now) }
+                await persist { try await self.shelf.running(batch.id, at: wallSeconds()) }
             }
         }
         let outcome = await task.outcome()
@@ -238,7 +235,7 @@ extension SiteBatches {
             guard let name = task.taskID else {
                 return await end(batch.id, .failed, failure: "Globus Compute did not take it within a day.")
             }
-            guard Self.now < batch.createdAt + Self.longestSeconds else {
+            guard wallSeconds() < batch.createdAt + Self.longestSeconds else {
                 return await end(batch.id, .failed, failure: "Timeout after \(Self.longestSeconds / 86_400) days.")
             }
             await follow(batch, taskID: name)
@@ -270,7 +267,9 @@ extension SiteBatches {
 
     package func end(_ id: String, _ state: SiteBatch.State, result: [UInt8]? = nil, failure: String? = nil) async {
         let result = result.map { String(decoding: $0, as: UTF8.self) }
-        let isNew = await persist { try await self.shelf.ended(id, state, result: result, failure: failure, at: Self.now) }
+        let isNew = await persist {
+            try await self.shelf.ended(id, state, result: result, failure: failure, at: wallSeconds())
+        }
         guard isNew else { return }
         log(.info, "\(id): \(state.rawValue)\(failure.map { ": \($0)" } ?? "")")
         await account(for: id)
@@ -315,7 +314,7 @@ extension SiteBatches {
             }
             if report["ended"]?.truth == true { task(of: id)?.ending() }
             let progress = String(decoding: Self.numbers(report).json, as: UTF8.self)
-            return try await shelf.running(id, progress: progress, at: Self.now) ? .goOn : .stop
+            return try await shelf.running(id, progress: progress, at: wallSeconds()) ? .goOn : .stop
         } catch { throw unavailable(error) }
     }
 
@@ -368,12 +367,12 @@ extension SiteBatches {
             // FIRST's function reports only the total.
             tokens.output = total
         }
-        let endedAt = batch.endedAt ?? Self.now
+        let endedAt = batch.endedAt ?? wallSeconds()
         // Other nodes of this site charge the requests that entered through them.
         if entry == keeper || entry.site != keeper.site {
             quotas?.charge(
                 tokens.input + tokens.output, for: id, otherwise: Self.request(batch, from: entry, at: keeper),
-                now: Self.now * 1000)
+                now: wallSeconds() * 1000)
         }
         takesRecord?(
             RequestRecord(

@@ -1,6 +1,5 @@
 import API
 import Base
-import CLinux
 import Client
 import Configuration
 import Gossip
@@ -51,7 +50,7 @@ enum PolicyCommand {
             throw CommandFailure(
                 exitCode: 2, message: "\(path) has no model \(Quoting.excerpt(model)); it has \(Quoting.list(names))")
         }
-        let nowSeconds = mesh_realtime_ns() / 1_000_000_000
+        let nowSeconds = wallSeconds()
         let described = UserIdentity(
             described: user, domain: invocation.text(.domain),
             groups: (invocation.list(.groups) ?? []).map(Names.normalized),

@@ -1,6 +1,5 @@
 import API
 import Base
-import CLinux
 import Client
 import Configuration
 import Federation
@@ -86,7 +85,7 @@ extension Doctor {
             settings.keyFile = tls.keyFile
             _ = try TLSContext(settings)
         } catch { return [.fail("tls", "\(error)", "check tls.certificateFile and tls.keyFile")] }
-        let left = certificate.notAfter - Int64(mesh_realtime_ns() / 1_000_000_000)
+        let left = certificate.notAfter - Int64(wallSeconds())
         let what = "\(tls.certificateFile): until \(Timestamp.text(seconds: certificate.notAfter))"
         if left <= 0 { return [.fail("tls", what, "put a new certificate there: clients refuse this one")] }
         if FIPS.isOn, !certificate.hasApprovedKey {

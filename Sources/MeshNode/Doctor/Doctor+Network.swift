@@ -2,9 +2,9 @@ import API
 import CLinux
 import Client
 import Configuration
-import FoundationEssentials
 import Glibc
 import Gossip
+import Host
 import NodeCore
 import Transport
 
@@ -125,7 +125,7 @@ extension Doctor {
                     upstream, target: "/.well-known/meshnode", limit: 1 << 20,
                     deadline: mesh_monotonic_ns() &+ 3_000_000_000)
                 guard let answer, answer.status == 200,
-                    let known = try? JSONDecoder().decode(WellKnown.self, from: Data(answer.body))
+                    let known = JSONCoding.decode(WellKnown.self, answer.body)
                 else { return nil }
                 return NodeID(site: known.site, node: known.node)
             }

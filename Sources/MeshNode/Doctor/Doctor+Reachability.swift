@@ -2,7 +2,6 @@ import API
 import CLinux
 import Client
 import Configuration
-import FoundationEssentials
 import Gossip
 import Host
 import NodeCore
@@ -73,7 +72,7 @@ extension Doctor {
     /// The other nodes in this node's saved view of the mesh, from its current or last run.
     private var knownPeers: [(address: HostAndPort, site: String)] {
         let path = configuration.stateDirectory + "/" + MeshMemoryWriter.fileName
-        let nodes = (try? KnownPeerStore.look(at: path, now: Int64(mesh_realtime_ns() / 1_000_000_000))) ?? []
+        let nodes = (try? KnownPeerStore.look(at: path, now: Int64(wallSeconds()))) ?? []
         return nodes.filter {
             $0.state != "dead" && $0.state != "left" && ($0.site, $0.node) != (configuration.site, configuration.node)
         }
@@ -225,7 +224,7 @@ struct MeshProbe: Sendable {
         var found = Answer(
             peer: peer, roundTripSeconds: Double(sent - began) / 1e9, aheadSeconds: 0, dialledBack: nil,
             status: answer.status)
-        if let said = try? JSONDecoder().decode(MeshPort.DialBackResponse.self, from: Data(answer.body)) {
+        if let said = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body) {
             found.dialledBack = (said.result, said.dialled)
             found.software = said.software
             // The peer reads its clock as it responds, so only the return trip adds error.

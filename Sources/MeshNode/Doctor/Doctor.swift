@@ -88,7 +88,7 @@ extension Doctor {
     static func clock() -> [Finding] {
         var microseconds = 0
         let state = mesh_clock_is_synchronised(&microseconds)
-        let now = Timestamp.text(seconds: Int64(mesh_realtime_ns() / 1_000_000_000))
+        let now = Timestamp.text(seconds: Int64(wallSeconds()))
         if state < 0 { return [.warn("clock", "\(now); the kernel does not tell whether anything keeps it right")] }
         let error = Double(microseconds) / 1e6
         guard state == 1 else {
@@ -178,7 +178,7 @@ extension Doctor {
         do throws(CommandFailure) {
             backends = try ModelBackends(configuration, site: nil, proxy: try configuration.proxy?.httpProxy(), log: log)
         } catch { return add([.fail("backend", error.message)]) }
-        let now = mesh_realtime_ns() / 1_000_000_000
+        let now = wallSeconds()
         for server in backends.servers {
             let models = backends.models.filter { $0.runs(on: server) && !$0.variant.isRetired(nowSeconds: now) }
             if models.isEmpty { continue }

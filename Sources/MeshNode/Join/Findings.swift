@@ -1,6 +1,5 @@
 import Client
 import Configuration
-import FoundationEssentials
 import Glibc
 import Host
 import Transport
@@ -72,7 +71,7 @@ struct Findings: Sendable {
             let answer = try BlockingHTTP.send(request)
             switch answer.status {
             case 200:
-                guard let models = try? JSONDecoder().decode(Models.self, from: Data(answer.body)).data else {
+                guard let models = JSONCoding.decode(Models.self, answer.body)?.data else {
                     server.obstacle = "it responds, but not with an OpenAI-style model list"
                     return server
                 }

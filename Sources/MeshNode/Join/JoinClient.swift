@@ -130,7 +130,7 @@ struct JoinCheck {
     /// A ledger of the roots that can be verified from the invitation's pinned root.
     func ledger(_ answer: BufferedHTTPResponse) throws(JoinFailure) -> TrustLedger {
         guard answer.status == 200 else { throw refusal(answer) }
-        guard let bundle = JoinJSON.decode(JoinBundle.self, answer.body) else {
+        guard let bundle = JSONCoding.decode(JoinBundle.self, answer.body) else {
             throw JoinFailure("\(token.address) answers, but not as a MeshNode of this version does")
         }
         let roots: [Certificate]
@@ -176,7 +176,7 @@ struct JoinCheck {
         _ answer: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest, node: String
     ) throws(JoinFailure) -> JoinResponse {
         guard answer.status == 200 else { throw refusal(answer) }
-        guard let given = JoinJSON.decode(JoinResponse.self, answer.body) else {
+        guard let given = JSONCoding.decode(JoinResponse.self, answer.body) else {
             throw JoinFailure("\(token.address) answers, but not as a MeshNode of this version does")
         }
         guard given.federation == token.federation, given.site == token.site else {

@@ -1,6 +1,5 @@
 import API
 import Backends
-import CLinux
 import Configuration
 import FirstAPI
 import Host
@@ -25,7 +24,7 @@ extension GlobusSite {
         do throws(StorageError) {
             let opened = try SiteBatchStore.open(
                 configuration.stateDirectory + "/" + Self.batchesFile, thread: thread,
-                now: mesh_realtime_ns() / 1_000_000_000)
+                now: wallSeconds())
             if let aside = opened.damagedFile {
                 log.warning("the batch database was damaged; it was set aside as \(aside)")
             }

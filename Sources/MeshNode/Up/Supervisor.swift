@@ -2,7 +2,6 @@ import Base
 import CLinux
 import Client
 import Configuration
-import FoundationEssentials
 import Glibc
 import Gossip
 import Host
@@ -323,7 +322,7 @@ struct ReadyCheck {
             }
             guard isWhole else { return nil }
             let catalog = try client.fetch("/mesh/catalog")
-            guard catalog.status == 200, let found = try? JSONDecoder().decode(Catalog.self, from: Data(catalog.body))
+            guard catalog.status == 200, let found = JSONCoding.decode(Catalog.self, catalog.body)
             else { return "node \(node.id) returned no catalog" }
             if let missing = missing(in: found) { return "at node \(node.id): \(missing)" }
             return try missingCarrier(client).map { "at node \(node.id): \($0)" }
@@ -334,7 +333,7 @@ struct ReadyCheck {
         let carried = files.topology.sites.filter(\.outboundOnly)
         guard !carried.isEmpty else { return nil }
         let answer = try client.fetch("/mesh/topology")
-        let found = try? JSONDecoder().decode(Sites.self, from: Data(answer.body))
+        let found = JSONCoding.decode(Sites.self, answer.body)
         for site in carried {
             let told = found?.sites.first { $0.site == site.site }?.nodes ?? []
             for node in site.nodes {
@@ -350,7 +349,7 @@ struct ReadyCheck {
     private func missing(in catalog: Catalog) -> String? {
         for site in files.topology.sites {
             for node in site.nodes {
-                for model in site.models where model.retirement?.at ?? .max > mesh_realtime_ns() / 1_000_000_000 {
+                for model in site.models where model.retirement?.at ?? .max > wallSeconds() {
                     let entry = catalog.models.first { $0.id == model.id }?.sites.first {
                         $0.site == site.site && $0.node == node.node
                     }

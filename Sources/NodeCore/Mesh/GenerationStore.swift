@@ -1,4 +1,3 @@
-import CLinux
 import Glibc
 import Host
 import Trust
@@ -17,7 +16,7 @@ package struct GenerationStore: Sendable {
     /// max(stored + 1, seconds since 1970), stored before it is returned.
     package func next() throws(CommandFailure) -> UInt64 {
         let stored = load()
-        let generation = max(stored + 1, mesh_realtime_ns() / 1_000_000_000)
+        let generation = max(stored + 1, wallSeconds())
         do {
             try SecretFile.write(path, Array(String(generation).utf8))
         } catch {

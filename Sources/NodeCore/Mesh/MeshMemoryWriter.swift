@@ -1,4 +1,3 @@
-import CLinux
 import Configuration
 import Gossip
 import Host
@@ -54,7 +53,7 @@ package final class MeshMemoryWriter {
     ) -> (keeper: MeshMemoryWriter?, remembered: [String]) {
         do throws(StorageError) {
             let opened = try KnownPeerStore.open(
-                directory + "/" + fileName, thread: thread, now: Int64(mesh_realtime_ns() / 1_000_000_000))
+                directory + "/" + fileName, thread: thread, now: Int64(wallSeconds()))
             if let aside = opened.damagedFile {
                 log.warning("the last known mesh was damaged; it is set aside as \(aside)")
             }

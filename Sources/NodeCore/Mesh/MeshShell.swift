@@ -122,7 +122,7 @@ package actor MeshShell {
     }
 
     package var now: Instant { Instant(nanoseconds: mesh_monotonic_ns()) }
-    var wallSeconds: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
+    var wallSeconds: UInt64 { Host.wallSeconds() }
 
     /// Starts gossip and returns immediately.
     ///

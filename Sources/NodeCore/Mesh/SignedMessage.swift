@@ -1,5 +1,6 @@
 import Foundation
 import Gossip
+import Host
 import Routing
 import Storage
 import Trust
@@ -89,14 +90,13 @@ package struct SignedMessage: Sendable {
     }
 
     package static func encode(_ value: some Encodable) throws(TrustError) -> [UInt8] {
-        do {
-            let encoder = JSONEncoder()
-            encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-            return Array(try encoder.encode(value))
-        } catch { throw TrustError(.malformedEncoding, "cannot encode the message as JSON") }
+        guard let bytes = JSONCoding.encode(value) else {
+            throw TrustError(.malformedEncoding, "cannot encode the message as JSON")
+        }
+        return bytes
     }
 
     package static func decode<Value: Decodable>(_ type: Value.Type, _ bytes: [UInt8]) -> Value? {
-        try? JSONDecoder().decode(type, from: Data(bytes))
+        JSONCoding.decode(type, bytes)
     }
 }

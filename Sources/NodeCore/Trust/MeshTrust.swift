@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Configuration
 import Gossip
 import Host
@@ -173,7 +172,7 @@ extension MeshTrust {
 
     /// Refuses the handshake with a peer that is blocked.
     package static func admit(_ peer: NodeID, _ blocks: Blocks) throws {
-        guard let block = blocks.current?.peer(peer, nowSeconds: mesh_realtime_ns() / 1_000_000_000) else { return }
+        guard let block = blocks.current?.peer(peer, nowSeconds: wallSeconds()) else { return }
         throw PeerBlocked(description: "\(peer) is blocked by this node's operator (block \(block.id) on \(block.subject))")
     }
 }

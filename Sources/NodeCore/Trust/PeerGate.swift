@@ -1,6 +1,6 @@
 import Base
-import CLinux
 import Gossip
+import Host
 import Synchronization
 import Transport
 import Trust
@@ -29,7 +29,7 @@ package final class PeerGate: Sendable {
         verifier = Locked(Self.verifier(ledger, [:]))
     }
 
-    package static var now: Int64 { Int64(mesh_realtime_ns() / 1_000_000_000) }
+    package static var now: Int64 { Int64(wallSeconds()) }
 
     private static func verifier(_ ledger: TrustLedger, _ linked: [String: TrustBundle]) -> PeerVerifier {
         PeerVerifier(federation: ledger.federation, bundle: ledger.bundle, linked: linked) { identity, certificate in

@@ -46,7 +46,7 @@ package struct HealthExchange {
     private func own(isFull: Bool) -> NodeHealth {
         var health = NodeHealth(
             at: mesh_realtime_ns() / 1_000_000, stateFreeBytes: state.freeBytes, heldEntries: state.held)
-        health.isIsolated = router.blocks.current?.isolation(nowSeconds: mesh_realtime_ns() / 1_000_000_000) != nil
+        health.isIsolated = router.blocks.current?.isolation(nowSeconds: wallSeconds()) != nil
         health.wrongClocks = clocks.current
         for describe in api.registry.current.healthReports { describe(&health) }
         router.journal?.drain()
@@ -96,7 +96,7 @@ package struct HealthExchange {
         } catch { return HealthResult(node: node.id, problem: error.message) }
         if isFull, answer.status == 404 { return await ask(node, isFull: false) }
         let ended = mesh_realtime_ns()
-        guard answer.status == 200, let health = try? JSONDecoder().decode(NodeHealth.self, from: Data(answer.body)) else {
+        guard answer.status == 200, let health = JSONCoding.decode(NodeHealth.self, answer.body) else {
             let why = answer.status == 404 ? "its version does not report health" : "it answered \(answer.status)"
             return HealthResult(node: node.id, problem: why)
         }
@@ -134,7 +134,7 @@ struct HistoryFile: Sendable {
         path = stateDirectory + "/history.json"
         self.log = log
         let bytes = try? PublicFile.read(path, maximumBytes: 32 << 20)
-        let changes = bytes.flatMap { try? JSONDecoder().decode([StateChange].self, from: Data($0)) }
+        let changes = bytes.flatMap { JSONCoding.decode([StateChange].self, $0) }
         if bytes != nil, changes == nil { log.warnThrottled("history", "\(path) is damaged: starting a new history") }
         history = StateHistory(changes ?? [])
     }

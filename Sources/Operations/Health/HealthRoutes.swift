@@ -3,6 +3,7 @@ import Base
 import CLinux
 import Client
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Transport
@@ -41,7 +42,7 @@ extension OperationsCapability {
         let (site, model) = (call.exchange.query("site"), call.exchange.query("model"))
         let answer = Task.detached { [history = historyFile.history] in
             let changes = history.changes.filter { (site == nil || $0.site == site) && (model == nil || $0.model == model) }
-            return JSONWriter.object { $0.field("changes", changes) { $1.write(to: &$0) } }
+            return JSONWriter.object { $0.objects("changes", changes) { $1.write(to: &$0) } }
         }
         await call.json(answer.value)
     }
@@ -79,9 +80,9 @@ extension OperationsCapability {
         func text(_ findings: [Finding]) -> String {
             JSONWriter.object { root in
                 root.field("at", Timestamp.now)
-                root.field("findings", findings) { $1.write(to: &$0) }
-                root.field("nodes", nodes) { $1.write(to: &$0) }
-                root.field("outcomes", outcomes) { $1.write(to: &$0) }
+                root.objects("findings", findings) { $1.write(to: &$0) }
+                root.objects("nodes", nodes) { $1.write(to: &$0) }
+                root.objects("outcomes", outcomes) { $1.write(to: &$0) }
             }
         }
         let now = mesh_monotonic_ns()
@@ -103,13 +104,6 @@ extension OperationsCapability {
             sums[counts.key, default: RequestCounts(model: counts.model, site: counts.site)].add(counts)
         }
         return sums.values.sorted { ($0.model, $0.site ?? "") < ($1.model, $1.site ?? "") }
-    }
-}
-
-extension JSONWriter {
-    fileprivate mutating func field<Item>(_ name: String, _ items: [Item], _ write: (inout JSONWriter, Item) -> Void) {
-        key(name)
-        array { list in for item in items { list.object { write(&$0, item) } } }
     }
 }
 
@@ -168,9 +162,9 @@ extension HealthResult {
         writer.field("lastFailure", health?.lastFailure.map { String($0.unicodeScalars.prefix(200)) })
         writer.field("unreachable", health?.isUnreachable)
         writer.field("inOutcomes", health?.outcomes != nil)
-        writer.field(
+        writer.objects(
             "wrongClocks",
-            (health?.wrongClocks ?? [:]).filter { $0.value.magnitude < 1e12 }.sorted(by: <).prefix(16).map(\.self)
+            (health?.wrongClocks ?? [:]).filter { $0.value.magnitude < 1e12 }.sorted(by: <).prefix(16)
         ) {
             $0.field("node", $1.key)
             $0.field("aheadSeconds", $1.value)

@@ -1,6 +1,7 @@
 import API
 import Base
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Transport
@@ -24,14 +25,12 @@ extension OperationsCapability {
         let view = router.view
         return JSONWriter.object { root in
             root.field("at", Timestamp.now)
-            root.key("models")
-            root.array { list in
+            root.array("models") { list in
                 for id in view.models {
                     guard let routes = view.routes[id] else { continue }
                     list.object { entry in
                         entry.field("id", id)
-                        entry.key("sites")
-                        entry.array { inner in
+                        entry.array("sites") { inner in
                             for candidate in routes.candidates { describe(candidate, view.mesh, &inner, now: now) }
                         }
                     }
@@ -61,8 +60,7 @@ extension OperationsCapability {
             $0.field("dataClasses", variant.dataClasses)
             $0.field("path", variant.path?.rawValue)
             $0.fields(of: variant.retirement)
-            $0.key("version")
-            $0.object {
+            $0.object("version") {
                 $0.field("generation", node?.catalogVersion?.generation)
                 $0.field("sequence", node?.catalogVersion?.sequence)
             }
@@ -72,8 +70,7 @@ extension OperationsCapability {
             fact("dtype", variant.dtype, &$0)
             fact("engine", variant.engine, &$0)
             fact("engineVersion", variant.engineVersion, &$0)
-            $0.key("provenance")
-            $0.object {
+            $0.object("provenance") {
                 $0.field("contextTokens", variant.contextTokens.provenance.rawValue)
                 $0.field("capabilities", variant.capabilities.provenance.rawValue)
             }
@@ -81,8 +78,7 @@ extension OperationsCapability {
     }
 
     private func fact(_ name: String, _ fact: Fact<String>, _ writer: inout JSONWriter) {
-        writer.key(name)
-        writer.object {
+        writer.object(name) {
             $0.field("value", fact.value)
             $0.field("provenance", fact.provenance.rawValue)
         }
@@ -93,16 +89,14 @@ extension OperationsCapability {
         let view = router.view
         return JSONWriter.object { root in
             root.field("at", Timestamp.now)
-            root.key("sites")
-            root.array { list in
+            root.array("sites") { list in
                 for node in view.mesh.nodes {
                     let isSelf = node.id == router.me
                     list.object { entry in
                         entry.field("site", node.id.site)
                         entry.field("node", node.id.node)
                         entry.field("ageSeconds", isSelf ? 0 : node.loadHeardAt.map { age($0, now) })
-                        entry.key("models")
-                        entry.array { inner in loads(of: node, in: view, &inner) }
+                        entry.array("models") { inner in loads(of: node, in: view, &inner) }
                     }
                 }
             }

@@ -21,28 +21,22 @@ extension OperationsCapability {
         let mesh = view.mesh
         return JSONWriter.object { root in
             root.field("federation", api.settings.federation)
-            root.key("self")
-            root.object {
+            root.object("self") {
                 $0.field("site", router.me.site)
                 $0.field("node", router.me.node)
             }
             root.field("at", Timestamp.now)
-            root.key("sites")
-            root.array { list in
+            root.array("sites") { list in
                 for (site, nodes) in bySite(mesh) {
                     list.object { entry in
                         entry.field("site", site)
-                        entry.key("nodes")
-                        entry.array { inner in for node in nodes { describe(node, &inner, now: now) } }
-                        entry.key("models")
-                        entry.array { inner in models(of: site, in: view, &inner) }
+                        entry.array("nodes") { inner in for node in nodes { describe(node, &inner, now: now) } }
+                        entry.array("models") { inner in models(of: site, in: view, &inner) }
                     }
                 }
             }
-            root.key("linked")
-            root.array { list in for node in view.linked { describe(node, &list, now: now) } }
-            root.key("links")
-            root.array { list in
+            root.array("linked") { list in for node in view.linked { describe(node, &list, now: now) } }
+            root.array("links") { list in
                 for node in mesh.nodes where node.id != router.me { link(node, &list, now: now) }
             }
         }
@@ -61,17 +55,12 @@ extension OperationsCapability {
             $0.field("generation", node.generation)
             $0.field("api", node.identity?.api)
             $0.field("mesh", node.identity?.mesh)
-            via(of: node, &$0)
+            // Only a node that accepts no inbound connections has relays.
+            $0.field("via", orNull: node.identity?.via?.map(\.description))
             $0.field("version", node.identity?.software)
             $0.field("heardSecondsAgo", isSelf ? 0 : age(node.heardAt, now))
             $0.field("certificateExpires", node.identity.map { Timestamp.text(seconds: $0.certificateExpires) })
         }
-    }
-
-    /// Writes the relays of a node that accepts no inbound connections; null for other nodes.
-    private func via(of node: NodeView, _ writer: inout JSONWriter) {
-        guard let relays = node.identity?.via else { return writer.field("via", nil as String?) }
-        writer.field("via", relays.map(\.description))
     }
 
     /// Writes one entry per model, however many of the site's nodes have it: its best state, and the total load of the nodes in that state.

@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Gossip
+import Host
 import Routing
 import Transport
 import Trust
@@ -203,17 +204,10 @@ extension CreateKeyRequest {
         var networks: [String]?
     }
 
-    private struct AnyName: CodingKey {
-        let stringValue: String
-        var intValue: Int? { nil }
-        init(stringValue: String) { self.stringValue = stringValue }
-        init?(intValue: Int) { nil }
-    }
-
     private struct Names: Decodable {
         var names: [String]
         init(from decoder: any Decoder) throws {
-            names = try decoder.container(keyedBy: AnyName.self).allKeys.map(\.stringValue)
+            names = try decoder.container(keyedBy: JSONCoding.Key.self).allKeys.map(\.stringValue)
         }
     }
 

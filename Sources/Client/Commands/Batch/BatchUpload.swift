@@ -1,6 +1,5 @@
 import Base
 import Configuration
-import FoundationEssentials
 import Glibc
 import Host
 import Transport
@@ -60,7 +59,7 @@ final class BatchUpload: WebBodySource {
     var url: String? {
         struct Line: Decodable { var url: String }
         let line = state.withLock { $0.firstLine.bytes }
-        return try? JSONDecoder().decode(Line.self, from: Data(line)).url
+        return JSONCoding.decode(Line.self, line)?.url
     }
 
     func read(into room: UnsafeMutableRawBufferPointer) -> Int? {

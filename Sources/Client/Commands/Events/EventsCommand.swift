@@ -1,7 +1,5 @@
 import Base
-import CLinux
 import Configuration
-import FoundationEssentials
 import Glibc
 import Host
 import Transport
@@ -16,7 +14,7 @@ package enum EventsCommand {
         let filter = EventFilter(
             kinds: invocation.list(.eventKind),
             since: invocation.text(.eventsSince).flatMap { Lifetime.seconds($0) }.map {
-                Int64(mesh_realtime_ns() / 1_000_000_000) - $0
+                Int64(wallSeconds()) - $0
             })
         let (asJSON, palette) = (invocation.flag(.json), Palette.output)
         let stream = EventStream(after: UInt64(invocation.integer(.afterEvent) ?? 0)) { event in
@@ -104,7 +102,7 @@ struct EventData: Decodable {
 }
 
 extension NodeEvent {
-    var fields: EventData? { try? JSONDecoder().decode(EventData.self, from: Data(data.utf8)) }
+    var fields: EventData? { JSONCoding.decode(EventData.self, data.utf8) }
 
     /// One line of JSON.
     var json: String {

@@ -98,7 +98,7 @@ final class TopPoller: Sendable {
     init(_ client: NodeClient, pauseSeconds: Double) throws(CommandFailure) {
         self.client = client
         self.pauseSeconds = pauseSeconds
-        since = Timestamp.text(seconds: Int64(mesh_realtime_ns() / 1_000_000_000) - Self.longestRequestSeconds)
+        since = Timestamp.text(seconds: Int64(wallSeconds()) - Self.longestRequestSeconds)
         state = Locked(State(samples: [try Self.sample(client, since: since)]))
     }
 

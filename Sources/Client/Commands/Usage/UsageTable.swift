@@ -22,10 +22,10 @@ struct UsageTable {
         init() {}
 
         init(from decoder: any Decoder) throws {
-            let names = try decoder.container(keyedBy: PartKey.self)
+            let names = try decoder.container(keyedBy: JSONCoding.Key.self)
             for part in UsageQuery.Part.allCases {
                 self.names[part.rawValue] = try names.decodeIfPresent(
-                    String.self, forKey: PartKey(stringValue: part.rawValue))
+                    String.self, forKey: JSONCoding.Key(stringValue: part.rawValue))
             }
             let numbers = try decoder.container(keyedBy: CodingKeys.self)
             requests = try numbers.decode(Int.self, forKey: .requests)
@@ -39,13 +39,6 @@ struct UsageTable {
         var numbers: [Int] { [requests, failures, inputTokens, outputTokens, cachedTokens] }
         /// Node hours rounded to two decimal places, or nil if unknown.
         var hours: String? { nodeHours.map { "\(($0 * 100).rounded() / 100)" } }
-    }
-
-    private struct PartKey: CodingKey {
-        var stringValue: String
-        var intValue: Int? { nil }
-        init(stringValue: String) { self.stringValue = stringValue }
-        init?(intValue: Int) { nil }
     }
 
     private struct Answer: Decodable {
@@ -123,15 +116,10 @@ struct UsageTable {
 
     var json: String {
         JSONWriter.object { root in
-            root.key("rows")
-            root.array { list in
-                for row in rows {
-                    list.object { item in
-                        for part in by { item.field(part.rawValue, row.names[part.rawValue]) }
-                        for (name, number) in zip(Self.numbers, row.numbers) { item.field(name, number) }
-                        item.field("nodeHours", row.nodeHours)
-                    }
-                }
+            root.objects("rows", rows) { item, row in
+                for part in by { item.field(part.rawValue, row.names[part.rawValue]) }
+                for (name, number) in zip(Self.numbers, row.numbers) { item.field(name, number) }
+                item.field("nodeHours", row.nodeHours)
             }
         } + "\n"
     }

@@ -104,7 +104,8 @@ enum JoinCommand {
     private static func take(_ file: String, _ invocation: Invocation) throws(CommandFailure) {
         let answer = try orFail(exitCode: 2) {
             let bytes = file == "-" ? StandardInput.read(atMost: JoinResponse.maximumBytes) : try PublicFile.read(file)
-            guard let read = JoinJSON.decode(JoinResponse.self, bytes), Names.isLabel(read.site), !read.roots.isEmpty else {
+            guard let read = JSONCoding.decode(JoinResponse.self, bytes), Names.isLabel(read.site), !read.roots.isEmpty
+            else {
                 throw TrustError(.malformedEncoding, "\(file) is not what meshnode federation sign writes")
             }
             return read
