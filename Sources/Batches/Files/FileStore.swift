@@ -22,12 +22,6 @@ package actor FileStore {
         /// Maximum total size and number of one user's files.
         var bytesPerUser: Int
         var countPerUser: Int
-
-        init(fileBytes: Int, bytesPerUser: Int, countPerUser: Int) {
-            self.fileBytes = fileBytes
-            self.bytesPerUser = bytesPerUser
-            self.countPerUser = countPerUser
-        }
     }
 
     struct Entry {
@@ -230,19 +224,6 @@ package struct StoredFile: Codable, Sendable, Equatable {
 
     /// The purpose of a temporary copy of another node's file, which exists until its batch is created. Hidden from users.
     static let copyPurpose = "batch_input_copy"
-
-    init(
-        id: String, owner: ResourceOwner, name: String, purpose: String, createdAt: UInt64, expiresAt: UInt64? = nil,
-        bytes: Int
-    ) {
-        self.id = id
-        self.owner = owner
-        self.name = name
-        self.purpose = purpose
-        self.createdAt = createdAt
-        self.expiresAt = expiresAt
-        self.bytes = bytes
-    }
 
     func isOver(now: UInt64) -> Bool { expiresAt.map { $0 <= now } ?? false }
 }

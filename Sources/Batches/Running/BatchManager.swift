@@ -17,13 +17,6 @@ package final class BatchManager: Sendable {
         /// Retention in days: for a batch after it ends, for a file after its upload.
         var keptDays: Int
 
-        package init(lines: Int, lineBytes: Int, perUser: Int, keptDays: Int) {
-            self.lines = lines
-            self.lineBytes = lineBytes
-            self.perUser = perUser
-            self.keptDays = keptDays
-        }
-
         var input: BatchInput.Limits { BatchInput.Limits(lines: lines, lineBytes: lineBytes) }
         package var keptSeconds: UInt64 { UInt64(keptDays) * 86_400 }
     }

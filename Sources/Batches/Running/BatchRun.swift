@@ -406,8 +406,6 @@ struct BatchPlan {
     /// Maps a prefix hash to the first request with that prefix.
     private var first: [Int: Int32] = [:]
 
-    init() {}
-
     /// - Parameter line: the bytes that `request` was parsed from.
     mutating func add(_ place: BatchInput.Place, _ line: UnsafeRawBufferPointer, _ request: BatchLine) {
         let body = UnsafeRawBufferPointer(rebasing: line[request.body])

@@ -25,8 +25,6 @@ struct BatchDirectory: Sendable, Equatable {
     /// Maximum number of owners of a batch. More indicates a takeover loop.
     static let maxEpochs = 100_000
 
-    init(path: String) { self.path = path }
-
     var inputPath: String { "\(path)/input.jsonl" }
     private func folder(_ epoch: Int) -> String { "\(path)/\(Self.epochPrefix)\(epoch)" }
     func outputPath(_ epoch: Int) -> String { "\(folder(epoch))/output.jsonl" }
@@ -174,27 +172,6 @@ struct BatchManifest: Codable, Sendable, Equatable {
         var id: String
         /// Like `ResourceOwner.proof`, but for this file.
         var proof: [UInt8]?
-
-        init(id: String, proof: [UInt8]? = nil) {
-            self.id = id
-            self.proof = proof
-        }
-    }
-
-    init(
-        id: String, owner: ResourceOwner, identity: String, endpoint: String, inputFile: String, window: String,
-        windowSeconds: UInt64, createdAt: UInt64, output: Product, errors: Product
-    ) {
-        self.id = id
-        self.owner = owner
-        self.identity = identity
-        self.endpoint = endpoint
-        self.inputFile = inputFile
-        self.window = window
-        self.windowSeconds = windowSeconds
-        self.createdAt = createdAt
-        self.output = output
-        self.errors = errors
     }
 
     /// When the completion window ends, in seconds since 1970.

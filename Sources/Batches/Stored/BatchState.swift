@@ -19,8 +19,6 @@ struct BatchState: Codable, Sendable, Equatable {
     /// The batch's creator, if more is known than the manifest records.
     var maker: BatchCreator?
 
-    init() {}
-
     /// When a status was reached, in seconds since 1970; nil if it never was.
     func time(of status: BatchStatus) -> UInt64? { times[status.rawValue] }
 
@@ -46,12 +44,6 @@ struct BatchCreator: Codable, Sendable, Equatable {
     var seenAt: UInt64
     /// Same format as `BatchManifest.token`.
     var token: String?
-
-    init(identity: String, seenAt: UInt64, token: String?) {
-        self.identity = identity
-        self.seenAt = seenAt
-        self.token = token
-    }
 }
 
 /// A validation error in a batch's input.
@@ -74,14 +66,8 @@ package struct BatchFault: Codable, Sendable, Equatable {
 struct BatchSegment: Codable, Sendable, Equatable {
     var epoch: Int
     /// Committed lengths of `output.jsonl` and `errors.jsonl`, in bytes.
-    var output: Int
-    var errors: Int
-
-    init(epoch: Int, output: Int = 0, errors: Int = 0) {
-        self.epoch = epoch
-        self.output = output
-        self.errors = errors
-    }
+    var output = 0
+    var errors = 0
 }
 
 /// The status of a batch, as OpenAI defines it (platform.openai.com/docs/api-reference/batch/object).
@@ -154,8 +140,6 @@ struct BatchTally: Codable, Sendable, Equatable {
         var output = 0
     }
 
-    init() {}
-
     var done: Int { completed + failed }
     var inputTokens: Int { sites.values.reduce(0) { $0 + $1.input } }
     var outputTokens: Int { sites.values.reduce(0) { $0 + $1.output } }
@@ -172,8 +156,6 @@ struct BatchTally: Codable, Sendable, Equatable {
 /// A bit set of line numbers.
 struct LineSet: Sendable, Equatable {
     private var words: [UInt64] = []
-
-    init() {}
 
     /// - Returns: false if the line was already in the set.
     @discardableResult

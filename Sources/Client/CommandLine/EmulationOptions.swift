@@ -2,16 +2,16 @@ import Configuration
 
 /// How a simulated inference server behaves.
 package struct SimulatedServerOptions: Equatable, Sendable {
-    package var timeToFirstTokenSeconds = 0.2
+    package var timeToFirstTokenSeconds: Double
     /// The generation speed per request.
-    package var tokensPerSecond = 50.0
+    package var tokensPerSecond: Double
     /// Maximum number of concurrent requests; more are queued.
-    package var slots = 8
+    package var slots: Int
     /// Time from startup until the server responds.
-    package var startupSeconds = 0.0
+    package var startupSeconds: Double
     /// The share of requests that fail, 0 to 1.
-    package var failureRate = 0.0
-    package var contextTokens = 8192
+    package var failureRate: Double
+    package var contextTokens: Int
 
     package init(
         timeToFirstTokenSeconds: Double = 0.2, tokensPerSecond: Double = 50.0, slots: Int = 8, startupSeconds: Double = 0.0,

@@ -145,8 +145,6 @@ extension FederationLogin {
 }
 
 extension NodeDiscovery {
-    /// Timeout for a discovery request, in seconds.
-    static let timeoutSeconds: Double = 10
 
     /// Fetches a node's discovery document.
     static func fetch(_ node: String) throws(CommandFailure) -> NodeDiscovery {

@@ -20,7 +20,6 @@ struct InviteRequest: Sendable, Equatable {
     /// Maximum size of the request body.
     static let bodyBytes = 32_768
 
-    init(site: String) { self.site = site }
 }
 
 /// A newly created invitation. Its token is shown only once.
@@ -32,15 +31,6 @@ struct Invitation: Sendable {
     /// Seconds since 1970.
     var expiresAt: Int64
     var address: String
-
-    init(token: String, site: String, nodes: Int, domains: [String], expiresAt: Int64, address: String) {
-        self.token = token
-        self.site = site
-        self.nodes = nodes
-        self.domains = domains
-        self.expiresAt = expiresAt
-        self.address = address
-    }
 }
 
 /// An invitation that is still valid, without its token.
@@ -53,15 +43,6 @@ struct OpenInvitation: Sendable {
     var createdBy: String
     /// Seconds since 1970.
     var expiresAt: Int64
-
-    init(id: String, site: String, nodes: Int, used: Int, createdBy: String, expiresAt: Int64) {
-        self.id = id
-        self.site = site
-        self.nodes = nodes
-        self.used = used
-        self.createdBy = createdBy
-        self.expiresAt = expiresAt
-    }
 }
 
 extension InviteRequest {

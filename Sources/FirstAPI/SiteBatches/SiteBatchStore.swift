@@ -293,23 +293,4 @@ package struct SiteBatch: Sendable, Equatable {
     var result: String?
     /// A user-facing explanation of why there is no result.
     var failure: String?
-
-    init(
-        id: String, owner: ResourceOwner, entry: String, project: String? = nil, cluster: String, framework: String,
-        model: String, inputFile: String,
-        outputFolder: String?, endpoint: String, secretDigest: [UInt8]? = nil, createdAt: UInt64
-    ) {
-        self.id = id
-        self.owner = owner
-        self.entry = entry
-        self.project = project
-        self.cluster = cluster
-        self.framework = framework
-        self.model = model
-        self.inputFile = inputFile
-        self.outputFolder = outputFolder
-        self.endpoint = endpoint
-        self.secretDigest = secretDigest
-        self.createdAt = createdAt
-    }
 }

@@ -9,12 +9,6 @@ extension Scenario {
     static let stepsAllowed = 1000
     static let expectationsAllowed = 64
 
-    /// Reads a scenario.
-    /// - Throws: all errors in the file.
-    package static func load(path: String) throws(ConfigurationErrors) -> Scenario {
-        try Decoding.decode(path: path, validatingFiles: false, decode)
-    }
-
     package static func decode(_ fields: ConfigurationFields) -> Scenario {
         var scenario = Scenario(
             name: fields["scenario"].label(),

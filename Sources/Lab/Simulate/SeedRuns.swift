@@ -16,7 +16,7 @@ enum SeedRuns {
     /// - Returns: the outcome of each seed, in seed order.
     static func run(_ scenario: Scenario, _ range: SeedRange) -> [Outcome] {
         let progress = ProgressLine(scenario.name)
-        let state = Shared(State(outcomes: Array(repeating: nil, count: range.count)))
+        let state = Locked(State(outcomes: Array(repeating: nil, count: range.count)))
         ParallelRunner.work(range.count) { index in
             var run = Run(scenario, seed: range.first + UInt64(index))
             let outcome = run.run()
@@ -32,15 +32,6 @@ enum SeedRuns {
     }
 }
 
-/// A lock-protected value shared between parallel jobs.
-final class Shared<Value: Sendable>: Sendable {
-    private let value: Locked<Value>
-
-    init(_ value: Value) { self.value = Locked(value) }
-
-    func withLock<Result: Sendable>(_ body: (inout Value) -> Result) -> Result { value.withLock { body(&$0) } }
-}
-
 /// Runs a study: every placement strategy with every seed, on all available cores.
 enum StudyRuns {
     private struct State {
@@ -52,7 +43,7 @@ enum StudyRuns {
         let progress = ProgressLine(study.name)
         let runs = study.runs
         let all = runs.count * range.count
-        let state = Shared(State(outcomes: runs.map { _ in Array(repeating: nil, count: range.count) }))
+        let state = Locked(State(outcomes: runs.map { _ in Array(repeating: nil, count: range.count) }))
         ParallelRunner.work(all) { index in
             let (run, seed) = index.quotientAndRemainder(dividingBy: range.count)
             let outcome = study.run(runs[run], seed: range.first + UInt64(seed))

@@ -73,7 +73,7 @@ struct JoinClient: Sendable {
         let second = try await ask(
             worker, upstream, EnrolmentRoutes.joinPath, body, EnrolmentRoutes.answerBytes, deadline
         ) { (stream) throws(TransportError) in try JoinCheck(token: token).server(stream, ledger) }
-        let answer = try JoinCheck(token: token).answer(second, ledger, request: request, node: node)
+        let answer = try JoinCheck(token: token).answer(second, ledger, request: request)
         return Outcome(answer: answer, ledger: ledger, localAddress: local)
     }
 
@@ -173,7 +173,7 @@ struct JoinCheck {
 
     /// Checks that the join response is valid and matches the request.
     func answer(
-        _ answer: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest, node: String
+        _ answer: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest
     ) throws(JoinFailure) -> JoinResponse {
         guard answer.status == 200 else { throw refusal(answer) }
         guard let given = JSONCoding.decode(JoinResponse.self, answer.body) else {

@@ -176,12 +176,6 @@ struct SyslogMessage {
         process = "\(getpid())"
     }
 
-    init(host: String, process: String, source: String) {
-        self.host = host
-        self.process = process
-        self.source = source
-    }
-
     func text(_ entry: AuditEntry) -> String {
         let priority = Self.facility * 8 + JournalSink.priority(entry)
         var data = "[meshnode@32473 node=\"\(Self.escaped(source))\""

@@ -18,15 +18,6 @@ package actor KnownPeerStore {
         package var state: String
         /// Seconds since 1970.
         package var heardAt: Int64
-
-        package init(site: String, node: String, address: String, generation: UInt64, state: String, heardAt: Int64) {
-            self.site = site
-            self.node = node
-            self.address = address
-            self.generation = generation
-            self.state = state
-            self.heardAt = heardAt
-        }
     }
 
     /// The result of opening the store.

@@ -41,7 +41,7 @@ package struct MeshLinks: Sendable {
 
     package func upstream(at target: HostPort) -> Upstream {
         let way = way(to: target.host)
-        return Upstream(target: target, securedBy: tls, settings: settings(way), way: way, handshakes: handshakes)
+        return Upstream(target: target, securedBy: tls, settings: upstreamSettings, way: way, handshakes: handshakes)
     }
 
     /// How to reach a host: through the proxy if one covers it, otherwise directly.
@@ -58,14 +58,14 @@ package struct MeshLinks: Sendable {
             return known
         }
         let way = DialPath.over(RelayDialler(to: place.node, me: me, carriers: carriers, desk: desk))
-        var settings = settings(way)
+        var settings = upstreamSettings
         settings.connectTimeout = RelayDialler.connectNanoseconds
         return Upstream(
             target: HostPort(host: "\(place.node.node).\(place.node.site)", port: 443), securedBy: tls, settings: settings,
             way: way, handshakes: handshakes)
     }
 
-    private func settings(_ way: DialPath) -> Upstream.Settings {
+    private var upstreamSettings: Upstream.Settings {
         var settings = Upstream.Settings()
         settings.isKeptWarm = true
         // Must not exceed the shortest idle timeout of the proxies and firewalls in between.

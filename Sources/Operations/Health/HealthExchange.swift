@@ -114,13 +114,6 @@ struct HealthResult: Sendable, Equatable {
     var clockAheadSeconds: Double?
     /// Why the node gave no report.
     var problem: String?
-
-    init(node: NodeID, health: NodeHealth? = nil, clockAheadSeconds: Double? = nil, problem: String? = nil) {
-        self.node = node
-        self.health = health
-        self.clockAheadSeconds = clockAheadSeconds
-        self.problem = problem
-    }
 }
 
 /// Persists the state history across restarts in `history.json`.

@@ -254,7 +254,7 @@ private func expectation(_ fields: String) -> String {
 @Suite struct ScenarioFileTests {
     @Test("the shipped scenarios are clean, and are read again as they are written", arguments: try shippedScenarios())
     func shipped(path: String) throws {
-        let scenario = try Scenario.load(path: path)
+        let scenario = try Decoding.decode(path: path, validatingFiles: false, Scenario.decode)
         #expect(try CheckedFile.load(path: path) == .scenario(scenario))
         #expect(path.hasSuffix("/\(scenario.name).json5"))
         #expect(try decode(scenario.render()) == scenario)

@@ -49,16 +49,11 @@ struct UsageTable {
     let by: [UsageQuery.Part]
     var rows: [Row]
     /// The totals row, which is not part of `rows`.
-    private var total: Row?
+    var total: Row?
 
     private static let numbers = ["requests", "failures", "inputTokens", "outputTokens", "cachedTokens"]
     private static let pageRows = 10_000
     private static let maximumPages = 100
-
-    init(by: [UsageQuery.Part], rows: [Row]) {
-        self.by = by
-        self.rows = rows
-    }
 
     /// Fetches all pages from a node.
     ///

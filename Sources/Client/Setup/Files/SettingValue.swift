@@ -44,7 +44,6 @@ extension SettingValue: ExpressibleByStringLiteral, ExpressibleByDictionaryLiter
 struct SettingsError: Error, Equatable, Sendable {
     var message: String
 
-    init(_ message: String) { self.message = message }
     init(line: Int, _ message: String) { self.message = "line \(line): \(message)" }
 }
 
