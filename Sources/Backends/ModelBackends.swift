@@ -170,8 +170,7 @@ package struct ModelBackends: Sendable {
         let upstream = Upstream(
             target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings, way: way)
         // Request paths include their own /v1.
-        var path = address.path
-        while path.hasSuffix("/") { path.removeLast() }
+        var path = address.path.withoutTrailingSlashes
         let place = gateway.map {
             FirstGateway(path: path, cluster: $0.cluster, framework: $0.framework, walltimeSeconds: $0.walltimeSeconds)
         }

@@ -33,10 +33,7 @@ struct ServerCredential {
 
     private func token(_ client: TokenClientConfiguration) -> ClientToken {
         var services = GlobusServices()
-        if var url = client.authURL {
-            while url.hasSuffix("/") { url.removeLast() }
-            services.auth = url
-        }
+        if let url = client.authURL { services.auth = url.withoutTrailingSlashes }
         var web = WebClientSettings()
         web.nodeProxy = proxy
         let secret = SecretSource(file: client.secretFile, environment: client.secretEnvironment)

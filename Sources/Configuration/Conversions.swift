@@ -89,3 +89,17 @@ extension WebAddress {
         return bytes.count == 4 ? bytes[0] == 127 : bytes == [UInt8](repeating: 0, count: 15) + [1]
     }
 }
+
+extension NodeConfiguration {
+    /// The API's URL as far as the file tells it. Only a running node knows a port that the kernel or systemd chose.
+    package var apiURL: String { advertise.api ?? "\(tls == nil ? "http" : "https")://\(listen.api)" }
+}
+
+extension WebAddress {
+    /// Scheme, host and port in normalized form, for comparison. The path is omitted.
+    package var origin: String {
+        let name = host.contains(":") ? "[\(host.lowercased())]" : host.lowercased()
+        return port == (scheme == "https" ? 443 : 80) ? "\(scheme)://\(name)" : "\(scheme)://\(name):\(port)"
+    }
+
+}

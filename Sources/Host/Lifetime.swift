@@ -13,9 +13,9 @@ package enum Lifetime {
     }
 
     /// Parses a duration such as `24h` into seconds, or returns nil if it is invalid. Units: s, m, h, d.
-    package static func seconds(_ text: String) -> Int64? {
+    package static func seconds(_ text: String, maximumDigits: Int = 6) -> Int64? {
         let units: [Character: Int64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
-        guard let unit = text.last.flatMap({ units[$0] }), (2...7).contains(text.utf8.count),
+        guard let unit = text.last.flatMap({ units[$0] }), text.utf8.count <= maximumDigits + 1,
             text.dropLast().utf8.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }),
             let count = Int64(text.dropLast()), count > 0
         else { return nil }
@@ -28,5 +28,14 @@ extension [String] {
     /// The names as a list. More than four are shortened to three and a count.
     package var listed: String {
         count <= 4 ? joined(separator: ", ") : "\(prefix(3).joined(separator: ", ")) and \(count - 3) more"
+    }
+}
+
+extension String {
+    /// The URL or path without the slashes at its end.
+    package var withoutTrailingSlashes: String {
+        var text = self
+        while text.hasSuffix("/") { text.removeLast() }
+        return text
     }
 }

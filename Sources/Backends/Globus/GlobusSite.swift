@@ -31,7 +31,7 @@ package final class GlobusSite: Sendable {
         self.configuration = configuration
         self.compute = compute
         self.log = log
-        callbackURL = Self.bare(compute.callbackURL ?? apiURL)
+        callbackURL = (compute.callbackURL ?? apiURL).withoutTrailingSlashes
         callbackCA = try compute.callbackCAFile.map { (path) throws(CommandFailure) in
             try orFail { String(decoding: try PublicFile.read(path), as: UTF8.self) }
         }
@@ -56,12 +56,6 @@ package final class GlobusSite: Sendable {
 
     /// Cancels the tasks that are not submitted yet. Submitted ones keep running unobserved.
     package func stop() { service.stop() }
-
-    private static func bare(_ url: String) -> String {
-        var url = url
-        while url.hasSuffix("/") { url.removeLast() }
-        return url
-    }
 
     /// The backend of one model.
     package func backend(_ model: ModelConfiguration, _ globus: GlobusComputeBackend) -> GlobusBackend {
@@ -142,9 +136,7 @@ package final class GlobusSite: Sendable {
     }
 
     package static func serverJSON(_ globus: GlobusComputeBackend) -> String {
-        var url = globus.serverURL ?? ""
-        while url.hasSuffix("/") { url.removeLast() }
-        url = url.withoutRoute
+        let url = (globus.serverURL ?? "").withoutTrailingSlashes.withoutRoute
         func text(_ value: String?) -> String { value.map(Quoting.json) ?? "null" }
         return #"{"url":\#(text(url)),"keyEnvironment":\#(text(globus.serverKeyEnvironment)),"#
             + #""caFile":\#(text(globus.serverCAFile)),"ca":null,"verify":true}"#

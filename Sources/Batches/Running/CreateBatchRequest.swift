@@ -1,5 +1,6 @@
 import API
 import Base
+import Host
 import Routing
 
 /// The parsed body of `POST /v1/batches`.
@@ -54,12 +55,7 @@ struct CreateBatchRequest {
 
     /// Parses a duration: `24h` → 86400. Returns nil if it is invalid or too long.
     static func seconds(_ text: String) -> UInt64? {
-        let units: [Character: UInt64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
-        guard let unit = text.last.flatMap({ units[$0] }), text.utf8.count <= 9,
-            text.dropLast().utf8.allSatisfy({ (48...57).contains($0) }), let count = UInt64(text.dropLast()),
-            count > 0, count * unit <= longestSeconds
-        else { return nil }
-        return count * unit
+        Lifetime.seconds(text, maximumDigits: 8).flatMap { $0 <= longestSeconds ? UInt64($0) : nil }
     }
 
     private static func metadata(_ value: WireValue?) throws(APIError) -> [String: String]? {

@@ -42,9 +42,7 @@ package struct NodeClient {
         guard node.hasPrefix("http://") || node.hasPrefix("https://") else {
             throw CommandFailure(exitCode: 2, message: "--node takes an http or https URL, not \(node)")
         }
-        var node = node
-        while node.hasSuffix("/") { node.removeLast() }
-        self.node = node
+        self.node = node.withoutTrailingSlashes
         self.credential = credential
         self.timeoutSeconds = timeoutSeconds
     }

@@ -23,7 +23,7 @@ package struct JoinFolder {
         self.path = path
     }
 
-    private static var workingDirectory: String {
+    package static var workingDirectory: String {
         guard let found = getcwd(nil, 0) else { return "." }
         defer { free(found) }
         return String(cString: found)

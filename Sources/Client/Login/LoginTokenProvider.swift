@@ -207,8 +207,7 @@ package struct CallerCredential: Sendable {
             (try? NodeConfiguration.load(path: folder.configurationFile)).map { (folder, $0) }
         }
         for (folder, configuration) in nodes.filter({ $0.1.trust.issuer != nil }) + nodes {
-            let url =
-                configuration.advertise.api ?? "\(configuration.tls == nil ? "http" : "https")://\(configuration.listen.api)"
+            let url = configuration.apiURL
             guard node.map({ WebAddress($0)?.origin == WebAddress(url)?.origin }) ?? true,
                 let bytes = try? SecretFile.read(folder.operatorTokenFile)
             else { continue }

@@ -99,12 +99,3 @@ struct SiteScope: Codable, Equatable, Sendable {
         return SiteScope(site: site, scope: scope, apis: Array(known))
     }
 }
-
-extension WebAddress {
-    /// Scheme, host and port in normalized form, for comparison. The path is omitted.
-    package var origin: String {
-        let name = host.contains(":") ? "[\(host.lowercased())]" : host.lowercased()
-        return port == (scheme == "https" ? 443 : 80) ? "\(scheme)://\(name)" : "\(scheme)://\(name):\(port)"
-    }
-
-}

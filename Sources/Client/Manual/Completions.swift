@@ -78,7 +78,7 @@ extension CommandSpecification {
 }
 
 /// Single-quotes text for a POSIX shell.
-func shellQuoted(_ text: String) -> String { "'\(text.replacing("'", with: "'\\''"))'" }
+package func shellQuoted(_ text: String) -> String { "'\(text.replacing("'", with: "'\\''"))'" }
 
 /// Completions for bash, 4.0 or later, without the package bash-completion.
 enum BashCompletions {

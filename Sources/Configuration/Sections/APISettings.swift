@@ -80,10 +80,7 @@ extension CrossOriginPolicy: ConfigurationSection {
         if text == "*" { return text }
         let text = text.lowercased()
         if let address = WebAddress(text) {
-            guard address.path.isEmpty || address.path == "/" else { return nil }
-            let host = address.host.contains(":") ? "[\(address.host)]" : address.host
-            let hasOwnPort = address.port == (address.scheme == "https" ? 443 : 80)
-            return "\(address.scheme)://\(host)\(hasOwnPort ? "" : ":\(address.port)")"
+            return address.path.isEmpty || address.path == "/" ? address.origin : nil
         }
         let parts = text.split(separator: "://", omittingEmptySubsequences: false)
         guard parts.count == 2, !["http", "https", ""].contains(parts[0]), !parts[1].isEmpty,

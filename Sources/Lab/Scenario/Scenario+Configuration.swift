@@ -1,5 +1,6 @@
 import Configuration
 import Gossip
+import Host
 import Simulation
 
 extension Scenario {

@@ -103,11 +103,8 @@ private enum GlobusCommand {
     static func site(
         _ configuration: NodeConfiguration, _ compute: GlobusComputeConfiguration
     ) throws(CommandFailure) -> GlobusSite {
-        let scheme = configuration.tls == nil ? "http" : "https"
         let log = Logger(level: .error, json: false, source: "globus")
-        return try GlobusSite(
-            configuration, compute, apiURL: configuration.advertise.api ?? "\(scheme)://\(configuration.listen.api)",
-            log: log)
+        return try GlobusSite(configuration, compute, apiURL: configuration.apiURL, log: log)
     }
 
 }

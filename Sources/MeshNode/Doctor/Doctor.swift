@@ -232,11 +232,8 @@ extension Doctor {
     /// Checks only the Globus client. Testing endpoints uses cluster nodes, so it is left to `meshnode globus check`.
     private mutating func globus(_ log: Logger) {
         guard let compute = configuration.globusCompute else { return }
-        let scheme = configuration.tls == nil ? "http" : "https"
         do throws(CommandFailure) {
-            let site = try GlobusSite(
-                configuration, compute, apiURL: configuration.advertise.api ?? "\(scheme)://\(configuration.listen.api)",
-                log: log)
+            let site = try GlobusSite(configuration, compute, apiURL: configuration.apiURL, log: log)
             defer { site.stop() }
             let check = GlobusCheck(site: site, compute: compute, models: [], taskSeconds: 1)
             do throws(CheckFailure) {

@@ -124,7 +124,7 @@ enum GlobusSetupCommand {
     }
 
     private static func shellWord(_ text: String) -> String {
-        EndpointFiles.isPlain(text) ? text : "'\(text.replacing("'", with: #"'\''"#))'"
+        EndpointFiles.isPlain(text) ? text : shellQuoted(text)
     }
 }
 

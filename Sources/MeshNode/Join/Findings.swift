@@ -52,9 +52,7 @@ struct Findings: Sendable {
             throw CommandFailure(
                 exitCode: 2, message: "--server: \(Quoting.excerpt(url)) is not a URL such as http://HOST:PORT/v1")
         }
-        var bare = url
-        while bare.hasSuffix("/") { bare.removeLast() }
-        return bare.withoutRoute + "/v1"
+        return url.withoutTrailingSlashes.withoutRoute + "/v1"
     }
 
     private struct Models: Decodable {

@@ -43,7 +43,7 @@ final class Supervisor {
         self.topology = topology
         self.options = options
         if let given = options.stateDirectory {
-            directory = given.hasPrefix("/") ? given : Self.workingDirectory + "/" + given
+            directory = given.hasPrefix("/") ? given : JoinFolder.workingDirectory + "/" + given
             ownsDirectory = false
         } else {
             directory = try Self.temporaryDirectory()
@@ -51,12 +51,6 @@ final class Supervisor {
         }
         try StateDirectory.refuseShared(directory)
         files = try FederationFiles(topology, directory: directory)
-    }
-
-    private static var workingDirectory: String {
-        guard let path = getcwd(nil, 0) else { return "." }
-        defer { free(path) }
-        return String(cString: path)
     }
 
     private static func temporaryDirectory() throws(CommandFailure) -> String {

@@ -112,12 +112,6 @@ package enum BlockCommands {
 enum TypedDuration {
     /// Parses `90s`, `30m`, `2h` or `7d`. Returns nil for anything else, for zero, and for more than ten years.
     static func seconds(_ text: String) -> Int? {
-        let units: [Character: Int] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
-        guard let last = text.last, let unit = units[last] else { return nil }
-        let digits = text.dropLast()
-        guard (1...9).contains(digits.count), digits.utf8.allSatisfy({ (48...57).contains($0) }), let count = Int(digits),
-            (1...315_360_000).contains(count * unit)
-        else { return nil }
-        return count * unit
+        Lifetime.seconds(text, maximumDigits: 9).flatMap { $0 <= 315_360_000 ? Int($0) : nil }
     }
 }

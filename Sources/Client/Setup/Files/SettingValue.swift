@@ -1,4 +1,5 @@
 import Configuration
+import Host
 
 /// A value in the configuration of a client, before it is written as JSON, TOML or YAML.
 package enum SettingValue: Equatable, Sendable {
