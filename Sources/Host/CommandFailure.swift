@@ -26,6 +26,9 @@ package enum Output {
 
     package static func write(_ text: String) { write(Array(text.utf8)[...]) }
 
+    /// Writes a response's body as one line, with invalid UTF-8 replaced.
+    package static func writeLine(_ body: [UInt8]) { write(String(decoding: body, as: UTF8.self) + "\n") }
+
     package static func write(_ bytes: ArraySlice<UInt8>) {
         var position = 0
         while position < bytes.count {

@@ -22,12 +22,7 @@ package enum EmulateCommand {
         settings.contextTokens = speed.contextTokens
         let handle = try orFail { try SimulatedServer.start(settings) }
         Output.write("simulated inference server of \(settings.model) at \(handle.address)\n")
-        if let path = invocation.text(.readyFile) {
-            try orFail { try SecretFile.write(path, Array("\(handle.address)\n".utf8)) }
-        }
-        while let signal = Signals.wait() {
-            if signal == SIGINT || signal == SIGTERM { break }
-        }
+        try serveUntilSignal(at: "\(handle.address)", invocation)
     }
 }
 
@@ -43,12 +38,7 @@ package enum EmulateGlobusCommand {
         Output.write(
             "globus emulation at \(handle.address) (not Globus: people, tokens and tasks are made up; seed \(settings.seed))\n"
         )
-        if let path = invocation.text(.readyFile) {
-            try orFail { try SecretFile.write(path, Array("\(handle.address)\n".utf8)) }
-        }
-        while let signal = Signals.wait() {
-            if signal == SIGINT || signal == SIGTERM { break }
-        }
+        try serveUntilSignal(at: "\(handle.address)", invocation)
         handle.stopAndWait()
         Output.write("globus emulation ended\n")
     }
@@ -59,4 +49,10 @@ package enum EmulateGlobusCommand {
             return try PublicFile.read(path)
         } catch { throw TransportError(.system, "\(path): \(error)") }
     }
+}
+
+/// Writes the address to the ready file, if one is wanted, and waits for SIGINT or SIGTERM.
+private func serveUntilSignal(at address: String, _ invocation: Invocation) throws(CommandFailure) {
+    if let path = invocation.text(.readyFile) { try orFail { try SecretFile.write(path, Array("\(address)\n".utf8)) } }
+    while let signal = Signals.wait(), signal != SIGINT, signal != SIGTERM {}
 }

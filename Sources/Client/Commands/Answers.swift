@@ -58,6 +58,8 @@ package struct CatalogAnswer: Decodable {
         package var state: String
         package var stateReason: String?
         package var aliases: [String]?
+        /// The sites whose requests start the model.
+        package var startsFor: [String]?
         var retires: String?
         var successor: String?
     }

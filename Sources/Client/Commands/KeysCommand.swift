@@ -40,8 +40,8 @@ package enum KeysCommand {
             expiresInSeconds: invocation.integer(.days).map { $0 * daySeconds }, models: invocation.list(.keyModel),
             project: invocation.text(.project), tokensPerDay: invocation.integer(.tokensPerDay),
             networks: invocation.list(.network))
-        let body = try NodeClient(invocation).get(path, method: "POST", json: Array(try encode(wanted).utf8))
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let body = try NodeClient(invocation).post(path, wanted)
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let (made, key) = try secret(body)
         Output.note(
             "key \(Quoting.cut(made.id)) (\(Quoting.cut(made.name))), expires \(made.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown this once:"
@@ -60,7 +60,7 @@ package enum KeysCommand {
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get(invocation.flag(.all) ? "\(path)?all=true" : path)
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table([
             "ID", "NAME", "OWNER", "CREATED", "EXPIRES", "LAST USED", "MODELS", "TOKENS TODAY", "NETWORKS",
         ])

@@ -7,7 +7,7 @@ package enum ModelsCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let client = try NodeClient(invocation)
         let body = try client.get(invocation.flag(.json) ? "/v1/models" : "/v1/models?all=true")
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["MODEL", "STATE", "CONTEXT", "SITES", "CAPABILITIES"])
         let answer = try decode(ModelsAnswer.self, body)
         for model in answer.data.leading({ TextStyle(state: $0.state) == .bad }) {
@@ -36,7 +36,7 @@ package enum ModelsCommand {
 package enum PeersCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/topology")
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let mesh = try decode(TopologyAnswer.self, body)
         Output.write(text(mesh, .output))
     }

@@ -7,10 +7,6 @@ import Transport
 
 /// A client for a running node's API.
 package struct NodeClient {
-    package struct Answer {
-        package let status: Int
-        package let body: [UInt8]
-    }
 
     package let node: String
     private let credential: CallerCredential?
@@ -50,14 +46,18 @@ package struct NodeClient {
     /// Returns the response, whatever its status. Throws if there is no response.
     ///
     /// - Parameter json: the request body.
-    package func fetch(_ path: String, method: String = "GET", json: [UInt8]? = nil) throws(CommandFailure) -> Answer {
+    package func fetch(_ path: String, method: String = "GET", json: [UInt8]? = nil) throws(CommandFailure) -> WebResponse {
         var request = request(method, path)
         if json != nil { request.fields.append((name: "Content-Type", value: "application/json")) }
         request.body = json
-        do throws(WebError) {
-            let answer = try BlockingHTTP.send(request)
-            return Answer(status: answer.status, body: answer.body)
-        } catch { throw CommandFailure(exitCode: 1, message: "cannot reach \(node): \(error.message)") }
+        return try send(request)
+    }
+
+    /// - Throws: if the node cannot be reached.
+    func send(_ request: WebRequest) throws(CommandFailure) -> WebResponse {
+        do throws(WebError) { return try BlockingHTTP.send(request) } catch {
+            throw CommandFailure(exitCode: 1, message: "cannot reach \(node): \(error.message)")
+        }
     }
 
     /// Builds a request that carries the caller's credential.
@@ -75,8 +75,13 @@ package struct NodeClient {
         throw CommandFailure(exitCode: 1, message: explain(answer))
     }
 
+    /// Like `get`, for a POST of a value as JSON.
+    package func post(_ path: String, _ value: some Encodable) throws(CommandFailure) -> [UInt8] {
+        try get(path, method: "POST", json: Array(try encode(value).utf8))
+    }
+
     /// Describes a non-2xx response for the user.
-    func explain(_ answer: Answer) -> String {
+    func explain(_ answer: WebResponse) -> String {
         let said = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 1000) }
         switch answer.status {
         case 401:

@@ -10,7 +10,7 @@ package enum ProvenanceCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let id = invocation.positional(CommandSpecification.requestID) ?? ""
         let body = try NodeClient(invocation).get("/v1/provenance/\(percentEncoded(id))")
-        Output.write(String(decoding: body, as: UTF8.self) + "\n")
+        Output.writeLine(body)
     }
 }
 

@@ -31,7 +31,7 @@ package enum ReceiptsCommand {
         }
         let body = try NodeClient(invocation).get("/mesh/receipts/\(percentEncoded(id))")
         if invocation.flag(.replay) { return try replay(body, invocation) }
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         Output.write(try receipt(body).story)
     }
 
@@ -50,7 +50,7 @@ package enum ReceiptsCommand {
             if let value = invocation.text(option) { query += "&\(parameter)=\(percentEncoded(value))" }
         }
         let body = try NodeClient(invocation).get("/mesh/receipts?\(query)")
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["ID", "AT", "MODEL", "USER", "SITE", "REASON", "TRIES", "BOUNCES", "OUTCOME"])
         for entry in try decode(List.self, body).receipts {
             table.add([

@@ -10,7 +10,7 @@ package enum RouteCommand {
         if let user = invocation.text(.routedUser) { query += "&user=\(percentEncoded(user))" }
         if let tokens = invocation.integer(.routedTokens) { query += "&tokens=\(tokens)" }
         let body = try NodeClient(invocation).get("/mesh/route?\(query)")
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let route = try decode(RouteAnswer.self, body)
         let palette = Palette.output
         let candidates = invocation.flag(.explain) ? route.explained(palette) : route.table.text(palette)

@@ -45,7 +45,7 @@ package enum WhyCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let id = invocation.positional(CommandSpecification.requestID) ?? ""
         let body = try NodeClient(invocation).get("/mesh/requests/\(percentEncoded(id))")
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         Output.write(text(try decode(Answer.self, body), .output))
     }
 

@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Glibc
 import Host
+import Transport
 import Trust
 
 /// Provides stored tokens, renewing them when they are about to expire.

@@ -172,7 +172,7 @@ struct ClientKey {
             if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.words(known))") }
         }
         let wanted = KeysCommand.Wanted(name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
-        let answer = try user.get(KeysCommand.path, method: "POST", json: Array(try encode(wanted).utf8))
+        let answer = try user.post(KeysCommand.path, wanted)
         let (made, key) = try KeysCommand.secret(answer)
         try store(key)
         return (key, "made, \(Self.words(made))")
@@ -319,17 +319,13 @@ struct ToolCallProbe {
         var body = body
         if !offersTool, case .object(let members) = body { body = .object(members.filter { $0.key != "tools" }) }
         request.body = Array(body.inline.utf8)
-        let answer: WebResponse
-        do throws(WebError) { answer = try BlockingHTTP.send(request) } catch {
-            throw CommandFailure(exitCode: 1, message: "cannot reach \(node.node): \(error.message)")
-        }
+        let answer = try node.send(request)
         // A model without tool support is still useful to some clients.
         if answer.status == 400, offersTool {
             return try ToolCallProbe(api: api, model: model, offersTool: false).make(at: node)
         }
         guard (200..<300).contains(answer.status) else {
-            throw CommandFailure(
-                exitCode: 1, message: node.explain(NodeClient.Answer(status: answer.status, body: answer.body)))
+            throw CommandFailure(exitCode: 1, message: node.explain(answer))
         }
         return (try decode(Answer.self, answer.body).callsTool, answer.fields.first { $0.name == "x-mesh-site" }?.value)
     }

@@ -24,7 +24,7 @@ enum AuditListCommand {
         var query = "limit=\(invocation.integer(.limit) ?? 100)"
         if let after = invocation.integer(.after) { query += "&after=\(after)" }
         let body = try NodeClient(invocation).get("/mesh/audit?\(query)")
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["ENTRY", "AT", "KIND", "TIMES", "BY", "ON", "WHAT"])
         for entry in try decode(Entries.self, body).entries {
             table.add([

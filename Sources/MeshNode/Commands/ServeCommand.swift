@@ -22,7 +22,7 @@ enum ServeCommand {
     }
 
     /// Loads the configuration without enforcing FIPS.
-    static func read(_ path: String) throws(CommandFailure) -> NodeConfiguration {
-        try orFail(exitCode: 2) { try NodeConfiguration.load(path: path) }
+    static func read(_ path: String, validatingFiles: Bool = false) throws(CommandFailure) -> NodeConfiguration {
+        try orFail(exitCode: 2) { try NodeConfiguration.load(path: path, validatingFiles: validatingFiles) }
     }
 }

@@ -23,13 +23,7 @@ enum UpCommand {
             text += "  operator \(supervisor.files.tokens.operate)\n"
         }
         Output.write(text + "Ctrl-C stops everything\n")
-        do throws(CommandFailure) {
-            try supervisor.runUntilSignal()
-        } catch {
-            supervisor.end()
-            throw error
-        }
-        supervisor.end()
+        try supervisor.runUntilSignal()
     }
 
     static func load(_ path: String) throws(CommandFailure) -> Topology {
@@ -60,13 +54,7 @@ enum DemoCommand {
             throw error
         }
         Output.write(instructions(supervisor.files, supervisor.pids, real))
-        do throws(CommandFailure) {
-            try supervisor.runUntilSignal()
-        } catch {
-            supervisor.end()
-            throw error
-        }
-        supervisor.end()
+        try supervisor.runUntilSignal()
     }
 
     // MARK: The federation

@@ -46,18 +46,27 @@ struct FirstNode {
             dnsNames: others.filter { !HostAndPort.isAddress($0) } + ["localhost"],
             addresses: Array(Set(others.filter { HostAndPort.isAddress($0) })).sorted() + ["127.0.0.1", "::1"])
         let domains = (invocation.list(.vouchedDomain) ?? []).map { $0.lowercased() }
-        let admission = try authority.issuer.sign(.admission(Admission(site: site, domains: domains, nodes: 1)))
-        return JoinResponse(
-            federation: authority.federation, site: site, node: node,
-            certificates: EncodedCertificates.encode([certificate] + authority.issuer.chain),
-            roots: EncodedCertificates.encode([authority.root]),
-            statements: ([authority.bundle].compactMap { $0 } + [admission]).map { String(decoding: $0, as: UTF8.self) },
-            seeds: [])
+        return try authority.admit(
+            Admission(site: site, domains: domains, nodes: 1), node: node, with: certificate, seeds: [])
     }
 
     /// The node gets its own copy of the issuer, so that the federation's folder can be stored offline.
     private func copyIssuer(to folder: JoinFolder) throws(TrustError) {
         try PublicFile.write(folder.issuerFile, try PublicFile.read(directory + "/issuer.pem"))
         try SecretFile.write(folder.issuerKeyFile, try SecretFile.read(directory + "/issuer.key"))
+    }
+}
+
+extension FederationAuthority {
+    /// Signs a site's admission, and returns all that its node needs to join without asking a registration authority.
+    func admit(_ admission: Admission, node: String, with certificate: Certificate, seeds: [String]) throws(TrustError)
+        -> JoinResponse
+    {
+        let statements = [bundle, try issuer.sign(.admission(admission))].compactMap { $0 }
+        return JoinResponse(
+            federation: federation, site: admission.site, node: node,
+            certificates: EncodedCertificates.encode([certificate] + issuer.chain),
+            roots: EncodedCertificates.encode([root]), statements: statements.map { String(decoding: $0, as: UTF8.self) },
+            seeds: seeds)
     }
 }

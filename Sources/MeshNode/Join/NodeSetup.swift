@@ -47,7 +47,7 @@ struct NodeSetup {
             if invocation.flag(.systemd) { try PublicFile.write(unit.path, Array(unit.render().utf8)) }
             try SecretFile.write(folder.configurationFile, Array(file.render().utf8))
         }
-        _ = try orFail(exitCode: 2) { try NodeConfiguration.load(path: folder.configurationFile, validatingFiles: true) }
+        _ = try ServeCommand.read(folder.configurationFile, validatingFiles: true)
         try PackagedService.handOver(folder)
         if PackagedService.isInstalled, folder.path != PackagedService.directory {
             Output.note(

@@ -97,7 +97,7 @@ final class Node {
     /// - Returns: the result, in a few words for the service manager.
     private func reload(_ path: String) -> String {
         do throws(CommandFailure) {
-            let change = ConfigurationChange(from: configuration, to: try Self.checked(path))
+            let change = ConfigurationChange(from: configuration, to: try ServeCommand.read(path, validatingFiles: true))
             let next = change.next
             var steps = [try ports.prepareReload(next), try environment.prepareReload()]
             for capability in capabilities { steps.append(try capability.prepareReload(next)) }
@@ -113,11 +113,6 @@ final class Node {
             log.error("not reloaded: the configuration from before stays in force")
             return "the new configuration has errors, the one from before is in force: \(error.message.prefix(200))"
         }
-    }
-
-    /// Loads and validates the configuration as `meshnode check` does.
-    private static func checked(_ path: String) throws(CommandFailure) -> NodeConfiguration {
-        try orFail(exitCode: 2) { try NodeConfiguration.load(path: path, validatingFiles: true) }
     }
 
     private func tell(of change: ConfigurationChange) -> String {

@@ -6,6 +6,7 @@ import Glibc
 import Gossip
 import Host
 import Routing
+import Transport
 import Trust
 
 /// Runs a federation on this machine: starts the emulators and nodes as child processes, waits until they are ready, and stops them all on exit.
@@ -239,6 +240,7 @@ final class Supervisor {
 
     /// Supervises the children until a termination signal arrives.
     func runUntilSignal() throws(CommandFailure) {
+        defer { end() }
         while true {
             switch Signals.wait() {
             case SIGINT, SIGTERM, SIGHUP: return
@@ -278,32 +280,6 @@ struct ReadyCheck {
     /// Timeout for one request, which is then retried: another program may hold the port, and the node may have exited because of that.
     private static let timeoutSeconds: Double = 2
 
-    private struct Catalog: Decodable {
-        struct Model: Decodable {
-            struct Site: Decodable {
-                var site: String
-                var node: String
-                var state: String
-                var startsFor: [String]
-            }
-            var id: String
-            var sites: [Site]
-        }
-        var models: [Model]
-    }
-
-    private struct Sites: Decodable {
-        struct Site: Decodable {
-            struct Node: Decodable {
-                var node: String
-                var via: [String]?
-            }
-            var site: String
-            var nodes: [Node]
-        }
-        var sites: [Site]
-    }
-
     /// Returns the first unmet readiness condition at a node, or nil if it is ready.
     ///
     /// - Parameter isWhole: whether all nodes have been started. Until then, the node only has to report ready.
@@ -316,7 +292,7 @@ struct ReadyCheck {
             }
             guard isWhole else { return nil }
             let catalog = try client.fetch("/mesh/catalog")
-            guard catalog.status == 200, let found = JSONCoding.decode(Catalog.self, catalog.body)
+            guard catalog.status == 200, let found = JSONCoding.decode(CatalogAnswer.self, catalog.body)
             else { return "node \(node.id) returned no catalog" }
             if let missing = missing(in: found) { return "at node \(node.id): \(missing)" }
             return try missingCarrier(client).map { "at node \(node.id): \($0)" }
@@ -327,7 +303,7 @@ struct ReadyCheck {
         let carried = files.topology.sites.filter(\.outboundOnly)
         guard !carried.isEmpty else { return nil }
         let answer = try client.fetch("/mesh/topology")
-        let found = JSONCoding.decode(Sites.self, answer.body)
+        let found = JSONCoding.decode(TopologyAnswer.self, answer.body)
         for site in carried {
             let told = found?.sites.first { $0.site == site.site }?.nodes ?? []
             for node in site.nodes {
@@ -340,7 +316,7 @@ struct ReadyCheck {
         return nil
     }
 
-    private func missing(in catalog: Catalog) -> String? {
+    private func missing(in catalog: CatalogAnswer) -> String? {
         for site in files.topology.sites {
             for node in site.nodes {
                 for model in site.models where model.retirement?.at ?? .max > wallSeconds() {
@@ -349,7 +325,7 @@ struct ReadyCheck {
                     }
                     guard let entry else { return "\(model.id) of \(site.site)/\(node.node) is not in the catalog" }
                     // The server loads this model on the first request.
-                    let isOnDemand = model.start == nil && entry.state == "stopped" && !entry.startsFor.isEmpty
+                    let isOnDemand = model.start == nil && entry.state == "stopped" && entry.startsFor?.isEmpty == false
                     if entry.state != model.state.rawValue, !isOnDemand {
                         return "\(model.id) of \(site.site)/\(node.node) is \(entry.state), expected \(model.state.rawValue)"
                     }

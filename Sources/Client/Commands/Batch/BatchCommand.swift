@@ -33,7 +33,7 @@ package enum BatchCommand {
         let order = CreateBatchRequest(
             inputFile: file.id, endpoint: invocation.text(.batchEndpoint) ?? upload.url ?? "/v1/chat/completions",
             metadata: metadata)
-        let body = try client.get(path, method: "POST", json: Array(try encode(order).utf8))
+        let body = try client.post(path, order)
         let batch = try decode(BatchAnswer.self, body)
         guard invocation.flag(.watch) else {
             return Output.write(
@@ -72,7 +72,7 @@ package enum BatchCommand {
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("\(path)?limit=\(invocation.integer(.batchLimit) ?? 20)")
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["ID", "STATUS", "LINES", "DONE", "FAILED", "ENDPOINT", "CREATED"])
         for batch in try decode(Batches.self, body).data {
             table.add([
@@ -92,7 +92,7 @@ package enum BatchCommand {
     }
 
     private static func show(_ body: [UInt8], _ invocation: Invocation) throws(CommandFailure) {
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let batch = try decode(BatchAnswer.self, body)
         Output.write(([batch.line] + batch.faults.map { "  \($0)" }).joined(separator: "\n") + "\n")
     }
@@ -155,7 +155,7 @@ struct BatchWatch {
         var didReportProblem = false
         while true {
             var problem = ""
-            var answer: NodeClient.Answer?
+            var answer: WebResponse?
             do throws(CommandFailure) { answer = try client.fetch(BatchCommand.path(of: id)) } catch {
                 problem = error.message
             }

@@ -84,10 +84,10 @@ package enum BatchFetch {
                 case 200, 206: if download.total == nil, answer.body.isEmpty { return }
                 // The partial data does not belong to this file: start over.
                 case 416: _ = download.begin(at: 0)
-                case 429, 500...: problem = client.explain(NodeClient.Answer(status: answer.status, body: answer.body))
+                case 429, 500...: problem = client.explain(answer)
                 default:
                     throw WebError(
-                        .badURL, client.explain(.init(status: answer.status, body: answer.body)), mayHaveArrived: true)
+                        .badURL, client.explain(answer), mayHaveArrived: true)
                 }
             } catch {
                 problem = error.message

@@ -183,7 +183,7 @@ extension NodeClient {
         }
         if (200..<300).contains(answer.status) { return answer.body }
         guard answer.status == 400, let said = ErrorBody.message(answer.body) else {
-            throw CommandFailure(exitCode: 1, message: explain(Answer(status: answer.status, body: answer.body)))
+            throw CommandFailure(exitCode: 1, message: explain(answer))
         }
         // Print each validation error on its own line.
         let faults = Quoting.cut(said, scalars: 4000).replacing("; line ", with: "\n  line ")

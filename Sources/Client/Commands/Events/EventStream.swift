@@ -41,14 +41,13 @@ final class EventStream: WebResponseSink {
     ///
     /// - Parameter follows: false to receive only the retained events.
     /// - Returns: the response status, and the body if it was not an event stream.
-    func listen(to client: NodeClient, follows: Bool) throws(WebError) -> NodeClient.Answer {
+    func listen(to client: NodeClient, follows: Bool) throws(WebError) -> WebResponse {
         var request = client.request("GET", "/mesh/events\(follows ? "" : "?follow=false")")
         request.fields.append((name: "Last-Event-ID", value: "\(last)"))
         request.sink = self
         request.timeoutSeconds = Self.maximumStreamSeconds
         request.stallSeconds = Self.stallSeconds
-        let answer = try BlockingHTTP.send(request)
-        return NodeClient.Answer(status: answer.status, body: answer.body)
+        return try BlockingHTTP.send(request)
     }
 }
 

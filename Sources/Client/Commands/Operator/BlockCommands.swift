@@ -35,7 +35,7 @@ package enum BlockCommands {
             kind: invocation.positional(CommandSpecification.blockKind),
             subject: invocation.positional(CommandSpecification.blockSubject),
             reason: try reason(invocation, "block"), seconds: try seconds(invocation, "block"))
-        let body = try NodeClient(invocation).get(path, method: "POST", json: Array(try encode(order).utf8))
+        let body = try NodeClient(invocation).post(path, order)
         try show(body, invocation, "blocked")
     }
 
@@ -45,7 +45,7 @@ package enum BlockCommands {
             order.reason = try reason(invocation, "isolate")
             order.seconds = try seconds(invocation, "isolate")
         }
-        let body = try NodeClient(invocation).get("/mesh/isolate", method: "POST", json: Array(try encode(order).utf8))
+        let body = try NodeClient(invocation).post("/mesh/isolate", order)
         if invocation.flag(.off), !invocation.flag(.json) { return Output.write("no longer isolated\n") }
         try show(body, invocation, "isolated")
     }
@@ -69,7 +69,7 @@ package enum BlockCommands {
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get(path)
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let found = try decode(Entries.self, body)
         var table = Table(["ID", "KIND", "SUBJECT", "SINCE", "UNTIL", "BY", "REASON"])
         for block in found.blocks {
@@ -82,7 +82,7 @@ package enum BlockCommands {
     }
 
     private static func show(_ body: [UInt8], _ invocation: Invocation, _ verb: String) throws(CommandFailure) {
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let block = try decode(Entry.self, body)
         let until = block.until.map { " until \(Quoting.cut($0))" } ?? ""
         let what = block.kind == "isolation" ? "" : " \(Quoting.cut(block.kind)) \(Quoting.cut(block.subject))"

@@ -81,7 +81,7 @@ package enum LogLevelCommand {
         } else {
             body = try client.get("/mesh/log-level")
         }
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         Output.write("\(try decode(Answer.self, body).level)\n")
     }
 }
@@ -96,8 +96,8 @@ package enum PinCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let order = PinSetting(
             model: invocation.positional(CommandSpecification.model) ?? "", pinned: !invocation.flag(.off))
-        let body = try NodeClient(invocation).get("/mesh/pin", method: "POST", json: Array(try encode(order).utf8))
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let body = try NodeClient(invocation).post("/mesh/pin", order)
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let answer = try decode(PinSetting.self, body)
         Output.write(
             "\(Quoting.cut(answer.model, scalars: 200)) is \(answer.pinned ? "kept running" : "no longer kept running") there\n"
@@ -112,9 +112,8 @@ package enum PurgeCommand {
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let user = invocation.text(.purgedUser) ?? ""
-        let body = try NodeClient(invocation).get(
-            "/mesh/purge", method: "POST", json: Array(try encode(PurgeRequest(user: user)).utf8))
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        let body = try NodeClient(invocation).post("/mesh/purge", PurgeRequest(user: user))
+        if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["WHAT", "REMOVED"])
         for (holds, count) in try decode(Purged.self, body).removed.sorted(by: { $0.key < $1.key }) {
             table.add([holds, "\(count)"])

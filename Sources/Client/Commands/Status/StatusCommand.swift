@@ -2,6 +2,7 @@ import API
 import Base
 import Configuration
 import Host
+import Transport
 
 /// `meshnode status`: a one-screen overview, problems first. With `--without SITE`, shows the impact of losing that site.
 package enum StatusCommand {
@@ -179,7 +180,7 @@ package enum HistoryCommand {
         let query = [("site", invocation.text(.historySite)), ("model", invocation.text(.historyModel))]
             .compactMap { name, value in value.map { "\(name)=\(percentEncoded($0))" } }
         let body = try NodeClient(invocation).get("/mesh/history?" + query.joined(separator: "&"))
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["TIME", "NODE", "MODEL", "STATE", "WAS"])
         for change in try decode(Answer.self, body).changes {
             let state = change.state + (change.reason.map { ": \($0)" } ?? "")

@@ -175,7 +175,7 @@ extension UsageCommand {
     private static func list(_ path: String, _ invocation: Invocation) throws(CommandFailure) -> [UInt8]? {
         let body = try NodeClient(invocation).get("\(path)?limit=\(invocation.integer(.limit) ?? 100)")
         guard invocation.flag(.json) else { return body }
-        Output.write(String(decoding: body, as: UTF8.self) + "\n")
+        Output.writeLine(body)
         return nil
     }
 }

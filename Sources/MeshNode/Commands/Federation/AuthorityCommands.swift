@@ -126,13 +126,9 @@ enum SignCommand {
             }
             let certificate = try authority.issuer.issue(
                 id: id, publicKey: request.publicKey, dnsNames: ["localhost"], addresses: ["127.0.0.1", "::1"])
-            let admission = try authority.issuer.sign(
-                .admission(Admission(site: site, domains: domains, nodes: invocation.integer(.nodes) ?? 1)))
-            let answer = JoinResponse(
-                federation: authority.federation, site: site, node: node,
-                certificates: EncodedCertificates.encode([certificate] + authority.issuer.chain),
-                roots: EncodedCertificates.encode([authority.root]),
-                statements: ([authority.bundle].compactMap { $0 } + [admission]).map { String(decoding: $0, as: UTF8.self) },
+            let answer = try authority.admit(
+                Admission(site: site, domains: domains, nodes: invocation.integer(.nodes) ?? 1), node: node,
+                with: certificate,
                 seeds: Array((invocation.list(.seedNode) ?? []).prefix(JoinResponse.seedsAllowed)))
             let text = JoinJSON.encode(answer) + [UInt8(ascii: "\n")]
             if let out = invocation.text(.out) {
@@ -173,10 +169,9 @@ enum SiteRootCommand {
                     .malformedName, "the node belongs to \(answer.federation), the folder holds \(rollover.federation)")
             }
             let roots: [Certificate] = if let file { try Certificate.load(pemFile: file) } else { [] }
-            let statements = answer.statements.compactMap { try? Statement(unverified: Array($0.utf8)) }
-            let present = statements.compactMap { if case .bundle(let bundle) = $0.body { bundle } else { nil } }.first
             return try rollover.bundle(
-                withRoots: roots, of: site, key: try RootKeys.open(rollover, next: false, invocation), present: present,
+                withRoots: roots, of: site, key: try RootKeys.open(rollover, next: false, invocation),
+                present: answer.bundleStatement,
                 serial: answer.bundle.serial)
         }
         _ = try client.get("/mesh/federation/statements", method: "POST", json: token + [UInt8(ascii: "\n")])

@@ -1,5 +1,6 @@
 import Client
 import Host
+import Trust
 
 /// The fields of `GET /mesh/federation` that the commands use.
 struct FederationAnswer: Decodable {
@@ -53,5 +54,13 @@ struct FederationAnswer: Decodable {
 
     static func fetch(_ client: NodeClient) throws(CommandFailure) -> FederationAnswer {
         try decode(FederationAnswer.self, try client.get("/mesh/federation"))
+    }
+
+    /// The statements, decoded without checking their signatures.
+    var decodedStatements: [Statement] { statements.compactMap { try? Statement(unverified: Array($0.utf8)) } }
+
+    /// The trust bundle that is in force.
+    var bundleStatement: BundleStatement? {
+        decodedStatements.compactMap { if case .bundle(let bundle) = $0.body { bundle } else { nil } }.first
     }
 }

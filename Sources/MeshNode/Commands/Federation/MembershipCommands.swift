@@ -11,7 +11,7 @@ import Trust
 enum MembersCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/federation")
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let answer = try decode(FederationAnswer.self, body)
         var out = "federation \(Quoting.cut(answer.federation)), seen from \(answer.own.site)/\(answer.own.node)\n"
         if let revoked = answer.own.revoked { out += "! this node was revoked: \(Quoting.cut(revoked))\n" }
@@ -47,7 +47,7 @@ enum RenewCommand {
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/federation/renew", method: "POST", json: [])
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         let renewed = try decode(Renewed.self, body)
         Output.write(
             "renewed by \(Quoting.cut(renewed.issuedBy)), valid until \(Quoting.cut(renewed.certificateExpires))\n")
@@ -79,15 +79,14 @@ enum InviteCommand {
             expiresInSeconds: invocation.text(.expires).flatMap { Lifetime.seconds($0) },
             domains: invocation.list(.vouchedDomain),
             addsNodes: invocation.flag(.addNodes), address: invocation.text(.inviteAddress))
-        let body = try NodeClient(invocation).get(
-            "/mesh/federation/invites", method: "POST", json: Array(try encode(order).utf8))
+        let body = try NodeClient(invocation).post("/mesh/federation/invites", order)
         let made = try decode(Answer.self, body)
         if let address = (try? InviteToken(made.token))?.address, WebAddress("https://\(address)")?.isLoopback == true {
             Output.note(
                 "warning: the invitation names the loopback address \(address), which no other machine reaches: set listen.mesh or advertise.mesh, or give \(OptionSpecification.inviteAddress.name)"
             )
         }
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         guard Names.isVisible(made.token) else {
             throw CommandFailure(exitCode: 1, message: "the node returned no valid token")
         }
@@ -124,7 +123,7 @@ enum InviteCommand {
                     : "withdrew the invitation for \(Quoting.cut(gone.site))\n")
         }
         let body = try client.get(path)
-        if invocation.flag(.json) { return Output.write(String(decoding: body, as: UTF8.self) + "\n") }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["ID", "SITE", "NODES", "JOINED", "BY", "UNTIL"])
         for invite in try decode(InviteList.self, body).invites {
             table.add([
@@ -159,8 +158,7 @@ enum RevokeCommand {
         if let directory = invocation.text(.directory) {
             try revoke(order, directory, invocation)
         } else {
-            _ = try NodeClient(invocation).get(
-                "/mesh/federation/revoke", method: "POST", json: Array(try encode(order).utf8))
+            _ = try NodeClient(invocation).post("/mesh/federation/revoke", order)
         }
         if invocation.flag(.json) { return Output.write(#"{"revoked":true}"# + "\n") }
         Output.write("revoked \(Quoting.cut(whom)): its connections end and its certificates are refused everywhere\n")
@@ -171,8 +169,7 @@ enum RevokeCommand {
     {
         let client = try NodeClient(invocation)
         let answer = try FederationAnswer.fetch(client)
-        let statements = answer.statements.compactMap { try? Statement(unverified: Array($0.utf8)) }
-        let serial = statements.filter { $0.isAbout(site: order.site) }.map(\.serial).max() ?? 0
+        let serial = answer.decodedStatements.filter { $0.isAbout(site: order.site) }.map(\.serial).max() ?? 0
         let now = FederationAuthority.currentSeconds()
         let token = try orFail {
             let issuer = try Issuer(certificateFile: directory + "/issuer.pem", keyFile: directory + "/issuer.key")

@@ -33,13 +33,6 @@ enum RolloverCommand {
             }
         }
 
-        /// The current bundle statement, or nil if none was issued.
-        var present: BundleStatement? {
-            statements.compactMap { if case .bundle(let bundle) = $0.body { bundle } else { nil } }.first
-        }
-
-        var statements: [Statement] { answer.statements.compactMap { try? Statement(unverified: Array($0.utf8)) } }
-
         /// Submits statements to the node, which propagates them.
         func submit(_ tokens: [[UInt8]]) throws(CommandFailure) {
             guard !tokens.isEmpty else { return }
@@ -81,7 +74,7 @@ enum RolloverCommand {
             }
             guard context.state.phase == .widening else { return }
             let token = try context.rollover.bundleOfBoth(
-                key: key, present: context.present, serial: context.answer.bundle.serial)
+                key: key, present: context.answer.bundleStatement, serial: context.answer.bundle.serial)
             if context.answer.bundle.roots.count < 2 { try submitStatements(context, [token]) }
         } catch {
             throw CommandFailure(exitCode: 1, message: "\(error)")
@@ -102,11 +95,11 @@ enum RolloverCommand {
             try awaitAuthority(&context, thumbprint)
             if state.phase == .widened {
                 let token = try context.rollover.bundleOfBoth(
-                    key: old, present: context.present, serial: context.answer.bundle.serial,
+                    key: old, present: context.answer.bundleStatement, serial: context.answer.bundle.serial,
                     renewBefore: FederationAuthority.currentSeconds())
                 try submitStatements(context, [token])
             }
-            try submitStatements(context, try RootRollover.renew(context.statements, by: issuer))
+            try submitStatements(context, try RootRollover.renew(context.answer.decodedStatements, by: issuer))
         } catch {
             throw CommandFailure(exitCode: 1, message: "\(error)")
         }
@@ -142,13 +135,13 @@ enum RolloverCommand {
         do throws(TrustError) {
             let new = try RootKeys.open(context.rollover, next: true, context.invocation)
             let issuer = try context.rollover.switchIssuer(key: new)
-            try submitStatements(context, try RootRollover.renew(context.statements, by: issuer))
+            try submitStatements(context, try RootRollover.renew(context.answer.decodedStatements, by: issuer))
             var token =
                 context.answer.bundle.roots.count == 1
                 ? context.answer.statements.map { Array($0.utf8) }.first { StatementStore.isBundle($0) } : nil
             if token == nil {
                 let made = try context.rollover.bundleOfNew(
-                    key: new, present: context.present, serial: context.answer.bundle.serial)
+                    key: new, present: context.answer.bundleStatement, serial: context.answer.bundle.serial)
                 try submitStatements(context, [made])
                 token = made
             }
