@@ -188,3 +188,9 @@ private func editDistance(_ a: [UInt8], _ b: [UInt8]) -> Int {
     }
     return row[b.count]
 }
+
+extension APIError {
+    package static func invalidParameter(_ name: String, _ message: String) -> APIError {
+        APIError(400, code: "invalid_parameter", parameter: name, message)
+    }
+}

@@ -38,8 +38,7 @@ extension FirstCapability {
         for id in view.models {
             guard let routes = view.routes[id], api.mayUse(routes, needs, caller) else { continue }
             let usable = routes.candidates.filter {
-                router.choice.policyExclusion(of: $0, for: needs) == nil && router.choice.block(on: $0, for: needs) == nil
-                    && ($0.isLocal || $0.variant.policy != "local")
+                router.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
             }
             for (site, candidates) in Dictionary(grouping: usable, by: \.node.siteName) {
                 guard let model = FirstModel(id: id, candidates) else { continue }

@@ -56,9 +56,8 @@ final class Compaction: ResponseRewriter {
     func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
-        var limits = ParseLimits()
-        limits.bytes = body.count
-        guard status == 200, let response = try? WireJSON.parse(body, limits: limits), response["object"]?.text == "response"
+        guard status == 200, let response = try? WireJSON.parse(body, limits: ParseLimits(bytes: body.count)),
+            response["object"]?.text == "response"
         else { return body }
         let parts = (response["output"]?.items ?? []).filter { $0["type"]?.text == "message" }.flatMap {
             $0["content"]?.items ?? []

@@ -123,9 +123,7 @@ extension NodeAPI {
 
     /// Parses JSON that this node wrote, without a size limit.
     private static func read(_ json: String) -> WireValue {
-        var limits = ParseLimits()
-        limits.bytes = json.utf8.count
-        return (try? WireJSON.parse(json, limits: limits)) ?? .null
+        return (try? WireJSON.parse(json, limits: ParseLimits(bytes: json.utf8.count))) ?? .null
     }
 
     /// Prepares a Responses API request. This node stores responses itself: servers are never asked to store one and never see a stored ID.
@@ -169,9 +167,7 @@ extension NodeAPI {
     }
 
     package func parse(_ body: UnsafeRawBufferPointer) throws(APIError) -> WireValue {
-        var limits = ParseLimits()
-        limits.bytes = body.count
-        do throws(WireError) { return try WireJSON.parse(Array(body), limits: limits) } catch {
+        do throws(WireError) { return try WireJSON.parse(Array(body), limits: ParseLimits(bytes: body.count)) } catch {
             throw APIError(400, code: "invalid_json", "invalid request body: \(error.message)")
         }
     }
@@ -181,9 +177,7 @@ extension NodeAPI {
         -> [WireValue]
     {
         let answer = try await ask(.context, try responseID(name), call)
-        var limits = ParseLimits()
-        limits.bytes = answer.body.count
-        let told = try? WireJSON.parse(answer.body, limits: limits)
+        let told = try? WireJSON.parse(answer.body, limits: ParseLimits(bytes: answer.body.count))
         guard answer.status == 200, let told else {
             throw APIError(
                 answer.status == 200 ? 502 : answer.status, code: told?["error"]?["code"]?.text ?? "keeper_failed",
@@ -269,5 +263,13 @@ enum InputItems {
             "object": .string("list"), "data": .list(page), "first_id": page.first?["id"] ?? .null,
             "last_id": page.last?["id"] ?? .null, "has_more": .bool(items.count > limit),
         ])
+    }
+}
+
+extension ParseLimits {
+    /// The default limits, for a text whose size was already checked.
+    package init(bytes: Int) {
+        self.init()
+        self.bytes = bytes
     }
 }

@@ -78,9 +78,7 @@ extension NodeAPI {
         _ routes: ModelRoutes, _ needs: RequestNeeds, isAnthropicClient: Bool, continuing origin: String? = nil,
         _ writer: inout JSONWriter
     ) {
-        let usable = routes.candidates.filter {
-            router.choice.policyExclusion(of: $0, for: needs) == nil && router.choice.block(on: $0, for: needs) == nil
-        }
+        let usable = routes.candidates.filter { router.permits($0, for: needs) }
         writer.object {
             $0.field("id", routes.id)
             $0.field("object", "model")
@@ -141,5 +139,12 @@ extension [Candidate] {
     /// The union of the variants' capabilities.
     var capabilityNames: [String] {
         reduce(into: Capabilities()) { $0.formUnion($1.capabilities ?? []) }.names
+    }
+}
+
+extension Router {
+    /// Whether no policy and no block keeps such a request from the candidate.
+    package func permits(_ candidate: Candidate, for needs: RequestNeeds) -> Bool {
+        choice.policyExclusion(of: candidate, for: needs) == nil && choice.block(on: candidate, for: needs) == nil
     }
 }

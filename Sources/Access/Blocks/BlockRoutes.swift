@@ -168,7 +168,7 @@ extension AccessCapability {
         let node = NodeID(
             federation: halves.count == 2 ? halves[0] : nil, site: parts[0], node: parts.count == 2 ? parts[1] : "n")
         guard parts.count <= 2, node.isValid, halves[0] != "" else {
-            throw BlockRequest.refuse(
+            throw .invalidParameter(
                 "subject",
                 "a peer is SITE or SITE/NODE, as meshnode peers lists them; of a linked federation FEDERATION:SITE, or "
                     + "FEDERATION:* for all of it")

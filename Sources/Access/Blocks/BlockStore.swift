@@ -217,10 +217,10 @@ struct BlockRequest: Sendable, Equatable {
     init(json: [UInt8]) throws(APIError) {
         let body = try Self.read(json)
         guard let kind = body.kind.flatMap({ BlockKind(rawValue: $0) }), kind != .isolation else {
-            throw Self.refuse("kind", "kind takes peer, user, key or model")
+            throw .invalidParameter("kind", "kind takes peer, user, key or model")
         }
         guard let subject = body.subject, Self.isText(subject, Block.subjectBytes) else {
-            throw Self.refuse("subject", "subject takes what is to be blocked, 1 to \(Block.subjectBytes) bytes")
+            throw .invalidParameter("subject", "subject takes what is to be blocked, 1 to \(Block.subjectBytes) bytes")
         }
         self.init(
             kind: kind, subject: subject, reason: try Self.reason(body.reason), seconds: try Self.seconds(body.seconds))
@@ -229,7 +229,7 @@ struct BlockRequest: Sendable, Equatable {
     /// Parses the body of `POST /mesh/isolate`. Returns nil if it asks to end the isolation.
     static func isolation(json: [UInt8]) throws(APIError) -> BlockRequest? {
         let body = try read(json)
-        guard let isolated = body.isolated else { throw refuse("isolated", "isolated takes true or false") }
+        guard let isolated = body.isolated else { throw .invalidParameter("isolated", "isolated takes true or false") }
         guard isolated else { return nil }
         return BlockRequest(
             kind: .isolation, subject: "", reason: try reason(body.reason), seconds: try seconds(body.seconds))
@@ -251,7 +251,8 @@ struct BlockRequest: Sendable, Equatable {
 
     private static func reason(_ given: String?) throws(APIError) -> String {
         guard let given, isText(given, Block.reasonBytes) else {
-            throw refuse("reason", "reason takes an explanation for other operators, 1 to \(Block.reasonBytes) bytes")
+            throw .invalidParameter(
+                "reason", "reason takes an explanation for other operators, 1 to \(Block.reasonBytes) bytes")
         }
         return given
     }
@@ -259,7 +260,7 @@ struct BlockRequest: Sendable, Equatable {
     private static func seconds(_ given: Double?) throws(APIError) -> UInt64? {
         guard let given else { return nil }
         guard given.isFinite, given >= Double(secondsAllowed.lowerBound), given <= Double(secondsAllowed.upperBound) else {
-            throw refuse("seconds", "seconds takes \(secondsAllowed.lowerBound) to \(secondsAllowed.upperBound)")
+            throw .invalidParameter("seconds", "seconds takes \(secondsAllowed.lowerBound) to \(secondsAllowed.upperBound)")
         }
         return UInt64(given)
     }
@@ -269,7 +270,4 @@ struct BlockRequest: Sendable, Equatable {
             && text.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
     }
 
-    static func refuse(_ name: String, _ message: String) -> APIError {
-        APIError(400, code: "invalid_parameter", parameter: name, message)
-    }
 }

@@ -75,15 +75,16 @@ struct UploadForm {
     ///
     /// - Throws: 400; for a batch's input, the message has the line numbers.
     mutating func check() throws(APIError) {
-        guard hasFile else { throw Self.wrong("file", "the form has no field `file`") }
+        guard hasFile else { throw .invalidParameter("file", "the form has no field `file`") }
         guard Self.purposes.contains(purpose) else {
-            throw Self.wrong("purpose", "`purpose` is one of \(Self.purposes.joined(separator: ", "))")
+            throw .invalidParameter("purpose", "`purpose` is one of \(Self.purposes.joined(separator: ", "))")
         }
         if text("expires_after[anchor]") != nil || text("expires_after[seconds]") != nil {
             guard text("expires_after[anchor]") == "created_at", let seconds = expirySeconds,
                 CreateBatchRequest.expiryAllowed.contains(Int64(clamping: seconds))
             else {
-                throw Self.wrong("expires_after", "`expires_after` has the anchor created_at and 3600 to 2592000 seconds")
+                throw .invalidParameter(
+                    "expires_after", "`expires_after` has the anchor created_at and 3600 to 2592000 seconds")
             }
         }
         guard purpose == "batch" else { return }
@@ -100,7 +101,4 @@ struct UploadForm {
 
     private static let maxReportedFaults = 10
 
-    private static func wrong(_ name: String, _ message: String) -> APIError {
-        APIError(400, code: "invalid_parameter", parameter: name, message)
-    }
 }

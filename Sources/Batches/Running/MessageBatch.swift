@@ -63,9 +63,7 @@ struct MessageBatch {
 
     /// Converts a result line to Anthropic's format, including the newline.
     static func result(_ line: [UInt8]) -> [UInt8] {
-        var limits = ParseLimits()
-        limits.bytes = line.count
-        guard let parsed = try? WireJSON.parse(line, limits: limits) else { return [] }
+        guard let parsed = try? WireJSON.parse(line, limits: ParseLimits(bytes: line.count)) else { return [] }
         let result: WireValue
         switch (parsed["response"]?["status_code"]?.integer, parsed["error"]?["code"]?.text) {
         case (let status?, _) where status < 300:

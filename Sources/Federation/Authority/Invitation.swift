@@ -60,9 +60,6 @@ extension InviteRequest {
         guard let body = JSONCoding.decode(Body.self, json) else {
             throw APIError(400, code: "invalid_json", "the body is not a JSON object with a \"site\"")
         }
-        func fail(_ name: String, _ message: String) -> APIError {
-            APIError(400, code: "invalid_parameter", parameter: name, message)
-        }
         self.init(site: body.site)
         nodes = body.nodes ?? nodes
         expiresInSeconds = body.expiresInSeconds ?? expiresInSeconds
@@ -70,13 +67,14 @@ extension InviteRequest {
         addsNodes = body.addsNodes ?? false
         address = body.address
         guard Self.nodesAllowed.contains(nodes) else {
-            throw fail("nodes", "nodes takes \(Self.nodesAllowed.lowerBound) to \(Self.nodesAllowed.upperBound)")
+            throw .invalidParameter(
+                "nodes", "nodes takes \(Self.nodesAllowed.lowerBound) to \(Self.nodesAllowed.upperBound)")
         }
         guard Self.expiresInSecondsAllowed.contains(expiresInSeconds) else {
-            throw fail("expiresInSeconds", "an invitation lasts 1 minute to 30 days")
+            throw .invalidParameter("expiresInSeconds", "an invitation lasts 1 minute to 30 days")
         }
         guard (domains ?? []).count <= Self.domainsAllowed else {
-            throw fail("domains", "at most \(Self.domainsAllowed) domains")
+            throw .invalidParameter("domains", "at most \(Self.domainsAllowed) domains")
         }
     }
 }

@@ -87,18 +87,17 @@ final class Registrar: Enrolment {
     }
 
     private func token(for order: InviteRequest) throws(APIError) -> InviteToken {
-        func fail(_ name: String, _ message: String) -> APIError {
-            APIError(400, code: "invalid_parameter", parameter: name, message)
-        }
         for domain in order.domains ?? [] where domain != Admission.anyDomain && !Names.isFederation(domain) {
-            throw fail("domains", "\(Quoting.excerpt(domain)) is no domain of an identity provider such as anl.gov")
+            throw .invalidParameter(
+                "domains", "\(Quoting.excerpt(domain)) is no domain of an identity provider such as anl.gov")
         }
         guard Names.isLabel(order.site) else {
-            throw fail("site", "\(Quoting.excerpt(order.site)) cannot name a site: a-z, 0-9 and - inside, at most 63")
+            throw .invalidParameter(
+                "site", "\(Quoting.excerpt(order.site)) cannot name a site: a-z, 0-9 and - inside, at most 63")
         }
         let asked = order.address ?? address
         guard let target = HostAndPort(asked), target.port > 0 else {
-            throw fail("address", "\(Quoting.excerpt(asked)) is not an address: expected HOST:PORT")
+            throw .invalidParameter("address", "\(Quoting.excerpt(asked)) is not an address: expected HOST:PORT")
         }
         guard let root = ledger.bundle.roots.first(where: { $0.notAfter > PeerGate.now }) else {
             throw APIError(503, type: "server_error", code: "authority_unavailable", "no root of the federation is valid")
@@ -107,7 +106,7 @@ final class Registrar: Enrolment {
             return try InviteToken(
                 root: root, federation: ledger.federation, site: order.site, authority: (me.site, me.node),
                 address: target.description)
-        } catch { throw fail("address", error.message) }
+        } catch { throw .invalidParameter("address", error.message) }
     }
 
     /// Prevents assigning a site name twice by mistake.
@@ -238,7 +237,7 @@ extension Registrar {
     /// The owner of a name according to gossip.
     private func holderInMesh(site: String, node: String) -> InviteStore.Holder? {
         guard let encoded = mesh()[NodeID(site: site, node: node)]?.identity?.certificate,
-            let der = try? Base64.decode(encoded), let certificate = try? Certificate(der: der)
+            let certificate = PeerGate.decode(encoded)
         else { return nil }
         return InviteStore.Holder(
             key: Digest.sha256(certificate.publicKey.subjectPublicKeyInfo), since: certificate.notBefore)
@@ -255,20 +254,15 @@ extension Registrar {
     }
 
     /// Seconds since 1970 of the last revocation of a site or of any of its nodes.
-    func lastRevocation(in site: String) -> Int64? {
-        ledger.held.compactMap { held -> Int64? in
-            guard case .revocation(let revocation) = held.statement.body, revocation.site == site else { return nil }
-            return Int64(clamping: revocation.revokedAt)
-        }.max()
-    }
+    func lastRevocation(in site: String) -> Int64? { revocations(in: site).map { Int64(clamping: $0.revokedAt) }.max() }
 
     /// Time of the last revocation of the given node or, if `node` is nil, of the site itself, in seconds since 1970.
     func revokedAt(site: String, node: String?) -> Int64? {
-        ledger.held.compactMap { held -> Int64? in
-            guard case .revocation(let revocation) = held.statement.body, revocation.site == site, revocation.node == node
-            else { return nil }
-            return Int64(clamping: revocation.revokedAt)
-        }.max()
+        revocations(in: site).filter { $0.node == node }.map { Int64(clamping: $0.revokedAt) }.max()
+    }
+
+    private func revocations(in site: String) -> [Revocation] {
+        TrustService.revocations(ledger.held.map(\.statement)).filter { $0.site == site }
     }
 
     /// Issues the certificate and, for the first node of an invitation, the site's admission.

@@ -49,7 +49,7 @@ extension TrustService {
             site: site, node: node, revokedAt: UInt64(now), expires: UInt64(expiry(of: site, node, now)), reason: reason)
         let token: [UInt8]
         do throws(TrustError) {
-            token = try issuer.sign(.revocation(revocation), now: now, previous: serial(of: site, node))
+            token = try issuer.sign(.revocation(revocation), now: now, previous: serial(of: site))
         } catch { throw FederationRefusal(400, code: "invalid_revocation", "\(error)") }
         _ = try await takeStatements([token])
     }
@@ -69,14 +69,8 @@ extension TrustService {
     }
 
     /// The highest serial of the statements about a site. A revocation must outrank the preceding admission.
-    private func serial(of site: String, _ node: String?) -> UInt64 {
-        ledger.held.compactMap { held -> UInt64? in
-            switch held.statement.body {
-            case .admission(let admission): admission.site == site ? held.statement.serial : nil
-            case .revocation(let revocation): revocation.site == site ? held.statement.serial : nil
-            case .bundle: nil
-            }
-        }.max() ?? 0
+    private func serial(of site: String) -> UInt64 {
+        ledger.held.map(\.statement).filter { $0.isAbout(site: site) }.map(\.serial).max() ?? 0
     }
 
     func renewCertificate() async throws(FederationRefusal) -> (issuedBy: String, expires: UInt64) {

@@ -78,7 +78,7 @@ extension TrustService {
 
     // MARK: Revocations
 
-    private static func revocations(_ statements: [Trust.Statement]) -> [Revocation] {
+    static func revocations(_ statements: [Trust.Statement]) -> [Revocation] {
         statements.compactMap { if case .revocation(let revocation) = $0.body { revocation } else { nil } }
     }
 

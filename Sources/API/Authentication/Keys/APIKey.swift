@@ -254,31 +254,28 @@ extension CreateKeyRequest {
 
     /// Validates all fields.
     package func check() throws(APIError) {
-        func fail(_ name: String, _ message: String) -> APIError {
-            APIError(400, code: "invalid_parameter", parameter: name, message)
-        }
         func isText(_ text: String) -> Bool {
             (1...KeyLimits.textBytesAllowed).contains(text.utf8.count)
                 && text.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
         }
         guard isText(name), name.utf8.count <= 64 else {
-            throw fail("name", "a name has 1 to 64 bytes, no control characters")
+            throw .invalidParameter("name", "a name has 1 to 64 bytes, no control characters")
         }
-        if let project = limits.project, !isText(project) { throw fail("project", "invalid project name") }
+        if let project = limits.project, !isText(project) { throw .invalidParameter("project", "invalid project name") }
         if let models = limits.models {
             guard (1...KeyLimits.modelsAllowed).contains(models.count), models.allSatisfy(isText) else {
-                throw fail("models", "models takes 1 to \(KeyLimits.modelsAllowed) ids of models")
+                throw .invalidParameter("models", "models takes 1 to \(KeyLimits.modelsAllowed) ids of models")
             }
         }
         if let tokens = limits.tokensPerDay, !KeyLimits.tokensPerDayAllowed.contains(tokens) {
-            throw fail("tokensPerDay", "tokensPerDay takes 1 to \(KeyLimits.tokensPerDayAllowed.upperBound)")
+            throw .invalidParameter("tokensPerDay", "tokensPerDay takes 1 to \(KeyLimits.tokensPerDayAllowed.upperBound)")
         }
         if let networks = limits.networks {
             guard (1...KeyLimits.networksAllowed).contains(networks.count) else {
-                throw fail("networks", "networks takes 1 to \(KeyLimits.networksAllowed) blocks")
+                throw .invalidParameter("networks", "networks takes 1 to \(KeyLimits.networksAllowed) blocks")
             }
             if let wrong = networks.first(where: { NetworkBlock($0) == nil }) {
-                throw fail("networks", "\(wrong.prefix(64)) is not a block of addresses such as 10.0.0.0/8")
+                throw .invalidParameter("networks", "\(wrong.prefix(64)) is not a block of addresses such as 10.0.0.0/8")
             }
         }
     }
