@@ -212,7 +212,9 @@ struct BlockRequest: Sendable, Equatable {
         var seconds: Double?
         var isolated: Bool?
     }
+}
 
+extension BlockRequest {
     /// Reads the body of `POST /mesh/blocks`.
     init(json: [UInt8]) throws(APIError) {
         let body = try Self.read(json)
@@ -233,13 +235,6 @@ struct BlockRequest: Sendable, Equatable {
         guard isolated else { return nil }
         return BlockRequest(
             kind: .isolation, subject: "", reason: try reason(body.reason), seconds: try seconds(body.seconds))
-    }
-
-    init(kind: BlockKind, subject: String, reason: String, seconds: UInt64? = nil) {
-        self.kind = kind
-        self.subject = subject
-        self.reason = reason
-        self.seconds = seconds
     }
 
     private static func read(_ json: [UInt8]) throws(APIError) -> Body {

@@ -5,17 +5,10 @@ struct BatchRecord: Sendable, Equatable {
     /// Line number in the input, starting at 1.
     var line: Int
     /// The site that responded; empty if none did.
-    var site: String
+    var site = ""
     /// Token counts reported by the server.
-    var input: Int
-    var output: Int
-
-    init(line: Int, site: String = "", input: Int = 0, output: Int = 0) {
-        self.line = line
-        self.site = site
-        self.input = input
-        self.output = output
-    }
+    var input = 0
+    var output = 0
 
     private static let opening = Array(#"{"id":"batch_req_"#.utf8)
     private static let closing = Array(#","mesh":{"site":""#.utf8)
@@ -45,7 +38,9 @@ struct BatchRecord: Sendable, Equatable {
         text.append(10)
         return text
     }
+}
 
+extension BatchRecord {
     /// Parses a line; fails if it was not written completely.
     ///
     /// - Parameter text: the line without its newline.

@@ -174,7 +174,7 @@ package struct CallerCredential: Sendable {
     static let ownNode = "http://127.0.0.1:8101"
 
     /// Whether the token is only visible ASCII, so that it cannot end a header line.
-    var isUsable: Bool { token.utf8.allSatisfy { $0 > 32 && $0 < 127 } }
+    var isUsable: Bool { Names.isVisible(token) }
 
     /// Returns the node to query and its token, taken from `--token-file`, MESHNODE_TOKEN, or the stored login.
     static func find(_ invocation: Invocation) throws(CommandFailure) -> (node: String, CallerCredential) {

@@ -106,11 +106,6 @@ extension ConfigurationCursor {
         return integer
     }
 
-    /// A size in bytes. The key ends in `Bytes`.
-    package func size(in range: ClosedRange<Int>, default fallback: Int) -> Int {
-        integer(in: range, default: fallback)
-    }
-
     /// A finite number.
     package func number(in range: ClosedRange<Double>, unit: String = "", default fallback: Double? = nil) -> Double {
         var allowed: String {

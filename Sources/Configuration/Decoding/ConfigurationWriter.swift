@@ -25,9 +25,7 @@ package struct ConfigurationWriter {
     package private(set) var text = ""
     private var depth = 0
 
-    package init(text: String = "") {
-        self.text = text
-    }
+    package init() {}
 
     package mutating func line(_ content: String = "") {
         text += content.isEmpty ? "\n" : String(repeating: "  ", count: depth) + content + "\n"

@@ -1,3 +1,4 @@
+import Host
 import Routing
 
 /// An object of a node's configuration whose settings are each declared once, in `visit`.
@@ -268,6 +269,10 @@ package protocol SettingText {
 
 extension SettingText where Self: CustomStringConvertible {
     package var settingText: String { description }
+}
+
+extension SettingText where Self: RawRepresentable<String> {
+    package var settingText: String { rawValue }
 }
 
 extension String: SettingText {}

@@ -104,11 +104,7 @@ extension ConfigurationCursor {
 
     /// An identity provider's domain, lowercased.
     package func domain() -> String {
-        string(length: 1...253, allowed: "a domain such as anl.gov") { text in
-            text.lowercased().split(separator: ".", omittingEmptySubsequences: false).allSatisfy {
-                Names.isLabel(String($0))
-            }
-        }.lowercased()
+        string(length: 1...253, allowed: "a domain such as anl.gov") { Names.isFederation($0.lowercased()) }.lowercased()
     }
 }
 
@@ -185,9 +181,7 @@ extension DataPolicy: ConfigurationSection {
     }
 }
 
-extension DataPath: SettingText {
-    package var settingText: String { rawValue }
-}
+extension DataPath: SettingText {}
 
 extension Quoting {
     /// Formats names as a list for a message.

@@ -115,8 +115,6 @@ extension KeyConfiguration: ConfigurationSection {
 /// A token holder's privileges. Each role includes those before it.
 package enum TokenRole: String, CaseIterable, Sendable, SettingText {
     case user, viewer, `operator`
-
-    package var settingText: String { rawValue }
 }
 
 /// A static token, stored only as its digest.

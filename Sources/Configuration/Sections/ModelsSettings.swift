@@ -109,8 +109,6 @@ extension ModelDescription: ConfigurationSection {
 package enum ModelCapability: String, CaseIterable, Sendable, SettingText {
     case chat, completions, embeddings, tools, images, audio, structuredOutput, reasoning, logprobs
     case rerank, score, tokenization, transcription, speech, imageGeneration, pooling
-
-    package var settingText: String { rawValue }
 }
 
 /// Which data a model accepts, over which path, and whether it trusts other sites' identity assertions.

@@ -12,7 +12,9 @@ package struct SiteBatchRequest: Equatable, Sendable {
 
     /// Maximum size of the request body.
     static let bytesAllowed = 16_384
+}
 
+extension SiteBatchRequest {
     /// Parses a body as FIRST does, allowing only these three members.
     ///
     /// - Throws: 422 listing each error.
@@ -47,12 +49,6 @@ package struct SiteBatchRequest: Equatable, Sendable {
         guard let input, let model, faults.isEmpty else { throw APIError(Array(faults.prefix(20))) }
         inputFile = input
         self.model = model
-    }
-
-    init(inputFile: String, model: String, outputFolder: String?) {
-        self.inputFile = inputFile
-        self.model = model
-        self.outputFolder = outputFolder
     }
 }
 

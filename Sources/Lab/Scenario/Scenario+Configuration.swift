@@ -53,9 +53,9 @@ extension RecordModel {
     static func decode(_ cursor: ConfigurationCursor) -> RecordModel {
         cursor.objectOrDefaults { fields in
             var model = RecordModel()
-            model.catalogBytes = fields["catalogBytes"].size(in: 128...65_536, default: model.catalogBytes)
-            model.identityBytes = fields["identityBytes"].size(in: 128...65_536, default: model.identityBytes)
-            model.loadBytes = fields["loadBytes"].size(in: 128...65_536, default: model.loadBytes)
+            model.catalogBytes = fields["catalogBytes"].integer(in: 128...65_536, default: model.catalogBytes)
+            model.identityBytes = fields["identityBytes"].integer(in: 128...65_536, default: model.identityBytes)
+            model.loadBytes = fields["loadBytes"].integer(in: 128...65_536, default: model.loadBytes)
             model.loadEverySeconds = fields["loadEverySeconds"].optional { $0.number(in: 0.1...86_400, unit: "seconds") }
             model.certificateSeconds = fields["certificateSeconds"].duration(
                 in: 60...1e9, default: model.certificateSeconds)
@@ -343,7 +343,7 @@ extension NetworkModel {
         cursor.objectOrDefaults { fields in
             var model = base
             func share(_ key: String, _ fallback: Double) -> Double { fields[key].number(in: 0...1, default: fallback) }
-            func bytes(_ key: String, _ fallback: Int) -> Int { fields[key].size(in: 0...1_000_000, default: fallback) }
+            func bytes(_ key: String, _ fallback: Int) -> Int { fields[key].integer(in: 0...1_000_000, default: fallback) }
 
             model.delaySeconds = fields["delaySeconds"].span(in: 0...60, unit: "seconds", default: base.delaySeconds)
             model.jitterSeconds = fields["jitterSeconds"].duration(in: 0...60, default: base.jitterSeconds)
