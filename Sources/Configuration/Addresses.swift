@@ -1,3 +1,4 @@
+import API
 import Glibc
 
 /// A host name or address with a port, written `host:port`, IPv6 addresses in brackets.
@@ -23,7 +24,7 @@ package struct HostAndPort: Hashable, Sendable, CustomStringConvertible {
 
     /// Parses a mesh URL, `https://host:port`, as used in identities and settings.
     package init?(meshURL url: String) {
-        guard let address = WebAddress(url), address.scheme == "https", address.path.isEmpty || address.path == "/" else {
+        guard let address = WebAddress(url), address.scheme == "https", address.isOrigin else {
             return nil
         }
         self.init(host: address.host, port: address.port)
@@ -156,40 +157,26 @@ package struct WebAddress: Hashable, Sendable {
 package struct AddressRange: Hashable, Sendable, CustomStringConvertible {
     /// The block in its original notation.
     package var description: String
-    private var bytes: [UInt8]
-    private var prefixBits: Int
+    private var block: NetworkBlock?
 
     /// A block with no address in it.
-    package static let none = AddressRange(description: "", bytes: [], prefixBits: 0)
-
-    private init(description: String, bytes: [UInt8], prefixBits: Int) {
-        self.description = description
-        self.bytes = bytes
-        self.prefixBits = prefixBits
-    }
-
-    /// Parses `10.0.0.0/8` or a single address. Returns nil if a bit past the prefix is set, and for IPv4-mapped IPv6 addresses.
-    package init?(_ text: String) {
-        let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
-        guard let first = parts.first, let bytes = AddressBytes.parse(String(first)) else { return nil }
-        guard AddressBytes.plain(bytes).count == bytes.count else { return nil }
-        var bits = bytes.count * 8
-        if parts.count == 2 {
-            guard let written = HostAndPort.port(parts[1]), written <= bits else { return nil }
-            bits = written
-        }
-        for bit in bits..<(bytes.count * 8) where bytes[bit / 8] & (0x80 >> UInt8(bit % 8)) != 0 { return nil }
-        self.init(description: text, bytes: bytes, prefixBits: bits)
-    }
+    package static let none = AddressRange(description: "", block: nil)
 
     /// Whether an address, given as text, lies in the block. IPv4 addresses written in IPv6 count as IPv4.
     package func contains(_ address: String) -> Bool {
-        guard let other = AddressBytes.parse(address).map(AddressBytes.plain), other.count == bytes.count else {
-            return false
-        }
-        let whole = prefixBits / 8
-        guard other[..<whole] == bytes[..<whole] else { return false }
-        let rest = UInt8(prefixBits % 8)
-        return rest == 0 || (other[whole] ^ bytes[whole]) >> (8 - rest) == 0
+        guard let block, let bytes = AddressBytes.parse(address) else { return false }
+        return block.contains(bytes: bytes)
+    }
+}
+
+extension AddressRange {
+    /// Parses `10.0.0.0/8` or a single address. Returns nil if a bit past the prefix is set, and for IPv4-mapped IPv6 addresses.
+    package init?(_ text: String) {
+        let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+        guard let first = parts.first, let bytes = AddressBytes.parse(String(first)), AddressBytes.plain(bytes) == bytes,
+            let bits = parts.count == 2 ? HostAndPort.port(parts[1]) : bytes.count * 8,
+            let block = NetworkBlock(bytes: bytes, bits: bits)
+        else { return nil }
+        self.init(description: text, block: block)
     }
 }

@@ -84,22 +84,20 @@ extension String {
 extension WebAddress {
     /// Whether the host is a loopback address or `localhost`.
     package var isLoopback: Bool {
-        if host.lowercased() == "localhost" { return true }
-        guard let bytes = AddressBytes.parse(host).map(AddressBytes.plain) else { return false }
-        return bytes.count == 4 ? bytes[0] == 127 : bytes == [UInt8](repeating: 0, count: 15) + [1]
+        host.lowercased() == "localhost" || ListenAddress(address: host, port: port).isLoopback
+    }
+
+    /// Whether the URL has no path.
+    package var isOrigin: Bool { path.isEmpty || path == "/" }
+
+    /// Scheme, host and port in normalized form, for comparison. The path is omitted.
+    package var origin: String {
+        let name = host.contains(":") ? "[\(host.lowercased())]" : host.lowercased()
+        return port == (scheme == "https" ? 443 : 80) ? "\(scheme)://\(name)" : "\(scheme)://\(name):\(port)"
     }
 }
 
 extension NodeConfiguration {
     /// The API's URL as far as the file tells it. Only a running node knows a port that the kernel or systemd chose.
     package var apiURL: String { advertise.api ?? "\(tls == nil ? "http" : "https")://\(listen.api)" }
-}
-
-extension WebAddress {
-    /// Scheme, host and port in normalized form, for comparison. The path is omitted.
-    package var origin: String {
-        let name = host.contains(":") ? "[\(host.lowercased())]" : host.lowercased()
-        return port == (scheme == "https" ? 443 : 80) ? "\(scheme)://\(name)" : "\(scheme)://\(name):\(port)"
-    }
-
 }

@@ -181,19 +181,13 @@ struct LoopbackReceiver: ~Copyable {
     /// - Parameter port: 0 for any free port.
     init(port: UInt16 = 0) throws(CommandFailure) {
         let made = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-        address.sin_port = port.bigEndian
+        var address = IPv4SocketAddress([127, 0, 0, 1], port: port)
         _ = mesh_setsockopt(made, SOL_SOCKET, SO_REUSEADDR, 1)
-        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let isListening = withUnsafeMutablePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                made >= 0 && bind(made, $0, length) == 0 && listen(made, 8) == 0 && getsockname(made, $0, &length) == 0
-            }
+        let isListening = address.withPointer { pointer, length in
+            made >= 0 && bind(made, pointer, length) == 0 && listen(made, 8) == 0 && getsockname(made, pointer, &length) == 0
         }
         descriptor = made
-        redirect = "http://127.0.0.1:\(UInt16(bigEndian: address.sin_port))"
+        redirect = "http://127.0.0.1:\(address.port)"
         guard isListening else {
             throw CommandFailure(
                 exitCode: 1, message: "cannot listen on 127.0.0.1:\(port): \(String(cString: strerror(errno)))")

@@ -300,7 +300,7 @@ extension ConfigurationCursor {
     /// A server's base URL, without user, query and fragment.
     package func webAddress(schemes: [String] = ["http", "https"], allowsPath: Bool = true) -> String {
         if case .string(let text) = value?.content, let address = WebAddress(text), schemes.contains(address.scheme),
-            allowsPath || address.path.isEmpty || address.path == "/"
+            allowsPath || address.isOrigin
         {
             return text
         }

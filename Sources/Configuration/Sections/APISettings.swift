@@ -80,7 +80,7 @@ extension CrossOriginPolicy: ConfigurationSection {
         if text == "*" { return text }
         let text = text.lowercased()
         if let address = WebAddress(text) {
-            return address.path.isEmpty || address.path == "/" ? address.origin : nil
+            return address.isOrigin ? address.origin : nil
         }
         let parts = text.split(separator: "://", omittingEmptySubsequences: false)
         guard parts.count == 2, !["http", "https", ""].contains(parts[0]), !parts[1].isEmpty,

@@ -77,7 +77,7 @@ package struct TracingConfiguration: Equatable, Sendable {
 
     /// The endpoint URL, including its path.
     package var url: String {
-        guard let address = WebAddress(endpoint), address.path.isEmpty || address.path == "/" else { return endpoint }
+        guard let address = WebAddress(endpoint), address.isOrigin else { return endpoint }
         return endpoint + (address.path.isEmpty ? "/v1/traces" : "v1/traces")
     }
 }

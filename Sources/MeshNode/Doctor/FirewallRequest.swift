@@ -1,5 +1,6 @@
 import Client
 import Configuration
+import Federation
 import Globus
 import Transport
 
@@ -105,7 +106,7 @@ struct FirewallRequest: Encodable {
 
     private mutating func addGlobus(_ configuration: NodeConfiguration) {
         func add(_ url: String, _ purpose: String, _ proxy: String?) {
-            guard let address = WebAddress(url), !Self.isLocalHost(address.host) else { return }
+            guard let address = WebAddress(url), !SharedNames.isLoopback(address.host) else { return }
             let way = proxy.map { ", by the proxy \($0)" } ?? way(to: address.host)
             let row = Row(
                 source: "this node", host: address.host, port: address.port, network: "TCP, TLS 1.2 or later, HTTP\(way)",
@@ -134,7 +135,7 @@ struct FirewallRequest: Encodable {
             case .first(let gateway): url = gateway.url
             case .simulated, .globusCompute: continue
             }
-            guard let address = WebAddress(url), !Self.isLocalHost(address.host) else { continue }
+            guard let address = WebAddress(url), !SharedNames.isLoopback(address.host) else { continue }
             let row = Row(
                 source: "this node", host: address.host, port: address.port,
                 network: address.scheme == "https" ? "TCP, TLS 1.2 or later, HTTP" : "TCP, HTTP",
@@ -145,22 +146,17 @@ struct FirewallRequest: Encodable {
 
     /// Adds the destinations of the audit log and traces.
     private mutating func addTelemetry(_ configuration: NodeConfiguration) {
-        if let syslog = configuration.audit.syslog, !Self.isLocalHost(syslog.host) {
+        if let syslog = configuration.audit.syslog, !SharedNames.isLoopback(syslog.host) {
             outbound.append(
                 Row(
                     source: "this node", host: syslog.host, port: syslog.port, network: "TCP, TLS 1.2 or later, syslog",
                     purpose: "the audit log"))
         }
-        if let address = configuration.tracing.flatMap({ WebAddress($0.url) }), !Self.isLocalHost(address.host) {
+        if let address = configuration.tracing.flatMap({ WebAddress($0.url) }), !SharedNames.isLoopback(address.host) {
             let network = (address.scheme == "https" ? "TCP, TLS 1.2 or later, HTTP" : "TCP, HTTP") + way(to: address.host)
             outbound.append(
                 Row(source: "this node", host: address.host, port: address.port, network: network, purpose: "traces"))
         }
-    }
-
-    /// Whether the host is this machine, so that no firewall is involved.
-    private static func isLocalHost(_ host: String) -> Bool {
-        host == "localhost" || ListenAddress(address: host, port: 0).isLoopback
     }
 
     /// The request as text, ready to forward.

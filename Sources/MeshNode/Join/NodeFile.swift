@@ -166,7 +166,7 @@ struct NodeAddresses: Sendable, Equatable {
     init(_ invocation: Invocation, local: String) throws(CommandFailure) {
         if let mesh = invocation.text(.advertiseMesh) { advertisedMesh = HostAndPort(mesh) }
         if let api = invocation.text(.advertiseAPI) {
-            guard let url = WebAddress(api), url.path.isEmpty || url.path == "/" else {
+            guard let url = WebAddress(api), url.isOrigin else {
                 throw CommandFailure(
                     exitCode: 2,
                     message: "--advertise-api: \(Quoting.excerpt(api)) is not a URL of the form http(s)://HOST[:PORT]")
@@ -214,19 +214,10 @@ struct NodeAddresses: Sendable, Equatable {
         let descriptor = socket(AF_INET, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         guard descriptor >= 0 else { return "127.0.0.1" }
         defer { close(descriptor) }
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
         // TEST-NET-1 (RFC 5737) follows the default route and belongs to nobody.
-        address.sin_addr.s_addr = UInt32(0xc000_0201).bigEndian
-        address.sin_port = UInt16(9).bigEndian
-        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let isKnown = withUnsafeMutablePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(descriptor, $0, length) == 0 && getsockname(descriptor, $0, &length) == 0
-            }
-        }
-        let bytes = withUnsafeBytes(of: address.sin_addr.s_addr) { Array($0) }
-        return isKnown ? bytes.map(String.init).joined(separator: ".") : "127.0.0.1"
+        var address = IPv4SocketAddress([192, 0, 2, 1], port: 9)
+        let isKnown = address.withPointer { connect(descriptor, $0, $1) == 0 && getsockname(descriptor, $0, &$1) == 0 }
+        return isKnown ? address.bytes.map(String.init).joined(separator: ".") : "127.0.0.1"
     }
 
     /// The first free port from `wanted` upwards.
@@ -241,15 +232,7 @@ struct NodeAddresses: Sendable, Equatable {
         defer { close(descriptor) }
         var one: Int32 = 1
         setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &one, socklen_t(MemoryLayout<Int32>.size))
-        var wanted = sockaddr_in()
-        wanted.sin_family = sa_family_t(AF_INET)
-        wanted.sin_port = UInt16(port).bigEndian
-        withUnsafeMutableBytes(of: &wanted.sin_addr.s_addr) { $0.copyBytes(from: bytes) }
-        let result = withUnsafePointer(to: &wanted) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        return result == 0
+        var wanted = IPv4SocketAddress(bytes, port: UInt16(port))
+        return wanted.withPointer { bind(descriptor, $0, $1) == 0 }
     }
 }

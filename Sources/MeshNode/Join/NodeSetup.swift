@@ -111,7 +111,7 @@ extension NodeSetup {
     static func environmentProxy() -> ProxyConfiguration? {
         let named = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"].lazy.compactMap { Environment.value($0) }
         guard let url = named.first.map(Self.withScheme), let address = WebAddress(url), address.scheme == "http",
-            address.path.isEmpty || address.path == "/"
+            address.isOrigin
         else { return nil }
         let exempt = Environment.value("NO_PROXY") ?? Environment.value("no_proxy") ?? ""
         let hosts = exempt.split(separator: ",").map { $0.filter { !$0.isWhitespace } }.filter {

@@ -297,18 +297,13 @@ private func reserved(_ port: Int) -> Int? {
     let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard listener >= 0 else { return nil }
     defer { close(listener) }
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
-    address.sin_port = UInt16(port).bigEndian
-    var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-    return withUnsafeMutablePointer(to: &address) {
-        $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { address in
-            guard bind(listener, address, length) == 0, getsockname(listener, address, &length) == 0 else { return nil }
-            leaveInTimeWait(listener, address)
-            return Int(UInt16(bigEndian: UnsafeRawPointer(address).load(as: sockaddr_in.self).sin_port))
-        }
+    var address = IPv4SocketAddress([127, 0, 0, 1], port: UInt16(port))
+    let isBound = address.withPointer { address, length in
+        guard bind(listener, address, length) == 0, getsockname(listener, address, &length) == 0 else { return false }
+        leaveInTimeWait(listener, address)
+        return true
     }
+    return isBound ? Int(address.port) : nil
 }
 
 /// Leaves a connection in TIME_WAIT by closing this side first. If that fails, the port is still free, just not reserved.

@@ -149,9 +149,7 @@ enum KeyText {
 }
 
 /// A block of IP addresses in CIDR notation (RFC 4632, RFC 4291 §2.3), from which a key may be used.
-package struct NetworkBlock: Sendable, Equatable {
-    /// The block in its original notation.
-    package let text: String
+package struct NetworkBlock: Sendable, Hashable {
     private let bytes: [UInt8]
     private let bits: Int
 
@@ -165,20 +163,26 @@ package struct NetworkBlock: Sendable, Equatable {
         var bits = address.bytes.count * 8
         if parts.count == 2 {
             guard parts[1].utf8.count <= 3, parts[1].utf8.allSatisfy({ (48...57).contains($0) }),
-                let written = Int(parts[1]),
-                written <= bits
+                let written = Int(parts[1])
             else { return nil }
             bits = written
         }
-        for bit in bits..<address.bytes.count * 8 where address.bytes[bit / 8] & (0x80 >> UInt8(bit % 8)) != 0 { return nil }
-        self.text = text
-        bytes = address.bytes
+        self.init(bytes: address.bytes, bits: bits)
+    }
+
+    /// Returns nil if the prefix is longer than the address, or if a bit past it is set.
+    package init?(bytes: [UInt8], bits: Int) {
+        guard bits <= bytes.count * 8 else { return nil }
+        for bit in bits..<bytes.count * 8 where bytes[bit / 8] & (0x80 >> UInt8(bit % 8)) != 0 { return nil }
+        self.bytes = bytes
         self.bits = bits
     }
 
     /// IPv4-mapped IPv6 addresses (RFC 4291 §2.5.5.2) count as IPv4.
-    package func contains(_ address: SocketAddress) -> Bool {
-        var other = address.bytes
+    package func contains(_ address: SocketAddress) -> Bool { contains(bytes: address.bytes) }
+
+    package func contains(bytes address: [UInt8]) -> Bool {
+        var other = address
         if other.count == 16, other[..<10].allSatisfy({ $0 == 0 }), other[10] == 0xff, other[11] == 0xff {
             other = Array(other[12...])
         }
