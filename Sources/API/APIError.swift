@@ -194,3 +194,22 @@ extension APIError {
         APIError(400, code: "invalid_parameter", parameter: name, message)
     }
 }
+
+extension ClosedRange<UInt64> {
+    /// Converts a number of seconds from a request's body.
+    /// - Throws: if it is outside this range.
+    package func seconds(_ given: Double?, of name: String) throws(APIError) -> UInt64? {
+        guard let given else { return nil }
+        guard given.isFinite, given >= Double(lowerBound), given <= Double(upperBound) else {
+            throw .invalidParameter(name, "\(name) takes \(lowerBound) to \(upperBound)")
+        }
+        return UInt64(given)
+    }
+}
+
+extension String {
+    /// Whether the text fits `Schema.line`: not empty, at most this long, and without control characters.
+    package func isLine(maximumBytes: Int) -> Bool {
+        (1...maximumBytes).contains(utf8.count) && unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
+    }
+}

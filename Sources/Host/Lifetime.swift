@@ -23,19 +23,3 @@ package enum Lifetime {
     }
 
 }
-
-extension [String] {
-    /// The names as a list. More than four are shortened to three and a count.
-    package var listed: String {
-        count <= 4 ? joined(separator: ", ") : "\(prefix(3).joined(separator: ", ")) and \(count - 3) more"
-    }
-}
-
-extension String {
-    /// The URL or path without the slashes at its end.
-    package var withoutTrailingSlashes: String {
-        var text = self
-        while text.hasSuffix("/") { text.removeLast() }
-        return text
-    }
-}

@@ -46,9 +46,8 @@ enum OpenAPIDocument {
     private static func write(_ route: Route, isFirst: Bool, to paths: inout JSONWriter) {
         paths.object(route.template) { item in
             for operation in route.operations {
-                item.key("\(operation.method)")
                 let id = operationID(route, operation.method, isFirst: isFirst)
-                item.object { write(route, id, operation.description(), to: &$0) }
+                item.object("\(operation.method)") { write(route, id, operation.description(), to: &$0) }
             }
         }
     }
@@ -88,8 +87,7 @@ enum OpenAPIDocument {
                     $0.field("name", pathName)
                     $0.field("in", "path")
                     $0.field("required", true)
-                    $0.key("schema")
-                    Schema.name.write(to: &$0)
+                    $0.field("schema", schema: Schema.name)
                 }
             }
             for parameter in parameters {
@@ -98,8 +96,7 @@ enum OpenAPIDocument {
                     $0.field("in", parameter.isHeader ? "header" : "query")
                     $0.field("description", parameter.text)
                     if parameter.isRequired { $0.field("required", true) }
-                    $0.key("schema")
-                    parameter.schema.write(to: &$0)
+                    $0.field("schema", schema: parameter.schema)
                 }
             }
         }
@@ -110,8 +107,7 @@ enum OpenAPIDocument {
             $0.field("required", true)
             $0.object("content") {
                 $0.object(body.type) {
-                    $0.key("schema")
-                    body.schema.write(to: &$0)
+                    $0.field("schema", schema: body.schema)
                     if let example = body.example {
                         $0.key("example")
                         $0.value(json: example)
@@ -143,8 +139,7 @@ extension OpenAPIDocument {
                     for answer in answers where answer.status == status {
                         content.object(answer.type) {
                             guard let schema = answer.schema else { return }
-                            $0.key("schema")
-                            schema.write(to: &$0)
+                            $0.field("schema", schema: schema)
                         }
                     }
                 }
@@ -162,8 +157,7 @@ extension OpenAPIDocument {
                 $0.field("description", text)
                 $0.object("content") {
                     $0.object("application/json") {
-                        $0.key("schema")
-                        Schema.named(errorName(route.kind.dialect)).write(to: &$0)
+                        $0.field("schema", schema: Schema.named(errorName(route.kind.dialect)))
                     }
                 }
             }
@@ -180,8 +174,7 @@ extension OpenAPIDocument {
             ] {
                 headers.object(name) {
                     $0.field("description", text)
-                    $0.key("schema")
-                    Schema.text.write(to: &$0)
+                    $0.field("schema", schema: Schema.text)
                 }
             }
         }
@@ -224,13 +217,8 @@ extension OpenAPIDocument {
         }
         components.object("schemas") { schemas in
             for (name, schema) in errors.map({ (errorName($0.0), $0.1) }) + [("Model", .model), ("Receipt", .receipt)] {
-                schemas.key(name)
-                schema.write(to: &schemas)
+                schemas.field(name, schema: schema)
             }
         }
     }
-}
-
-extension [Int] {
-    fileprivate var uniqued: [Int] { reduce(into: []) { if !$0.contains($1) { $0.append($1) } } }
 }

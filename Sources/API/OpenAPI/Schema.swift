@@ -85,8 +85,7 @@ extension Schema {
         case .object(let fields): write(fields, into: &writer)
         case .list(let item):
             writer.field("type", "array")
-            writer.key("items")
-            item.write(to: &writer)
+            writer.field("items", schema: item)
         case .maybe(let schema): write("anyOf", [schema, .null], into: &writer)
         case .optional(let schema): schema.write(into: &writer)
         case .either(let schemas): write("anyOf", schemas, into: &writer)
@@ -101,8 +100,7 @@ extension Schema {
         if !required.isEmpty { writer.field("required", required) }
         writer.object("properties") { properties in
             for (name, schema) in fields {
-                properties.key(name)
-                schema.write(to: &properties)
+                properties.field(name, schema: schema)
             }
         }
     }
@@ -144,4 +142,12 @@ extension Schema {
 
     // MARK: Request bodies
 
+}
+
+extension JSONWriter {
+    /// Writes a member whose value is a schema.
+    mutating func field(_ name: String, schema: Schema) {
+        key(name)
+        schema.write(to: &self)
+    }
 }

@@ -221,11 +221,12 @@ extension BlockRequest {
         guard let kind = body.kind.flatMap({ BlockKind(rawValue: $0) }), kind != .isolation else {
             throw .invalidParameter("kind", "kind takes peer, user, key or model")
         }
-        guard let subject = body.subject, Self.isText(subject, Block.subjectBytes) else {
+        guard let subject = body.subject, subject.isLine(maximumBytes: Block.subjectBytes) else {
             throw .invalidParameter("subject", "subject takes what is to be blocked, 1 to \(Block.subjectBytes) bytes")
         }
         self.init(
-            kind: kind, subject: subject, reason: try Self.reason(body.reason), seconds: try Self.seconds(body.seconds))
+            kind: kind, subject: subject, reason: try Self.reason(body.reason),
+            seconds: try Self.secondsAllowed.seconds(body.seconds, of: "seconds"))
     }
 
     /// Parses the body of `POST /mesh/isolate`. Returns nil if it asks to end the isolation.
@@ -234,7 +235,8 @@ extension BlockRequest {
         guard let isolated = body.isolated else { throw .invalidParameter("isolated", "isolated takes true or false") }
         guard isolated else { return nil }
         return BlockRequest(
-            kind: .isolation, subject: "", reason: try reason(body.reason), seconds: try seconds(body.seconds))
+            kind: .isolation, subject: "", reason: try reason(body.reason),
+            seconds: try secondsAllowed.seconds(body.seconds, of: "seconds"))
     }
 
     private static func read(_ json: [UInt8]) throws(APIError) -> Body {
@@ -245,24 +247,11 @@ extension BlockRequest {
     }
 
     private static func reason(_ given: String?) throws(APIError) -> String {
-        guard let given, isText(given, Block.reasonBytes) else {
+        guard let given, given.isLine(maximumBytes: Block.reasonBytes) else {
             throw .invalidParameter(
                 "reason", "reason takes an explanation for other operators, 1 to \(Block.reasonBytes) bytes")
         }
         return given
-    }
-
-    private static func seconds(_ given: Double?) throws(APIError) -> UInt64? {
-        guard let given else { return nil }
-        guard given.isFinite, given >= Double(secondsAllowed.lowerBound), given <= Double(secondsAllowed.upperBound) else {
-            throw .invalidParameter("seconds", "seconds takes \(secondsAllowed.lowerBound) to \(secondsAllowed.upperBound)")
-        }
-        return UInt64(given)
-    }
-
-    private static func isText(_ text: String, _ bytes: Int) -> Bool {
-        (1...bytes).contains(text.utf8.count)
-            && text.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
     }
 
 }

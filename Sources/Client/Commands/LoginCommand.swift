@@ -74,7 +74,7 @@ package enum LoginCommand {
     ) throws(CommandFailure) -> [String: StoredToken] {
         let server = AuthorizationServer(origin: login.authorizationServer, clientID: login.clientID)
         let (verifier, state) = (LoginChallenge.verifier(), Random.token())
-        let scopes = login.sites.map(\.scope).reduce(into: [String]()) { if !$0.contains($1) { $0.append($1) } }
+        let scopes = login.sites.map(\.scope).uniqued
         func url(_ redirect: String) -> String {
             server.authorizationURL(
                 scopes: scopes, redirect: redirect, state: state, verifier: verifier, signInAnew: invocation.flag(.force),

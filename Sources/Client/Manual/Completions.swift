@@ -52,13 +52,7 @@ extension PositionalSpecification {
 
 extension CommandSpecification {
     /// The first words of two-word commands, such as `usage` and `federation`.
-    package static var groups: [String] {
-        var groups: [String] = []
-        for command in all where command.name.words.count > 1 && !groups.contains(command.name.words[0]) {
-            groups.append(command.name.words[0])
-        }
-        return groups
-    }
+    package static var groups: [String] { all.map(\.name.words).filter { $0.count > 1 }.map { $0[0] }.uniqued }
 
     /// The valid first words of a command, each with a summary.
     static var firstWords: [(word: String, summary: String)] {

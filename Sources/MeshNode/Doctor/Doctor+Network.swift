@@ -16,10 +16,7 @@ extension Doctor {
 
     mutating func names(_ worker: Worker) {
         let places = configuration.seeds + (configuration.outbound?.carriers ?? []) + advertised
-        var hosts: [String] = []
-        for place in places where !HostAndPort.isAddress(place.host) && !hosts.contains(place.host) {
-            hosts.append(place.host)
-        }
+        let hosts = places.map(\.host).filter { !HostAndPort.isAddress($0) }.uniqued
         guard !hosts.isEmpty else { return add([.ok("dns", "not needed: other nodes are named by their addresses")]) }
         for host in hosts.prefix(Self.maximumNames) {
             let began = mesh_monotonic_ns()

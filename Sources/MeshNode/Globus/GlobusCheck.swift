@@ -3,6 +3,7 @@ import CLinux
 import Client
 import Configuration
 import Globus
+import Host
 import Routing
 import Transport
 
@@ -89,9 +90,7 @@ struct GlobusCheck: Sendable {
 
     /// The functions that the models of an endpoint need.
     private func functions(at endpoint: String) -> [String] {
-        models.filter { $0.globus.endpoint == endpoint }.compactMap(\.backend.function).reduce(into: []) {
-            if !$0.contains($1) { $0.append($1) }
-        }
+        models.filter { $0.globus.endpoint == endpoint }.compactMap(\.backend.function).uniqued
     }
 }
 

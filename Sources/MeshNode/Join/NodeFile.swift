@@ -196,17 +196,12 @@ struct NodeAddresses: Sendable, Equatable {
 
     /// The names for the node's certificate, besides the local address on the route to the federation.
     static func names(_ invocation: Invocation) -> [String] {
-        var names: [String] = []
-        if let mesh = invocation.text(.advertiseMesh).flatMap({ HostAndPort($0) }) { names.append(mesh.host) }
-        if let api = invocation.text(.advertiseAPI).flatMap({ WebAddress($0) }), !names.contains(api.host) {
-            names.append(api.host)
-        }
-        if let mesh = invocation.text(.listenMesh).flatMap({ ListenAddress($0) }), !mesh.isWildcard,
-            !names.contains(mesh.address)
-        {
-            names.append(mesh.address)
-        }
-        return names
+        let listening = invocation.text(.listenMesh).flatMap { ListenAddress($0) }
+        return [
+            invocation.text(.advertiseMesh).flatMap { HostAndPort($0)?.host },
+            invocation.text(.advertiseAPI).flatMap { WebAddress($0)?.host },
+            listening.flatMap { $0.isWildcard ? nil : $0.address },
+        ].compactMap { $0 }.uniqued
     }
 
     /// The source address of this machine's outbound connections. No packet is sent to find it.

@@ -239,29 +239,16 @@ extension CreateKeyRequest {
             throw APIError(400, code: "missing_parameter", parameter: "name", "a key needs a name")
         }
         self.init(
-            name: body.name, expiresInSeconds: try Self.seconds(body.expiresInSeconds),
+            name: body.name,
+            expiresInSeconds: try Self.expiresInSecondsAllowed.seconds(body.expiresInSeconds, of: "expiresInSeconds"),
             limits: KeyLimits(
                 models: body.models, project: body.project, tokensPerDay: body.tokensPerDay, networks: body.networks))
         try check()
     }
 
-    private static func seconds(_ given: Double?) throws(APIError) -> UInt64? {
-        guard let given else { return nil }
-        let allowed = expiresInSecondsAllowed
-        guard given.isFinite, given >= Double(allowed.lowerBound), given <= Double(allowed.upperBound) else {
-            throw APIError(
-                400, code: "invalid_parameter", parameter: "expiresInSeconds",
-                "expiresInSeconds takes \(allowed.lowerBound) to \(allowed.upperBound)")
-        }
-        return UInt64(given)
-    }
-
     /// Validates all fields.
     package func check() throws(APIError) {
-        func isText(_ text: String) -> Bool {
-            (1...KeyLimits.textBytesAllowed).contains(text.utf8.count)
-                && text.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
-        }
+        func isText(_ text: String) -> Bool { text.isLine(maximumBytes: KeyLimits.textBytesAllowed) }
         guard isText(name), name.utf8.count <= 64 else {
             throw .invalidParameter("name", "a name has 1 to 64 bytes, no control characters")
         }

@@ -1,0 +1,20 @@
+extension [String] {
+    /// The names as a list. More than four are shortened to three and a count.
+    package var listed: String {
+        count <= 4 ? joined(separator: ", ") : "\(prefix(3).joined(separator: ", ")) and \(count - 3) more"
+    }
+}
+
+extension String {
+    /// The URL or path without the slashes at its end.
+    package var withoutTrailingSlashes: String {
+        var text = self
+        while text.hasSuffix("/") { text.removeLast() }
+        return text
+    }
+}
+
+extension Array where Element: Equatable {
+    /// The elements in their order, without repeats. For short lists.
+    package var uniqued: [Element] { reduce(into: []) { if !$0.contains($1) { $0.append($1) } } }
+}
