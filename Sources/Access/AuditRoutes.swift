@@ -35,7 +35,6 @@ extension AccessCapability {
 
     /// `GET /mesh/audit?after=N&limit=N`: entries in order. Without `after`, the latest.
     func auditEntries(_ call: HTTPCall) async throws(APIError) {
-
         let limit = try number("limit", call, 1...UInt64(Self.auditLimit)) ?? 100
         let head = audit.head
         let after = try number("after", call, 0...UInt64(Int64.max)) ?? (head.sequence > limit ? head.sequence - limit : 0)
@@ -53,7 +52,6 @@ extension AccessCapability {
     /// `GET /mesh/audit/witnesses?site=S&node=N`: the audit log heads that other nodes have reported. All stored heads of one node fit in one
     /// response.
     func auditWitnesses(_ call: HTTPCall) async throws(APIError) {
-
         let found: [AuditWitness]
         do throws(StorageError) {
             found = try await audit.witnesses(

@@ -105,9 +105,7 @@ extension AccessCapability {
         await call.json(
             JSONWriter.object { root in
                 root.field("object", "list")
-                root.array("data") { list in
-                    for key in found { list.object { describe(key, &$0) } }
-                }
+                root.objects("data", found) { describe($1, &$0) }
             })
     }
 

@@ -30,8 +30,7 @@ package struct NodeAccess: Sendable {
         keys = try orFail {
             try KeyStore(
                 path: configuration.stateDirectory + "/keys.db", site: configuration.site,
-                settings: KeySettings(configuration.keys), roles: roles, thread: thread,
-                nowSeconds: wallSeconds(),
+                settings: KeySettings(configuration.keys), roles: roles, thread: thread, nowSeconds: wallSeconds(),
                 staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
         }
         let globus = try Self.globus(configuration)
@@ -81,8 +80,7 @@ package struct NodeAccess: Sendable {
     ) throws(CommandFailure) -> BlockStore {
         try orFail {
             try BlockStore(
-                path: configuration.stateDirectory + "/blocks.db", thread: thread,
-                nowSeconds: wallSeconds()
+                path: configuration.stateDirectory + "/blocks.db", thread: thread, nowSeconds: wallSeconds()
             ) { level, message in
                 log.log(level, message)
                 if level == .error { audit.record(.block, actor: "this node", subject: "blocks.db", detail: message) }
@@ -95,7 +93,6 @@ package struct NodeAccess: Sendable {
             tokens.compactMap { token in SHA256Digest(hex: token.sha256).map { (token.name, $0) } },
             uniquingKeysWith: { first, _ in first })
     }
-
 }
 
 extension EntryPolicy {

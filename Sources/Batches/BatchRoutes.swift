@@ -160,7 +160,6 @@ extension BatchesCapability {
         }
         return MeshResponse(200, "application/json", Array(JSONWriter.text(job.write).utf8))
     }
-
 }
 
 extension BatchesCapability {

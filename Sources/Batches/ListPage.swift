@@ -53,7 +53,6 @@ struct ListPage {
 
 /// Schemas of files and batches: OpenAI's fields plus `mesh`.
 extension Schema {
-
     /// A page of a list.
     static func page(_ item: Schema) -> Schema {
         [

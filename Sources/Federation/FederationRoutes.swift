@@ -95,7 +95,6 @@ extension FederationCapability {
                 })
         } catch { throw APIError(error) }
     }
-
 }
 
 extension APIError {

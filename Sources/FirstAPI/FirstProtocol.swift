@@ -259,7 +259,6 @@ final class FirstTimingRewriter: ResponseRewriter {
 }
 
 extension APIError {
-
     /// The error with FIRST's code, if there is one, and FIRST's status for denied access; scripts rely on both. Where several of this node's
     /// codes map to one of FIRST's, `info` holds the original.
     var mappedForFirst: APIError {

@@ -21,5 +21,4 @@ package enum Lifetime {
         else { return nil }
         return count * unit
     }
-
 }

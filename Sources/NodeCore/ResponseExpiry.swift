@@ -13,8 +13,7 @@ extension ResponseStore {
         guard let limits = configuration.responses.shelf else { return nil }
         do throws(StorageError) {
             let opened = try ResponseStore.open(
-                configuration.stateDirectory + "/" + fileName, thread: thread, limits: limits,
-                now: wallSeconds())
+                configuration.stateDirectory + "/" + fileName, thread: thread, limits: limits, now: wallSeconds())
             if let aside = opened.damagedFile {
                 log.warning("the responses kept so far were damaged; they are set aside as \(aside)")
             }

@@ -123,7 +123,7 @@ extension NodeAPI {
 
     /// Parses JSON that this node wrote, without a size limit.
     private static func read(_ json: String) -> WireValue {
-        return (try? WireJSON.parse(json, limits: ParseLimits(bytes: json.utf8.count))) ?? .null
+        (try? WireJSON.parse(json, limits: ParseLimits(bytes: json.utf8.count))) ?? .null
     }
 
     /// Prepares a Responses API request. This node stores responses itself: servers are never asked to store one and never see a stored ID.

@@ -87,7 +87,7 @@ enum OpenAPIDocument {
                     $0.field("name", pathName)
                     $0.field("in", "path")
                     $0.field("required", true)
-                    $0.field("schema", schema: Schema.name)
+                    $0.field("schema", schema: .name)
                 }
             }
             for parameter in parameters {
@@ -157,7 +157,7 @@ extension OpenAPIDocument {
                 $0.field("description", text)
                 $0.object("content") {
                     $0.object("application/json") {
-                        $0.field("schema", schema: Schema.named(errorName(route.kind.dialect)))
+                        $0.field("schema", schema: .named(errorName(route.kind.dialect)))
                     }
                 }
             }
@@ -174,7 +174,7 @@ extension OpenAPIDocument {
             ] {
                 headers.object(name) {
                     $0.field("description", text)
-                    $0.field("schema", schema: Schema.text)
+                    $0.field("schema", schema: .text)
                 }
             }
         }

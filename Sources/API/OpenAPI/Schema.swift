@@ -99,9 +99,7 @@ extension Schema {
         let required = fields.filter { !$0.1.isOptional }.map(\.0)
         if !required.isEmpty { writer.field("required", required) }
         writer.object("properties") { properties in
-            for (name, schema) in fields {
-                properties.field(name, schema: schema)
-            }
+            for (name, schema) in fields { properties.field(name, schema: schema) }
         }
     }
 
@@ -141,7 +139,6 @@ extension Schema {
     ]
 
     // MARK: Request bodies
-
 }
 
 extension JSONWriter {

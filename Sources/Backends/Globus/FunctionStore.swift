@@ -80,6 +80,6 @@ package struct FunctionStore: Sendable {
 
     private func entries() -> [String: String] {
         guard let bytes = try? SecretFile.read(path) else { return [:] }
-        return (JSONCoding.decode([String: String].self, bytes)) ?? [:]
+        return JSONCoding.decode([String: String].self, bytes) ?? [:]
     }
 }

@@ -100,5 +100,4 @@ struct UploadForm {
     }
 
     private static let maxReportedFaults = 10
-
 }

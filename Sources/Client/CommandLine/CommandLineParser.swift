@@ -214,7 +214,7 @@ extension OptionSpecification.Value {
             )
         case .nodeAddress:
             let address = WebAddress(text)
-            return (address.map { $0.isOrigin } ?? false, "http://HOST[:PORT] or https://HOST[:PORT]")
+            return (address?.isOrigin ?? false, "http://HOST[:PORT] or https://HOST[:PORT]")
         case .address:
             return (AddressBytes.parse(text) != nil, "an IP address")
         case .network:

@@ -7,7 +7,6 @@ import Transport
 
 /// A client for a running node's API.
 package struct NodeClient {
-
     package let node: String
     private let credential: CallerCredential?
 

@@ -36,8 +36,7 @@ package enum VerifyCommand {
         let roots = try roots(invocation)
         let records: [VerifiedRecord]
         do throws(RecordFault) {
-            records = try VerifiedRecord.check(
-                try read(file), roots: roots, now: wallSeconds())
+            records = try VerifiedRecord.check(try read(file), roots: roots, now: wallSeconds())
             if let request = invocation.text(.requestBody) { try check(records, against: try read(request), request) }
         } catch {
             switch error {

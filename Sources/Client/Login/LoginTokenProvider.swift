@@ -146,7 +146,6 @@ extension FederationLogin {
 }
 
 extension NodeDiscovery {
-
     /// Fetches a node's discovery document.
     static func fetch(_ node: String) throws(CommandFailure) -> NodeDiscovery {
         let answer = try NodeClient(node: node, token: nil).fetch(path)

@@ -67,8 +67,7 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
                 exitCode: 1,
                 message: "\(node) has no login: ask its operator for a token, and put that into MESHNODE_TOKEN")
         }
-        guard let address = WebAddress(server), address.isOrigin,
-            address.scheme == "https" || address.isLoopback
+        guard let address = WebAddress(server), address.isOrigin, address.scheme == "https" || address.isLoopback
         else {
             throw CommandFailure(
                 exitCode: 1, message: "\(node) names \(Quoting.excerpt(server)) for logging in, which is not https")

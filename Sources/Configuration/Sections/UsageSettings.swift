@@ -12,7 +12,6 @@ package struct AccountConfiguration: Equatable, Sendable {
     package var reconcileSeconds = 5.0
     /// A request that only one of two nodes has recorded this long after its end is disputed.
     package var disputeSeconds = 600.0
-
 }
 
 extension AccountConfiguration: ConfigurationSection {
@@ -43,7 +42,6 @@ package struct ReceiptConfiguration: Equatable, Sendable {
     /// Maximum number of request records on disk, from which provenance is signed. Covers all requests; 0 disables the file.
     package var recordCount = 1_000_000
     package var recordDays = 90
-
 }
 
 extension ReceiptConfiguration: ConfigurationSection {

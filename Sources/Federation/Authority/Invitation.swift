@@ -19,7 +19,6 @@ struct InviteRequest: Sendable, Equatable {
     static let domainsAllowed = 256
     /// Maximum size of the request body.
     static let bodyBytes = 32_768
-
 }
 
 /// A newly created invitation. Its token is shown only once.

@@ -124,8 +124,7 @@ extension TrustService {
             root.array("members") { list in for node in router.view.mesh.nodes { describe(node, &list) } }
             root.array("admissions") { list in for entry in held { describeAdmission(entry, &list) } }
             root.array("revocations") { list in for entry in held { describeRevocation(entry, &list) } }
-            root.array("statements") { list in for entry in held { list.value(String(decoding: entry.token, as: UTF8.self)) }
-            }
+            root.field("statements", held.map { String(decoding: $0.token, as: UTF8.self) })
         }
     }
 

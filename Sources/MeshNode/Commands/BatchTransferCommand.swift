@@ -7,7 +7,7 @@ import Storage
 /// `meshnode batch export|import`: transfers a node's files and batches through a directory, so that another node of its site can resume them.
 enum BatchTransferCommand {
     static func export(_ invocation: Invocation) throws(CommandFailure) {
-        let node = try node(invocation)
+        let node = try ServeCommand.read(invocation.text(.config) ?? "")
         let folder = try batchDirectory(of: node)
         let target = StateLocation.folder(invocation.positional(CommandSpecification.exportedBatches) ?? "")
         try transfer(folder, to: target, node)
@@ -16,14 +16,10 @@ enum BatchTransferCommand {
     }
 
     static func take(_ invocation: Invocation) throws(CommandFailure) {
-        let node = try node(invocation)
+        let node = try ServeCommand.read(invocation.text(.config) ?? "")
         let source = StateLocation.folder(invocation.positional(CommandSpecification.importedBatches) ?? "")
         try transfer(source, to: try batchDirectory(of: node), node)
         Output.note("\(node.site)/\(node.node) will resume them within seconds, or when it starts")
-    }
-
-    private static func node(_ invocation: Invocation) throws(CommandFailure) -> NodeConfiguration {
-        try ServeCommand.read(invocation.text(.config) ?? "")
     }
 
     private static func batchDirectory(of node: NodeConfiguration) throws(CommandFailure) -> String {

@@ -106,5 +106,4 @@ private enum GlobusCommand {
         let log = Logger(level: .error, json: false, source: "globus")
         return try GlobusSite(configuration, compute, apiURL: configuration.apiURL, log: log)
     }
-
 }

@@ -114,7 +114,6 @@ struct JoinClient: Sendable {
             }
         }
     }
-
 }
 
 extension JoinClient {

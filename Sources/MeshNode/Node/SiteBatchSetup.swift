@@ -23,8 +23,7 @@ extension GlobusSite {
         guard !places.isEmpty else { return nil }
         do throws(StorageError) {
             let opened = try SiteBatchStore.open(
-                configuration.stateDirectory + "/" + Self.batchesFile, thread: thread,
-                now: wallSeconds())
+                configuration.stateDirectory + "/" + Self.batchesFile, thread: thread, now: wallSeconds())
             if let aside = opened.damagedFile {
                 log.warning("the batch database was damaged; it was set aside as \(aside)")
             }

@@ -125,7 +125,6 @@ struct Backup {
         let digest = try orFail { try Digest.sha256(file: "\(folder)/\(path)") }
         return BackupManifest.File(path: path, bytes: Int(status.st_size), sha256: digest.hex)
     }
-
 }
 
 /// The contents of a backup, stored in `manifest.json` at its root.

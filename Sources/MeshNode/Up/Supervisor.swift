@@ -238,7 +238,7 @@ final class Supervisor {
 
     // MARK: Running
 
-    /// Supervises the children until a termination signal arrives.
+    /// Supervises the children until a termination signal arrives, and then stops them.
     func runUntilSignal() throws(CommandFailure) {
         defer { end() }
         while true {

@@ -52,8 +52,7 @@ package final class MeshMemoryWriter {
         directory: String, me: NodeID, thread: StorageThread, log: Logger
     ) -> (keeper: MeshMemoryWriter?, remembered: [String]) {
         do throws(StorageError) {
-            let opened = try KnownPeerStore.open(
-                directory + "/" + fileName, thread: thread, now: Int64(wallSeconds()))
+            let opened = try KnownPeerStore.open(directory + "/" + fileName, thread: thread, now: Int64(wallSeconds()))
             if let aside = opened.damagedFile {
                 log.warning("the last known mesh was damaged; it is set aside as \(aside)")
             }

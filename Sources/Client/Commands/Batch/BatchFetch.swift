@@ -86,8 +86,7 @@ package enum BatchFetch {
                 case 416: _ = download.begin(at: 0)
                 case 429, 500...: problem = client.explain(answer)
                 default:
-                    throw WebError(
-                        .badURL, client.explain(answer), mayHaveArrived: true)
+                    throw WebError(.badURL, client.explain(answer), mayHaveArrived: true)
                 }
             } catch {
                 problem = error.message

@@ -13,9 +13,7 @@ package enum EventsCommand {
         let client = try NodeClient(invocation)
         let filter = EventFilter(
             kinds: invocation.list(.eventKind),
-            since: invocation.text(.eventsSince).flatMap { Lifetime.seconds($0) }.map {
-                Int64(wallSeconds()) - $0
-            })
+            since: invocation.text(.eventsSince).flatMap { Lifetime.seconds($0) }.map { Int64(wallSeconds()) - $0 })
         let (asJSON, palette) = (invocation.flag(.json), Palette.output)
         let stream = EventStream(after: UInt64(invocation.integer(.afterEvent) ?? 0)) { event in
             if filter.takes(event) { Output.write((asJSON ? event.json : event.text(palette)) + "\n") }

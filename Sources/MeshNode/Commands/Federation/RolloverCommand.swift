@@ -76,9 +76,7 @@ enum RolloverCommand {
             let token = try context.rollover.bundleOfBoth(
                 key: key, present: context.answer.bundleStatement, serial: context.answer.bundle.serial)
             if context.answer.bundle.roots.count < 2 { try submitStatements(context, [token]) }
-        } catch {
-            throw CommandFailure(exitCode: 1, message: "\(error)")
-        }
+        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         try context.wait(for: .widened)
     }
 
@@ -100,9 +98,7 @@ enum RolloverCommand {
                 try submitStatements(context, [token])
             }
             try submitStatements(context, try RootRollover.renew(context.answer.decodedStatements, by: issuer))
-        } catch {
-            throw CommandFailure(exitCode: 1, message: "\(error)")
-        }
+        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         try context.wait(for: .switched)
     }
 
@@ -146,9 +142,7 @@ enum RolloverCommand {
                 token = made
             }
             try context.rollover.finish(bundle: token ?? [])
-        } catch {
-            throw CommandFailure(exitCode: 1, message: "\(error)")
-        }
+        } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         if context.invocation.flag(.json) {
             return Output.write(#"{"phase":"finished"}"# + "\n")
         }
