@@ -45,11 +45,11 @@ enum ChoiceBenchmark {
         func choose(_ candidates: [[Candidate]], _ model: Int, _ now: UInt64, _ random: inout SplitMix64) -> Int {
             var needs = needs[model]
             needs.affinity = random.next() | 1
-            var journey = AttemptPlan()
+            var attempts = AttemptPlan()
             trail.begin(
                 requestID: "", user: "", entry: candidates[0][0].node, needs: needs, candidates: candidates[model], at: now,
                 now: now)
-            let step = trail.next(&journey, Choice(), for: needs, now: now, random: &random)
+            let step = trail.next(&attempts, Choice(), for: needs, now: now, random: &random)
             trail.clear()
             return step?.index ?? -1
         }

@@ -73,7 +73,7 @@ enum LimitsBenchmark {
             }
             times.append(Double(time) / Double(requests) / 1000)
         }
-        tell("an account", times, blocks)
+        printRow("an account", times, blocks)
     }
 
     private static func report(_ name: String, _ rules: [QuotaRule]) async {
@@ -96,13 +96,13 @@ enum LimitsBenchmark {
             times.append(Double(processorTime() - before) / Double(requests) / 1000)
             blocks += Int(counted_allocations() - blocksBefore)
         }
-        tell(name, times, blocks)
+        printRow(name, times, blocks)
     }
 
     /// - Parameters:
     ///   - times: microseconds a request, of each repeat.
     ///   - blocks: of all repeats together.
-    private static func tell(_ what: String, _ times: [Double], _ blocks: Int) {
+    private static func printRow(_ what: String, _ times: [Double], _ blocks: Int) {
         let times = times.sorted()
         let perRequest = Double(blocks) / Double(requests * repeats)
         if isJSON {

@@ -152,7 +152,7 @@ extension APIError {
             self.init(400, code: "storage_limit_reached", error.message)
         } else {
             self.init(
-                503, type: "server_error", code: "storage_unavailable", "this node cannot write or read files just now",
+                503, type: "server_error", code: "storage_unavailable", "this node temporarily cannot read or write files",
                 retryAfterSeconds: 30)
         }
     }

@@ -99,7 +99,7 @@ extension AccessCapability {
     private func unavailable(_ error: StorageError) -> APIError {
         log.error("the audit log cannot be read: \(error)")
         return APIError(
-            503, type: "server_error", code: "storage_unavailable", "the audit log cannot be read just now",
+            503, type: "server_error", code: "storage_unavailable", "the audit log is temporarily unavailable",
             retryAfterSeconds: 5)
     }
 }

@@ -34,7 +34,8 @@ extension AccessCapability {
         registry.route(
             "whoami", .get, "/v1/whoami", role: .user, handler: showCaller,
             .init(
-                .keys, "Who this node takes you for", text: "`key` is the id of the API key that you sent, if you sent one.",
+                .keys, "Show your identity on this node",
+                text: "`key` is the id of the API key that you sent, if you sent one.",
                 answer: ["username": .text, "subject": .text, "role": .text, "groups": [.text], "key": .maybe(.text)]))
     }
 
@@ -85,7 +86,7 @@ extension AccessCapability {
         audit.record(
             .operator, actor: caller.user.identity.auditName, subject: "key \(made.key.id)",
             detail: "made, until \(Timestamp.text(seconds: made.key.expiresAt))")
-        log.info("key \(made.key.id) made by \(caller.name)")
+        log.info("key \(made.key.id) created by \(caller.name)")
         await call.json(
             JSONWriter.object {
                 $0.field("key", made.text)

@@ -41,7 +41,7 @@ extension AccessCapability {
     ) throws(APIError) -> (ModelRoutes, RequestNeeds) {
         guard let model = call.exchange.query("model"), !model.isEmpty else {
             throw APIError(
-                400, code: "missing_parameter", parameter: "model", "say which model: \(call.path)?model=NAME")
+                400, code: "missing_parameter", parameter: "model", "specify the model: \(call.path)?model=NAME")
         }
         var needs = RequestNeeds(model: model)
         needs.user = described.map { RequestUser($0) } ?? call.caller?.user

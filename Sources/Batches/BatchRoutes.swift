@@ -73,7 +73,7 @@ extension BatchesCapability {
 
     func batchDesk() throws(APIError) -> BatchManager {
         guard let desk = self.desk else {
-            throw APIError(404, code: "no_batches", "this site keeps no files and runs no batches")
+            throw APIError(404, code: "no_batches", "files and batches are disabled at this site")
         }
         return desk
     }
@@ -136,7 +136,7 @@ extension BatchesCapability {
     {
         guard let job = self.desk?.find(question.id), asker.owns(job.manifest.owner) else {
             if self.desk?.isLoaded == false {
-                return .refusal(503, "batches_not_read_yet", "this node has just started: ask again in a moment")
+                return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
             }
             return .refusal(404, "batch_not_found", "you have no batch \(question.id): it does not exist or has expired")
         }

@@ -138,7 +138,8 @@ extension NodeConfiguration: ConfigurationSection {
             )
         }
         if carrier != nil, outbound != nil {
-            fields["carrier"].fail("stands beside carriers; allowed: one of the two, since a carrier must take calls")
+            fields["carrier"].fail(
+                "conflicts with carriers; allowed: one of the two, since a carrier must accept connections")
         }
         for model in models { model.data.check(data, model: model.id, path: model.path, by: fields["models"]) }
     }
@@ -180,7 +181,7 @@ extension NodeConfiguration {
             let effect =
                 batch.style == .first
                 ? "no batch runs, since FIRST's function would read and write any user's files"
-                : "batches read and write wherever the endpoint's user can, as long as answers go to whoever can read the requests"
+                : "batches read and write wherever the endpoint's user can, as long as everyone who can read the results can also read the requests"
             return """
                 models[\(index)].backend.batch.directories is missing (model \(model.id)): \(effect). Name the directories that batches \
                 may use, such as directories: ["/data/batches/{username}"]

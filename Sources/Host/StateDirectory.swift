@@ -20,7 +20,7 @@ package enum StateDirectory {
         }
         let hold = try FileLock.take(
             "\(path)/\(lockName)", seconds: lockSeconds,
-            held: "a node runs with the state in \(path): stop it first, or name another stateDirectory")
+            held: "a node is running with the state in \(path): stop it first, or name another stateDirectory")
         try StateSwap(directory: path).undo()
         return hold
     }
@@ -37,7 +37,7 @@ package enum StateDirectory {
     /// Explains why databases would not be safe at this path and what to do, or returns nil if they are safe.
     package static func obstacle(_ path: String) -> String? {
         SharedFileSystem.under(path).map {
-            "it is on \($0.name), which machines share, and databases are damaged there; "
+            "it is on \($0.name), a shared file system, which corrupts databases; "
                 + "name a directory on a disk of this machine, such as /var/lib/meshnode"
         }
     }

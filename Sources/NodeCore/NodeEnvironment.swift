@@ -91,7 +91,7 @@ package final class NodeEnvironment: Sendable {
                 dropped: { count in
                     audit.record(
                         .audit, actor: "this node", subject: "syslog",
-                        detail: "\(count) entries were not sent: the server was away for too long")
+                        detail: "\(count) entries were not sent: the server was unreachable for too long")
                 }))
     }
 

@@ -15,12 +15,12 @@ extension ResponseStore {
             let opened = try ResponseStore.open(
                 configuration.stateDirectory + "/" + fileName, thread: thread, limits: limits, now: wallSeconds())
             if let aside = opened.damagedFile {
-                log.warning("the responses kept so far were damaged; they are set aside as \(aside)")
+                log.warning("the stored responses were damaged; they are set aside as \(aside)")
             }
             ResponseExpiry(opened.shelf, loop: loop, log: log).start()
             return opened.shelf
         } catch {
-            log.warning("responses cannot be kept: \(error.message)")
+            log.warning("responses cannot be stored: \(error.message)")
             return nil
         }
     }

@@ -98,7 +98,7 @@ extension OperationsCapability {
         let who = call.actor
         audit.record(.operator, actor: who, subject: "node", detail: "log level \(level.name)")
         // Log at a level that is enabled both before and after the change.
-        log.error("\(who) has this node log from level \(level.name) on")
+        log.error("\(who) set this node's log level to \(level.name)")
         log.level = level
     }
 }
@@ -137,7 +137,7 @@ extension OperationsCapability {
         guard failed.isEmpty else {
             throw APIError(
                 503, type: "server_error", code: "purge_incomplete",
-                "could not be removed: \(failed.joined(separator: ", ")); removed: \(counts). Ask again: the node's log says why",
+                "could not be removed: \(failed.joined(separator: ", ")); removed: \(counts). Try again: the node's log says why",
                 retryAfterSeconds: 5)
         }
         log.info("a user was purged by \(call.actor): \(counts)")

@@ -54,7 +54,7 @@ import Testing
     @Test(arguments: [
         ("style: 'first'", "batch.function: is missing"), ("directories: ['eagle']", "batch.directories[0]: found"),
         ("directories: ['/']", "batch.directories[0]: found"), ("directories: ['/a/../b']", "batch.directories[0]: found"),
-        ("endpointConfig: {}", "batch.endpointConfig: stands without endpoint"), ("perUser: 0", "batch.perUser: found 0"),
+        ("endpointConfig: {}", "batch.endpointConfig: is set without endpoint"), ("perUser: 0", "batch.perUser: found 0"),
         ("folder: '/a'", "batch.folder: unknown key"),
     ])
     func whatIsWrongIsNamed(_ text: String, _ message: String) {

@@ -149,7 +149,7 @@ private final class Counter: Sendable {
         "a login that has ended says to log in again",
         arguments: [
             (nil, "invalid_grant"),
-            (StoredToken(accessToken: "A2", refreshToken: nil, scope: "less", expires: 200_000), "taken back"),
+            (StoredToken(accessToken: "A2", refreshToken: nil, scope: "less", expires: 200_000), "was revoked"),
         ])
     func ended(token: StoredToken?, words: String) throws {
         let server = ScriptedServer { (_) throws(AuthorizationServer.Failure) in

@@ -43,7 +43,7 @@ private func findings(replacing old: String = "", with new: String = "") throws 
         arguments: [
             (#""b1","state":"alive""#, #""b1","state":"dead""#, .fail, "node", "b/b1 is dead"),
             (#""b1","state":"alive""#, #""b1","state":"unreachable""#, .fail, "node", "b/b1 is unreachable"),
-            (#""b1","state":"alive""#, #""b1","state":"suspect""#, .warn, "node", "b/b1 is late to answer"),
+            (#""b1","state":"alive""#, #""b1","state":"suspect""#, .warn, "node", "b/b1 is slow to respond"),
             (
                 #""b1","state":"alive","draining":false"#, #""b1","state":"alive","draining":true"#, .warn, "node",
                 "is draining"
@@ -52,7 +52,7 @@ private func findings(replacing old: String = "", with new: String = "") throws 
             (#""rttMilliseconds":3"#, #""rttMilliseconds":251"#, .warn, "link", "b/b1 is slow: 251.0 ms"),
             (
                 #""clockAheadSeconds":0.2"#, #""problem":"no answer""#, .warn, "link",
-                "b/b1 does not say how it is: no answer"
+                "b/b1 does not report its health: no answer"
             ),
             ("2026-12-23T12", "2026-12-21T11", .warn, "certificate", "of a/a1 ends in 47 h 0 min"),
             ("2026-12-23T12", "2026-12-19T23", .fail, "certificate", "of a/a1 ends in 11 h 0 min"),
@@ -62,7 +62,7 @@ private func findings(replacing old: String = "", with new: String = "") throws 
                 "n is offline at b/b1: refused"
             ),
             (#""b1","state":"running""#, #""b1","state":"maintenance""#, .fail, "model", "n is available at no site"),
-            (#""running":2,"waiting":0"#, #""running":2,"waiting":5"#, .warn, "model", "n is full: 5 in line"),
+            (#""running":2,"waiting":0"#, #""running":2,"waiting":5"#, .warn, "model", "n is full: 5 queued"),
             (#""clockAheadSeconds":0.2"#, #""clockAheadSeconds":-6"#, .warn, "clock", "b/b1 is 6.0 s behind"),
             (#""clockAheadSeconds":0.2"#, #""clockAheadSeconds":31"#, .fail, "clock", "b/b1 is 31.0 s ahead of"),
             (

@@ -115,7 +115,7 @@ import Testing
         #expect(fault(WireJSON.write(mixed, style: .compact))?.contains("another key") == true)
         // A node of another site.
         let gamma = try SignedRecord.sign(record(), by: try identity(site: "gamma"), now: UInt64(now))
-        #expect(fault(gamma)?.contains("the node gamma/b1, not of beta/b1") == true)
+        #expect(fault(gamma)?.contains("the node gamma/b1, not to beta/b1") == true)
         // Another statement of the same node.
         let signer = try identity()
         let token = try JWS.sign(
@@ -136,7 +136,7 @@ import Testing
         let text = try SignedRecord.sign(record(at: then), by: old, now: UInt64(then + Self.day))
         #expect(fault(text) == nil, "it has expired since")
         let late = try SignedRecord.sign(record(at: then), by: old, now: UInt64(then + 8 * Self.day))
-        #expect(fault(late)?.contains("the certificate has expired") == true)
+        #expect(fault(late)?.contains("the certificate expired on") == true)
         let early = try SignedRecord.sign(record(at: then - Self.day), by: old, now: UInt64(then - Self.day))
         #expect(fault(early)?.contains("the certificate is not valid before") == true)
         #expect(fault(try signed(), at: now - 3600)?.contains("in the future") == true)
@@ -153,7 +153,7 @@ import Testing
         let forged = try SignedRecord.sign(record(), by: try identity(twin), now: UInt64(now))
         #expect(fault(forged)?.contains("not trusted") == true)
         let claimed = try SignedRecord.sign(record(federation: "other"), by: try identity(), now: UInt64(now))
-        #expect(fault(claimed)?.contains("of the federation demo") == true)
+        #expect(fault(claimed)?.contains("belongs to the federation demo") == true)
     }
 
     @Test func severalSitesSignTheirParts() throws {

@@ -126,7 +126,7 @@ def test_audit_log(node: Restored):
 
 
 def test_audit_log_is_verified(node: Restored):
-    assert "is whole" in node.run("audit", "verify", "--config", node.folder / "node.json5")
+    assert "is intact" in node.run("audit", "verify", "--config", node.folder / "node.json5")
 
 
 def test_accounts(node: Restored):

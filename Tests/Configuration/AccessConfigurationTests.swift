@@ -70,7 +70,7 @@ private let whole = """
     @Test(
         "each rule: a bad line, and what is said of it",
         arguments: [
-            ("access: { site: {} },", "5: access.site: has nothing in it and would admit everyone"),
+            ("access: { site: {} },", "5: access.site: is empty and would admit everyone"),
             ("access: { site: { group: ['x'] } },", "access.site.group: unknown key; did you mean `groups`?"),
             ("access: { site: { groups: ['admins'] } },", "access.site.groups[0]: found \"admins\"; allowed: a UUID"),
             (
@@ -86,7 +86,7 @@ private let whole = """
             ),
             (
                 "authentication: { globus: { clientId: '\(client)', secretFile: 'a', secretEnvironment: 'B' } },",
-                "secretEnvironment: stands beside secretFile"
+                "secretEnvironment: conflicts with secretFile"
             ),
             (
                 "authentication: { globus: { clientId: '\(client)', secretFile: 'a', cacheSeconds: 5 } },",

@@ -48,7 +48,7 @@ private func read(_ text: String) throws(JSON5Error) -> JSON5Document { try JSON
             ("{a:1\nb:2}", 2, 1, "\",\" or"),
             ("{a 1}", 1, 4, "\":\""), ("{a:}", 1, 4, "allowed: a value"), ("{,}", 1, 2, "a key"), ("[,]", 1, 2, "a value"),
             ("[1,,2]", 1, 4, "a value"), ("{a:1,,}", 1, 6, "a key"), ("{1a:1}", 1, 2, "a key"), ("{a-b:1}", 1, 3, "\":\""),
-            ("{a:b}", 1, 4, "found b; allowed: a value (a string stands in quotes)"), ("True", 1, 1, "found True"),
+            ("{a:b}", 1, 4, "found b; allowed: a value (a string needs quotes)"), ("True", 1, 1, "found True"),
             ("1 2", 1, 3, "after the end of the document"), ("{}}", 1, 3, "after the end"), ("01", 1, 1, "leading 0"),
             ("-01", 1, 1, "leading 0"), ("1.2.3", 1, 4, "right after a number"), ("1a", 1, 2, "right after a number"),
             ("0x", 1, 3, "hexadecimal digits"), ("0xg", 1, 3, "hexadecimal digits"), ("+", 1, 2, "digits of a number"),

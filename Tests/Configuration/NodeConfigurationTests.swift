@@ -94,7 +94,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             (5, "listen: { api: '127.0.0.1:1', mesh: '127.0.0.1:2', admin: '10.0.0.1:3' },", "5: listen.admin: found"),
             (
                 5, "listen: { api: '127.0.0.1:1', mesh: '0.0.0.0:2' },",
-                "5: listen.mesh: found \"0.0.0.0:2\", which nobody can dial"
+                "5: listen.mesh: found \"0.0.0.0:2\", which other nodes cannot connect to"
             ),
             (
                 8, "advertise: { api: 'http://h/v1' },",
@@ -156,11 +156,11 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
                 "8: routing.policy: found \"fast\"; allowed: \"best\", \"home\", \"latency\", \"spread\", \"pinned\""
             ),
             (8, "routing: { policy: 'pinned' },", "8: routing.policy: pinned needs sites"),
-            (8, "routing: { sites: ['a'] },", "8: routing.sites: there are sites, which best has no use for"),
+            (8, "routing: { sites: ['a'] },", "8: routing.sites: there are sites, which best does not use"),
             (8, "routing: { policy: 'pinned', sites: ['a', 'a'] },", "8: routing.sites[1]"),
             (8, "routing: { models: [{ policy: 'home' }] },", "8: routing.models[0].id: is missing"),
             (8, "routing: { models: [{ id: 'm' }, { id: 'm' }] },", "8: routing.models[1].id"),
-            (8, "clusters: { v1: 'a' },", "8: clusters.v1: stands at a name that no cluster can have"),
+            (8, "clusters: { v1: 'a' },", "8: clusters.v1: has an invalid cluster name"),
             (8, "clusters: { sophia: 'Argonne' },", "8: clusters.sophia: found \"Argonne\""),
             (8, "cors: { origins: ['https://a.example/chat'] },", "8: cors.origins[0]: found \"https://a.example/chat\""),
             (8, "cors: { origins: ['chat.example.org'] },", "8: cors.origins[0]: found \"chat.example.org\""),
@@ -232,7 +232,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             (8, first(""), "8: models[0].backend.token: is missing; allowed: an object { … }, or tokenFile or tokenCommand"),
             (
                 8, first("tokenFile: 't', tokenCommand: ['p']"),
-                "8: models[0].backend.tokenCommand: stands beside tokenFile; allowed: one of"
+                "8: models[0].backend.tokenCommand: conflicts with tokenFile; allowed: one of"
             ),
             (
                 8, first("tokenFile: 't'", framework: ".."),
@@ -241,16 +241,16 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             (8, first("tokenFile: 't', walltimeSeconds: 1"), "8: models[0].backend.walltimeSeconds: found 1"),
             (
                 8, first("tokenFile: 't', caFile: 'c'", url: "http://h"),
-                "8: models[0].backend.caFile: stands beside an http:// url"
+                "8: models[0].backend.caFile: is set with an http:// url"
             ),
             (8, first("tokenCommand: 'sh'"), "8: models[0].backend.tokenCommand: found \"sh\"; allowed: a list of 1 to 64"),
             (8, first("tokenCommand: []"), "8: models[0].backend.tokenCommand: found a list of 0"),
             (8, first("tokenCommand: ['p'], tokenCommandSeconds: 0"), "8: models[0].backend.tokenCommandSeconds: found 0"),
             (
                 8, first("tokenFile: 't', tokenCommandEnvironment: ['A']"),
-                "tokenCommandEnvironment: stands without tokenCommand"
+                "tokenCommandEnvironment: is set without tokenCommand"
             ),
-            (8, first("tokenFile: 't', tokenCommandSeconds: 60"), "tokenCommandSeconds: stands without tokenCommand"),
+            (8, first("tokenFile: 't', tokenCommandSeconds: 60"), "tokenCommandSeconds: is set without tokenCommand"),
             (8, first("token: {}"), "8: models[0].backend.token.clientId: is missing"),
             (
                 8, first("token: { clientId: 'c', scope: '\(scope)' }"),
@@ -258,7 +258,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             ),
             (
                 8, first("token: { clientId: 'c', secretFile: 's', secretEnvironment: 'S', scope: '\(scope)' }"),
-                "8: models[0].backend.token.secretEnvironment: stands beside secretFile"
+                "8: models[0].backend.token.secretEnvironment: conflicts with secretFile"
             ),
             (
                 8, first("token: { clientId: 'c', secretFile: 's', scope: 'openid' }"),
@@ -266,7 +266,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             ),
             (
                 8, "models: [{ id: 'm', backend: { kind: 'openai', url: 'http://h', keyFile: 'k', tokenFile: 't' } }],",
-                "8: models[0].backend.tokenFile: stands beside keyFile; allowed: one of keyFile, keyEnvironment, tokenFile"
+                "8: models[0].backend.tokenFile: conflicts with keyFile; allowed: one of keyFile, keyEnvironment, tokenFile"
             ),
             (
                 8, "models: [{ id: 'm', backend: { kind: 'globusCompute', endpoint: 1 } }],",
@@ -312,7 +312,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             ),
             (
                 8, "models: [{ id: 'm', backend: { kind: 'openai', url: 'http://h', keyFile: 'a', keyEnvironment: 'B' } }],",
-                "8: models[0].backend.keyEnvironment: stands beside keyFile"
+                "8: models[0].backend.keyEnvironment: conflicts with keyFile"
             ),
             (
                 8, "models: [{ id: 'm', backend: { kind: 'openai', url: 'http://h', keyEnvironment: '1B' } }],",
@@ -320,7 +320,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             ),
             (
                 8, "models: [{ id: 'm', backend: { kind: 'openai', url: 'http://h', caFile: 'a' } }],",
-                "8: models[0].backend.caFile: stands beside an http:// url"
+                "8: models[0].backend.caFile: is set with an http:// url"
             ),
             (
                 8, "models: [{ id: 'm', backend: { kind: 'openai', url: 'http://h', slots: 0 } }],",

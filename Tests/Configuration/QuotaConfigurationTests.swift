@@ -57,7 +57,10 @@ private let whole = """
     @Test(
         "each rule: a bad line, and what is said of it",
         arguments: [
-            ("projects: { 'a\\nb': { users: ['x'] } },", #"stands under "a\nb"; allowed: a name such as climate-2026"#),
+            (
+                "projects: { 'a\\nb': { users: ['x'] } },",
+                #"has the invalid name "a\nb"; allowed: a name such as climate-2026"#
+            ),
             ("projects: { a: {} },", "projects.a: has no members and would admit everyone"),
             ("projects: { a: { user: ['x'] } },", "projects.a.user: unknown key; did you mean `users`?"),
             ("quotas: [{ name: 'q' }],", "quotas[0]: limits nothing"),
@@ -77,7 +80,7 @@ private let whole = """
             ),
             (
                 "quotas: [{ name: 'q', each: 'key', peers: ['*'], tokensPerDay: 1 }],",
-                "quotas[0].each: found \"key\" beside peers"
+                "quotas[0].each: found \"key\" together with peers"
             ),
             (
                 "quotas: [{ name: 'q', tokensPerDay: 1 }, { name: 'q', tokensPerDay: 2 }],",

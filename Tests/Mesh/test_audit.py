@@ -84,7 +84,7 @@ def test_what_operators_do_is_written(tmp_path):
         assert verify(node.configuration).returncode == 0, "also while the node runs"
         stop(process)
     done = verify(node.configuration)
-    assert done.returncode == 0 and "is whole: entries 1 to 11" in done.stdout, done
+    assert done.returncode == 0 and "is intact: entries 1 to 11" in done.stdout, done
     # No secret is in it, and nobody else may read it.
     for path in node.state.glob("audit.db*"):
         assert path.stat().st_mode & 0o077 == 0
@@ -310,7 +310,7 @@ def test_a_syslog_server_is_told(tmp_path):
         receiver.close()
         node.drain()
         node.drain()
-        wait_for("that is said", lambda: "does not take audit entries" in log.read_text(), SENT_SECONDS)
+        wait_for("that is said", lambda: "does not accept audit entries" in log.read_text(), SENT_SECONDS)
         again = Receiver(identity, receiver.port)
         node.drain()
         wanted = {entry["sequence"] for entry in node.entries()}

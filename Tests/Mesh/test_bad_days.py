@@ -237,7 +237,7 @@ def test_audit_entries_arrive_or_are_counted(tmp_path: pathlib.Path, place: Plac
         return {int(number) for number in re.findall(r'sequence="(\d+)"', "".join(receiver.messages))} == set(written)
 
     with place.running() as process:
-        wait_for("the unknown authority is refused", lambda: "does not take audit entries" in place.log(), SECONDS)
+        wait_for("the unknown authority is refused", lambda: "does not accept audit entries" in place.log(), SECONDS)
         old.file.write_bytes(new.file.read_bytes())
         process.send_signal(signal.SIGHUP)
         wait_for("a reload reads the authority again", all_arrived, SECONDS)

@@ -169,7 +169,7 @@ def test_what_the_node_finds_wrong_is_said_plainly(node: OpenAIServer, tmp_path:
     source.write_text("{}\n")
     node.refusal = "line 3: the custom_id a stands in line 1 too; line 7: this is no JSON"
     assert batch(node, "submit", source, status=1).stderr.endswith(
-        "meshnode: the file was not taken:\n  line 3: the custom_id a stands in line 1 too\n  line 7: this is no JSON\n")
+        "meshnode: the file was rejected:\n  line 3: the custom_id a stands in line 1 too\n  line 7: this is no JSON\n")
     assert "cannot be read" in batch(node, "submit", tmp_path / "nothing", status=2).stderr
     assert "KEY=VALUE" in batch(node, "submit", source, "--metadata", "x", status=2).stderr
     faults = {"object": "list", "data": [{"code": "invalid_json", "message": "this is no JSON", "param": None, "line": 7}]}

@@ -147,7 +147,7 @@ def test_any_node_will_do(batching: Mesh, client: openai.OpenAI):
 
 
 @pytest.mark.parametrize("second, code, words", [
-    ("{nonsense", "invalid_json_line", "line 2: this line is no JSON object"),
+    ("{nonsense", "invalid_json_line", "line 2: this line is not a JSON object"),
     (line(0), "duplicate_custom_id", 'line 2: an earlier line has the custom_id "line-0" too'),
     (line(1, "slow"), "mismatched_model", "line 2: all lines of a batch are for one model"),
     (line(1, url="/v1/completions"), "mismatched_url",
@@ -337,7 +337,7 @@ def test_another_node_of_the_site_goes_on(tmp_path: pathlib.Path, stub: Stub, is
         wait_for("some are answered", lambda: client.batches.retrieve(batch.id).request_counts.completed >= 100, 20)
         mesh.kill(lost)
         elsewhere = mesh.client(mesh.node("beta"))
-        with pytest.raises(openai.InternalServerError, match="cannot be reached just now"):
+        with pytest.raises(openai.InternalServerError, match="is currently unreachable"):
             elsewhere.with_options(max_retries=0).batches.retrieve(batch.id)
         folder = pathlib.Path(lost.state) / "batches"
         if not is_shared:
@@ -380,7 +380,7 @@ def test_a_full_disk_holds_it_up_and_no_more(tmp_path: pathlib.Path, stub: Stub)
         fill(state)
         with concurrent.futures.ThreadPoolExecutor() as pool:
             file = pool.submit(upload, client, b"x" * 1_000_000, "user_data")
-            wait_for("the upload waits", lambda: "an upload waits" in place.log(), 20)
+            wait_for("the upload waits", lambda: "an upload is paused" in place.log(), 20)
             (state / "filler").unlink()
             assert file.result(30).bytes == 1_000_000
 

@@ -413,7 +413,7 @@ def test_blocks_outlive_a_restart_and_end_by_the_clock(tmp_path):
         assert kept() == before and len(before) == 2
         refused = httpx.get(f"{api}/v1/models", headers=user)
         assert refused.status_code == 403 and error(refused)["code"] == "user_blocked"
-        assert "in force: user bob" in log.read_text()
+        assert "active block: user bob" in log.read_text()
         # Set again, for a moment only: it takes the place of the other.
         body = {"kind": "user", "subject": "user", "reason": "for a moment", "seconds": 3}
         assert httpx.post(f"{api}/mesh/blocks", headers=operator, json=body).status_code == 201

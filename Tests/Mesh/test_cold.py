@@ -240,7 +240,7 @@ def test_what_a_site_keeps_running_is_started_again(cold: Cold):
     os.kill(cold.pid("pinned"), signal.SIGKILL)
     wait_for("it is started again", lambda: cold.starts("pinned") == ["beta", "beta"], 20)
     wait_for("it runs again", lambda: cold.mesh.states(alpha, "pinned") == {"beta": "running"}, 20)
-    assert "pinned is kept running and is not: it is started" in cold.mesh.node_log(beta)
+    assert "pinned is pinned but not running: starting it" in cold.mesh.node_log(beta)
     # Nobody asks for it, and it stays.
     assert (cold.folder / "stops").read_text().count("pinned") == 0 if (cold.folder / "stops").exists() else True
 
@@ -255,7 +255,7 @@ def test_an_operator_pins_and_unpins_a_model(cold: Cold):
 
     wait_for("nobody uses it", lambda: cold.mesh.states(alpha, "idle") == {"beta": "stopped"}, 20)
     starts = len(cold.starts("idle"))
-    assert "it runs nowhere: a request now would have it started at beta" in told("route", "idle")
+    assert "it is not running anywhere: a request now would start it at beta" in told("route", "idle")
     assert told("pin", "idle", role="operator", node=beta) == "idle is kept running there\n"
     wait_for("it is started without a request", lambda: len(cold.starts("idle")) == starts + 1, 20)
     wait_for("it runs", lambda: cold.mesh.states(alpha, "idle") == {"beta": "running"}, 20)

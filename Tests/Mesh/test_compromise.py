@@ -210,7 +210,7 @@ def test_uses_of_endpoints_that_were_never_offered(taken: Taken):
     body = json.dumps([{"requestID": "req_1", "user": "bob@uchicago.edu", "model": "open", "at": int(time.time())}]).encode()
     answer = send(taken.key, taken.beta.mesh, "/meshnode/v1/direct-uses", body, {"Content-Type": "application/json"})
     assert answer.status == 200
-    assert "in our absence" not in taken.mesh.node_log(taken.beta)
+    assert "while this node was offline" not in taken.mesh.node_log(taken.beta)
 
 
 def test_its_refusals_are_counted(taken: Taken):

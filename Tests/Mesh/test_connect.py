@@ -108,7 +108,7 @@ def test_the_key_is_good_for_its_user_on_this_machine(sites: Mesh, local: Local)
     assert local.http.get(f"{sites.nodes[0].api}/v1/models").status_code == 401
     assert local.http.post("/v1/keys", json={"name": "out"}).status_code == 404
     assert local.http.get("/mesh/topology").status_code == 404
-    assert "runs already" in local.user.fail("connect")
+    assert "is already running" in local.user.fail("connect")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
@@ -165,7 +165,7 @@ def test_it_leaves_a_node_that_is_cut_off(sites: Mesh, local: Local):
     for other in {node.site for node in sites.nodes} - {alone}:
         block = {"kind": "peer", "subject": other, "reason": "a test"}
         sites.post(sites.node(alone), "/mesh/blocks", "operator", json=block).raise_for_status()
-    wait_for("it says so", lambda: "cut off" in local.states()[alone], SECONDS)
+    wait_for("it says so", lambda: "disconnected" in local.states()[alone], SECONDS)
     assert local.entry() != alone
 
 

@@ -61,4 +61,4 @@ def test_another_first_node_needs_a_stop(remote: Remote):
     with connected(remote.laptop, "--node", remote.url("alpha")):
         again = remote.laptop.succeed("connect", "--background", "--node", f"{remote.url('alpha')}/")
         assert "connect stop" in remote.laptop.fail("connect", "--background", "--node", remote.start("beta"))
-        assert "runs already" in again.stderr
+        assert "is already running" in again.stderr

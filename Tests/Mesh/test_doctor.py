@@ -84,7 +84,7 @@ def test_a_node_that_runs(tmp_path: pathlib.Path):
         code, found = examine(site.configuration)
     assert code == 0, found
     assert levels(found, "port") == ["ok", "ok"]
-    assert all("held by this node" in finding["what"] for finding in found["port"])
+    assert all("in use by this node" in finding["what"] for finding in found["port"])
     assert levels(found, "dial-back") == ["ok"]
 
 
@@ -200,7 +200,7 @@ def test_backends(tmp_path: pathlib.Path, mesh: Mesh):
     assert code == 1
     assert levels(found, "backend") == ["ok", "warn", "fail", "ok", "fail", "fail"], found["backend"]
     told = [finding["what"] for finding in found["backend"]]
-    assert "takes the key" in told[3] and "refuses the key" in told[4] and "wants a key" in told[5]
+    assert "accepts the key" in told[3] and "refuses the key" in told[4] and "requires a key" in told[5]
     assert "right" not in "".join(told), "a key was told"
 
 
@@ -218,7 +218,7 @@ def test_a_node_that_takes_no_calls(tmp_path: pathlib.Path):
         code, found = examine(configuration)
     assert code == 0, found
     assert levels(found, "seed") == ["ok"] and "a carrier" in found["seed"][0]["what"]
-    assert levels(found, "dial-back") == ["ok"] and "takes no calls" in found["dial-back"][0]["what"]
+    assert levels(found, "dial-back") == ["ok"] and "accepts no inbound connections" in found["dial-back"][0]["what"]
     request = json.loads(run("doctor", "--config", configuration, "--firewall", "--json").stdout)
     assert not [row for row in request["inbound"] if "mesh" in row["purpose"]]
     assert request["exempt"] == [site.seed]

@@ -213,7 +213,7 @@ def test_calls_outwards_agree_on_approved_curves_alone(
     # It has no such page, which only a client that agreed with it learns.
     assert ("cannot reach" not in called.stderr) == accepted, called
     found, = (finding for finding in answer["findings"] if finding["name"] == "backend")
-    assert ("is not reached" not in found["what"]) == accepted, found
+    assert ("is unreachable" not in found["what"]) == accepted, found
 
 
 def test_an_upstream_with_other_ciphers_is_not_used(provider: dict[str, str], tmp_path: pathlib.Path):

@@ -236,7 +236,8 @@ def test_a_token_file_is_read_again(site: Pair):
     assert site.chat().status_code == 200
     assert gateway.inferences()[-1]["token"] == "the-second-token"
     (site.folder / "token").unlink()
-    wait_for("the log tells that the file is gone", lambda: "the one held is kept" in site.log.read_text(), SECONDS)
+    wait_for("the log tells that the file is gone", lambda: "the current token is kept" in site.log.read_text(),
+             SECONDS)
     assert site.chat().status_code == 200
     write_secret(site.folder / "token", "the-site-token")
     gateway.tokens = None

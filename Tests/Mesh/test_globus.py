@@ -127,7 +127,7 @@ def test_the_status_function_reports(globus_mesh: Mesh):
 
     before = results()
     wait_for("a report of the status function", lambda: results() > before, 20)
-    assert "brought no report" not in globus_mesh.node_log(beta)
+    assert "returned no report" not in globus_mesh.node_log(beta)
 
 
 def test_callbacks_of_strangers_are_turned_away(globus_mesh: Mesh):

@@ -207,7 +207,7 @@ def test_a_process_that_stands_still(still: Still):
     # It blames nobody for the minute that it slept through, and nobody blames it any more.
     assert after.states() <= {"alive", "suspect"}, after.seen
     wait_for("all are well", lambda: all_alive(still.nodes), HEALED_SECONDS)
-    assert "this process stood still for" in still.held.said()
+    assert "this process was stalled for" in still.held.said()
     assert {state for _, by, of, state in still.watch.seen if of != "gamma/n1"} <= {"alive", "suspect"}
     seconds = time.monotonic() - still.began
     for node, before in zip(still.nodes, still.before):

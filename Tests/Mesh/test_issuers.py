@@ -70,13 +70,13 @@ def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sites]:
     ({"typ": "Refresh"}, 401, "ID tokens"),
     ({"cnf": {"jkt": "x"}}, 401, "bound to a key"),
     ({"iss": "https://stranger.invalid"}, 401, "no tokens of https://stranger.invalid"),
-    ({"padding": "x" * 13_000}, 401, "not known here"),
+    ({"padding": "x" * 13_000}, 401, "does not recognize"),
     ({"nested": json.loads("[" * 31 + "]" * 31)}, 200, "choices"),
-    ({"nested": json.loads("[" * 32 + "]" * 32)}, 401, "not known here"),
-    ({"nested": json.loads("[" * 500 + "]" * 500)}, 401, "not known here"),
+    ({"nested": json.loads("[" * 32 + "]" * 32)}, 401, "does not recognize"),
+    ({"nested": json.loads("[" * 500 + "]" * 500)}, 401, "does not recognize"),
     ({"sub": None}, 403, "no subject"),
     ({"email_verified": None}, 403, "verified email"),
-    ({"email": "ada@south.example"}, 403, "may not speak for users of south.example"),
+    ({"email": "ada@south.example"}, 403, "may not vouch for users of south.example"),
     ({"email": "static:user@north.example"}, 403, "NAME@DOMAIN"),
     ({"email": "a\nb@north.example"}, 403, "NAME@DOMAIN"),
 ])
@@ -92,7 +92,7 @@ def test_no_issuer_speaks_for_another(sites: Sites):
     assert sites.chat(south.token(iss=north.url, email="ada@north.example")).status_code == 401
     assert sites.chat(south.token(email="ada@anywhere.example")).status_code == 200
     for name in ["ada@north.example", "ada@globusid.org", f"{UUID}@clients.auth.globus.org", "user@entry"]:
-        assert "may not speak" in sites.chat(south.token(email=name)).text
+        assert "may not vouch" in sites.chat(south.token(email=name)).text
     assert sites.chat(north.token(sub="7"), "named").status_code == 200
     for subject in ["7", f"{north.url}#7", UUID, "static:user"]:
         assert sites.chat(south.token(sub=subject), "named").status_code == 403

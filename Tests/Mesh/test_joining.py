@@ -105,7 +105,7 @@ def test_what_join_leaves_behind(federation, site, tmp_path):
     assert run("check", folder / "node.json5").returncode == 0
     # A second run does not touch what is there.
     again = join(token, tmp_path)
-    assert again.returncode == 1 and "is there already" in again.stderr
+    assert again.returncode == 1 and "already exists" in again.stderr
     register = pathlib.Path(federation.node("alpha").state) / "federation.db"
     assert Token.read(token).secret not in register.read_bytes()
 
@@ -127,13 +127,13 @@ def test_more_nodes_of_a_site(federation, site, tmp_path):
     joined(federation, site, tmp_path / "two", token=token, node="n2")
     # The invitation is used up, and the site's name is taken for whoever does not say that it means the same.
     third = join(token, tmp_path / "three", node="n3")
-    assert third.returncode == 1 and "used already" in third.stderr
+    assert third.returncode == 1 and "already used" in third.stderr
     again = run("federation", "invite", site, "--node", federation.nodes[0].api, token=federation.tokens["operator"])
-    assert again.returncode == 1 and "is a member already" in again.stderr
+    assert again.returncode == 1 and "is already a member" in again.stderr
     joined(federation, site, tmp_path / "three", token=invite(federation, site, "--add-nodes"), node="n3")
     wrong = run("federation", "invite", "nobody-yet", "--add-nodes", "--node", federation.nodes[0].api,
                 token=federation.tokens["operator"])
-    assert wrong.returncode == 1 and "no member yet" in wrong.stderr
+    assert wrong.returncode == 1 and "not a member yet" in wrong.stderr
 
 
 # What can be wrong with an invitation
@@ -153,7 +153,7 @@ def refusal(mesh: Mesh, result: subprocess.CompletedProcess, words: str, code: s
 def test_a_second_use(federation, site, tmp_path):
     token = invite(federation, site)
     joined(federation, site, tmp_path / "first", token=token)
-    refusal(federation, join(token, tmp_path / "second", node="n2"), "used already", "invite_used")
+    refusal(federation, join(token, tmp_path / "second", node="n2"), "already used", "invite_used")
 
 
 def test_an_expired_invitation(federation, site, tmp_path):
@@ -182,7 +182,7 @@ def test_a_withdrawn_invitation(federation, site, tmp_path):
 def test_a_made_up_secret(federation, site, tmp_path):
     token = Token.read(invite(federation, site))
     token.secret = bytes(16)
-    refusal(federation, join(token, tmp_path), "not known here", "invite_unknown")
+    refusal(federation, join(token, tmp_path), "unknown invitation", "invite_unknown")
 
 
 @pytest.mark.parametrize("change", ["cut", "letter", "other", "empty", "later"])
@@ -200,7 +200,8 @@ def test_an_altered_token_asks_nobody(federation, site, tmp_path, change):
     result = join(text, tmp_path)
     wire.close()
     assert result.returncode == 2 and len(result.stderr.strip().splitlines()) == 1, result.stderr
-    words = {"other": "no invitation", "empty": "no invitation", "later": "later version"}.get(change, "altered")
+    words = {"other": "not an invitation", "empty": "not an invitation", "later": "later version"}.get(
+        change, "altered")
     assert words in result.stderr, result.stderr
     assert wire.connections == 0 and not (tmp_path / site).exists()
 
@@ -248,7 +249,7 @@ def test_an_impostor_gets_no_secret(federation, site, tmp_path):
     token.address = f"127.0.0.1:{listener.getsockname()[1]}"
     result = join(token, tmp_path)
     listener.close()
-    assert result.returncode == 1 and "not to be trusted" in result.stderr, result.stderr
+    assert result.returncode == 1 and "is not trusted" in result.stderr, result.stderr
     assert heard and all(data.startswith(b"GET /meshnode/v1/join/bundle") for data in heard)
 
 
@@ -261,7 +262,7 @@ def test_a_node_that_is_no_authority_names_who_is(federation, site, tmp_path):
     assert f"alpha/{alpha.node} at {alpha.mesh.removeprefix('https://')}" in result.stderr
     asked = run("federation", "invite", "whoever", "--node", federation.node("beta").api,
                 token=federation.tokens["operator"])
-    assert asked.returncode == 1 and "no registration authority" in asked.stderr
+    assert asked.returncode == 1 and "not a registration authority" in asked.stderr
     low = run("federation", "invite", "whoever", "--node", alpha.api, token=federation.tokens["viewer"])
     assert low.returncode == 1 and "role" in low.stderr
 
@@ -272,7 +273,7 @@ def test_only_the_authority_that_invited_is_told_the_secret(federation, site, tm
     token.place = token.place.removesuffix(f"alpha/{alpha}") + f"beta/{federation.node('beta').node}"
     result = join(token, tmp_path)
     assert result.returncode == 1 and "nothing secret was sent" in result.stderr, result.stderr
-    assert f"alpha/{alpha}, not of beta/" in result.stderr, result.stderr
+    assert f"alpha/{alpha}, not to beta/" in result.stderr, result.stderr
 
 
 def test_an_invitation_does_not_outlive_a_revocation(federation, site, tmp_path):
@@ -545,7 +546,7 @@ def test_a_federation_is_never_overwritten(tmp_path):
     assert found(tmp_path).returncode == 0
     before = (tmp_path / "lab" / "root.pem").read_bytes()
     again = found(tmp_path)
-    assert again.returncode == 1 and "is there already" in again.stderr
+    assert again.returncode == 1 and "already exists" in again.stderr
     assert (tmp_path / "lab" / "root.pem").read_bytes() == before
     assert found(tmp_path, name="Not A Name").returncode == 2
 

@@ -185,7 +185,7 @@ def test_each_site_has_its_own_share_for_each_peer(limited: Mesh):
     assert set(sites) == {"beta", "gamma"}
     assert (answer.status_code, error(answer)["code"]) == (429, "insufficient_quota"), answer.text
     assert "the users of site alpha together" in error(answer)["message"] and "guests" in error(answer)["message"]
-    assert f"come again in {answer.headers['retry-after']} s" in error(answer)["message"]
+    assert f"retry in {answer.headers['retry-after']} s" in error(answer)["message"]
     # A site's own users are none of its peers'.
     assert limited.chat(limited.node("beta"), "guests", max_tokens=20).headers["x-mesh-site"] == "beta"
 
@@ -199,7 +199,7 @@ def test_projects(limited: Mesh):
     for name in ["secret", "none-such"]:
         refused = limited.chat(alpha, "small", headers={"OpenAI-Project": name})
         assert (refused.status_code, error(refused)["code"]) == (403, "project_not_allowed")
-        assert f"in no project {name}; yours are general, climate" in error(refused)["message"]
+        assert f"not a member of the project {name}; yours are general, climate" in error(refused)["message"]
     hostile = limited.chat(alpha, "small", headers={"OpenAI-Project": "a\"b' <script>"})
     assert hostile.status_code == 403 and "script" not in hostile.text and "general, climate" in hostile.text
     # As an SDK sends it whose environment has an empty one.
@@ -230,4 +230,4 @@ def test_a_keys_project_is_its_owners(limited: Mesh):
     assert ask().status_code == 429, "the key's project is used where the request names none"
     other = ask(**{"OpenAI-Project": "general"})
     assert (other.status_code, error(other)["code"]) == (403, "project_not_allowed")
-    assert "for the project climate alone" in error(other)["message"]
+    assert "restricted to the project climate" in error(other)["message"]

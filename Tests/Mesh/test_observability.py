@@ -296,7 +296,7 @@ def test_the_level_is_changed_while_it_runs(observed: Mesh):
     assert run("log-level", "error", *asked, token=operator).stdout == "error\n"
     assert observed.get("/mesh/log-level", "operator", node).json() == {"level": "error"}
     assert run("log-level", "info", *asked, token=operator).returncode == 0
-    told = [line["message"] for line in lines(observed, "beta") if "log from level" in line["message"]]
+    told = [line["message"] for line in lines(observed, "beta") if "set this node's log level" in line["message"]]
     assert len(told) == 2 and "error" in told[0]
     wrong = run("log-level", "loud", *asked, token=operator)
     assert wrong.returncode == 2 and "allowed: debug, info, warning, error" in wrong.stderr

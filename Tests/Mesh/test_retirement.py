@@ -161,7 +161,7 @@ def test_its_server_is_not_missed(tmp_path: pathlib.Path, stub: Stub):
 
 @pytest.mark.parametrize(("entry", "words"), [
     (model("m", "2027-02-30"), "a day such as"), (model("m", "1 March"), "a day such as"),
-    (model("m", None, "n"), "is missing beside successor"), (model("m", SOON, "m"), "own id")])
+    (model("m", None, "n"), "is required with successor"), (model("m", SOON, "m"), "own id")])
 def test_mistakes_in_the_configuration(tmp_path: pathlib.Path, entry: dict, words: str):
     result = run("check", topology(tmp_path, alpha=[entry]))
     assert result.returncode != 0 and words in result.stderr, result

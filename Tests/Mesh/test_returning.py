@@ -60,7 +60,7 @@ def test_a_federation_that_was_off_for_ten_days_comes_back(home: Site, member: S
     doctor = run("doctor", "--config", member.configuration, environment=member.clock.environment, seconds=SECONDS)
     assert "run meshnode serve" in doctor.stdout
     assert patient_status(member.start(), "m") == 200
-    member.await_log("CERTIFICATE ENDED")
+    member.await_log("CERTIFICATE EXPIRED")
     home.start().await_model("m@member")
     member.await_model("m@home")
 

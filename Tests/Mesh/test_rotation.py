@@ -171,7 +171,7 @@ def test_without_an_authority_the_leaf_lives_on_and_complains(tmp_path: pathlib.
         wait_for("a warning from half life", lambda: "could not be renewed" in log.read_text(), 10)
         assert httpx.get(f"{api(leaf)}/healthz").status_code == 200
         wait_for("an error from 80 %", lambda: "RENEW SOON" in log.read_text(), 10)
-        wait_for("louder at its end", lambda: "CERTIFICATE ENDED" in log.read_text(), 10)
+        wait_for("louder at its end", lambda: "CERTIFICATE EXPIRED" in log.read_text(), 10)
         assert process.poll() is None, "its own users are served on"
         assert seen(leaf)["self"]["failedRenewals"] >= 3
 

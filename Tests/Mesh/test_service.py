@@ -109,7 +109,7 @@ def test_tokens_quotas_and_log(place: Place):
         for word in ("tokens", "quotas", "log.format", "limits.connections"):
             assert word in said
         waiting = [json.loads(line)["message"] for line in said.splitlines() if "restart" in line]
-        assert waiting == ["needs a restart, and is as before until then: limits.bodyBytes"]
+        assert waiting == ["needs a restart to take effect: limits.bodyBytes"]
         assert place.ask("/mesh/topology", "viewer").status_code == 401
         assert chat(place).status_code == 200
         # The minute that counts may end between two.
@@ -121,11 +121,11 @@ def test_a_file_with_errors_changes_nothing(place: Place):
         for text, wrong in (("{ federation: 7 }", "federation"), ("{", "json5"), (json.dumps(
                 {**place.settings, "tls": {"certificateFile": "none.pem", "keyFile": "none.key"}}), "tls.keyFile")):
             said = reload(place, process, text)
-            assert wrong in said and "stays in force" in said
+            assert wrong in said and "stays active" in said
             assert chat(place).status_code == 200
         place.configuration.unlink()
         process.send_signal(signal.SIGHUP)
-        wait_for("it says that there is none", lambda: place.log().count("stays in force") == 4, SEEN_SECONDS)
+        wait_for("it says that there is none", lambda: place.log().count("stays active") == 4, SEEN_SECONDS)
         assert chat(place).status_code == 200
 
 

@@ -40,7 +40,7 @@ def test_a_backup_of_a_running_node_and_back(place: Place, tmp_path: pathlib.Pat
         wait_for("the receipt is on disk", lambda: stored(place.state) == {request}, 10)
         done = run("backup", f"{backup}/", *config)
         assert done.returncode == 0, done.stderr
-        assert "other/o1" in done.stdout and "whoever can read it can act as this node" in done.stderr
+        assert "other/o1" in done.stdout and "anyone who can read it can act as this node" in done.stderr
         # What is done after it, of which some must not be undone.
         late = place.make_key("late")
         assert place.ask(f"/v1/keys/{stolen['id']}", "user", method="DELETE").status_code == 200
@@ -48,7 +48,7 @@ def test_a_backup_of_a_running_node_and_back(place: Place, tmp_path: pathlib.Pat
         place.chat()
         last = place.ask("/mesh/audit").json()["head"]["sequence"]
         again = run("backup", backup, *config)
-        assert again.returncode == 1 and "there already" in again.stderr
+        assert again.returncode == 1 and "already exists" in again.stderr
 
     manifest = json.loads((backup / "manifest.json").read_text())
     files = {entry["path"]: entry for entry in manifest["files"]}
@@ -130,7 +130,7 @@ def test_a_backup_that_cannot_be_trusted(place: Place, tmp_path: pathlib.Path):
         (bad / "manifest.json").write_text(json.dumps(manifest))
 
     outside = [{"path": "state/../../escaped", "bytes": 0, "sha256": ""}]
-    assert "not as it was written" in refused(lambda bad: (bad / "state/keys.db").write_bytes(b"x"))
+    assert "was altered after it was written" in refused(lambda bad: (bad / "state/keys.db").write_bytes(b"x"))
     assert "keys.db" in refused(lambda bad: (bad / "state/keys.db").unlink())
     assert "manifest.json" in refused(lambda bad: (bad / "manifest.json").unlink())
     assert "damaged" in refused(edit(files=outside))
@@ -206,7 +206,7 @@ def test_the_way_back_is_told(place: Place):
 def test_two_nodes_do_not_share_a_directory(place: Place):
     with place.running():
         second = run("serve", "--config", place.configuration)
-        assert second.returncode == 1 and "a node runs with the state in" in second.stderr
+        assert second.returncode == 1 and "a node is running with the state in" in second.stderr
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or not os.path.exists("/dev/fuse"), reason="mounting takes root and FUSE")
@@ -217,7 +217,7 @@ def test_a_file_system_of_the_network_is_refused(place: Place):
         program = [sys.executable, pathlib.Path(__file__).with_name("network_mount.py"), place.state, PROGRAM, *command]
         done = subprocess.run(list(map(str, program)), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=30)
         said = done.stdout + done.stderr
-        assert done.returncode == code and "on sshfs, which machines share" in said, (command, said)
+        assert done.returncode == code and "on sshfs, a shared file system" in said, (command, said)
         assert "such as /var/lib/meshnode" in said
 
 

@@ -167,13 +167,13 @@ def test_drain_waits_for_what_is_under_way(start_mesh):
     stream = mesh.client(alpha).chat.completions.create(
         model="solo", messages=[{"role": "user", "content": "Count."}], max_tokens=200, stream=True)
     next(iter(stream))
-    assert "1 request still under way" in ask(mesh, beta, "drain", "--wait", "--timeout-seconds", "1", role="operator", code=1)
+    assert "1 request still in flight" in ask(mesh, beta, "drain", "--wait", "--timeout-seconds", "1", role="operator", code=1)
     assert mesh.get("/mesh/drain", role="operator", node=beta).json() == {"draining": True, "inFlight": 1}
     rest = threading.Thread(target=lambda: [None for _ in stream])
     rest.start()
-    assert "nothing is under way" in ask(mesh, beta, "drain", "--wait", role="operator")
+    assert "no requests are in flight" in ask(mesh, beta, "drain", "--wait", role="operator")
     rest.join(SECONDS)
-    assert "takes requests again" in ask(mesh, beta, "undrain", role="operator")
+    assert "accepts requests again" in ask(mesh, beta, "undrain", role="operator")
     assert "role operator" in ask(mesh, beta, "drain", code=1)
 
 

@@ -37,7 +37,7 @@ import Testing
 
     @Test(
         arguments: [
-            ("", "no invitation"), ("hello", "no invitation"), ("mnj1_", "cut short"), ("mnj1_!!!!", "cut short"),
+            ("", "not an invitation"), ("hello", "not an invitation"), ("mnj1_", "truncated"), ("mnj1_!!!!", "truncated"),
             (String(repeating: "a", count: 600), "longer than"),
         ])
     func refused(text: String, word: String) {

@@ -86,7 +86,8 @@ extension NodeAPI {
             return caller
         case .unknown:
             throw challenged(
-                APIError(401, type: "authentication_error", code: "invalid_token", "this token is not known here"),
+                APIError(
+                    401, type: "authentication_error", code: "invalid_token", "this node does not recognize this token"),
                 error: "invalid_token")
         case .refused(let refusal):
             var error = APIError(

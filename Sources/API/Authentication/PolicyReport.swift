@@ -63,7 +63,7 @@ struct PolicyVerdict {
     var reason: String {
         if let refusal { return refusal }
         let way = candidate.variant.path?.words ?? "takes a path that its site does not disclose"
-        return "a request there \(way)" + (candidate.isAway ? ", by way of the mesh" : "")
+        return "a request there \(way)" + (candidate.isAway ? ", through the mesh" : "")
     }
 
     func write(to list: inout JSONWriter) {
@@ -97,7 +97,7 @@ package struct DescribedUser {
         guard let name = exchange.query(parameter), !name.isEmpty, name.utf8.count <= IdentityLimits.textBytes else {
             throw APIError(
                 400, code: "missing_parameter", parameter: parameter,
-                "say which user: \(parameter)=alice@anl.gov, or \(parameter)=static:NAME for a token of the configuration")
+                "specify the user: \(parameter)=alice@anl.gov, or \(parameter)=static:NAME for a token of the configuration")
         }
         func list(_ key: String) -> [String] { exchange.queries(key, atMost: Self.listAllowed).compactMap { $0 } }
         identity = UserIdentity(

@@ -57,7 +57,7 @@ extension NodeAPI {
         if let ofKey, ofKey != wanted {
             throw APIError(
                 403, type: "permission_error", code: "project_not_allowed", parameter: "OpenAI-Project",
-                "this key is for the project \(ofKey) alone")
+                "this key is restricted to the project \(ofKey)")
         }
         return wanted
     }
@@ -66,7 +66,8 @@ extension NodeAPI {
     package func check(_ wanted: String, _ own: ProjectList.Membership) throws(APIError) {
         if own.names.contains(wanted) { return }
         // An invalid name is arbitrary text, so do not echo it.
-        let subject = Project.isName(wanted) ? "you are in no project \(wanted)" : "that is not a valid project name"
+        let subject =
+            Project.isName(wanted) ? "you are not a member of the project \(wanted)" : "that is not a valid project name"
         throw APIError(
             403, type: "permission_error", code: "project_not_allowed", parameter: "OpenAI-Project",
             "\(subject); \(own.words(site: router.me.site))")
@@ -79,7 +80,7 @@ extension ProjectList.Membership {
     private static let maxListedNames = 32
 
     fileprivate func words(site: String) -> String {
-        if names.isEmpty { return "you are in none: ask the operators of site \(site)" }
+        if names.isEmpty { return "you have no projects: ask the operators of site \(site)" }
         let rest =
             names.count > Self.maxListedNames ? " and \(names.count - Self.maxListedNames) more (GET /v1/projects)" : ""
         return "yours are \(names.prefix(Self.maxListedNames).joined(separator: ", "))\(rest)"

@@ -53,7 +53,7 @@ extension NodeAPI {
         case (.post, "cancel"):
             throw APIError(
                 400, code: "not_in_background",
-                "only responses that are made in the background can be cancelled, and none are here; close the connection of one "
+                "only background responses can be cancelled, and this node has none; close the connection of one "
                     + "that is in flight")
         case (_, nil), (_, "input_items"), (_, "cancel"):
             throw APIError(405, code: "method_not_allowed", "a stored response takes GET and DELETE, its input_items GET")
@@ -88,7 +88,7 @@ extension NodeAPI {
             if question.verb != .delete, !asker.isOurs, let name = siteBoundClass(found.dataClasses) {
                 return .refusal(
                     403, "data_policy_refused",
-                    "this response bears the data class \(name), which keeps it at \(router.me.site): ask a node of that site"
+                    "this response has the data class \(name), which keeps it at \(router.me.site): ask a node of that site"
                 )
             }
             switch question.verb {
@@ -112,7 +112,7 @@ extension NodeAPI {
             }
         } catch {
             log.warning("stored responses cannot be read: \(error.message)")
-            return .refusal(503, "storage_unavailable", "stored responses cannot be read just now")
+            return .refusal(503, "storage_unavailable", "stored responses are temporarily unavailable")
         }
     }
 
@@ -135,10 +135,10 @@ extension NodeAPI {
         guard (try? InferenceBody.scan(body)) != nil else { return }
         var request = Compaction.unpacked(try parse(body))
         for (name, why) in [
-            ("background", "responses are not made in the background here; ask for a stream, or wait"),
+            ("background", "background responses are not supported; use streaming, or wait for the response"),
             (
                 "conversation",
-                "conversations are not kept here; continue a response by `previous_response_id`, or send all items"
+                "conversations are not supported; continue a response with `previous_response_id`, or send all items"
             ),
         ] {
             if let value = request[name], !value.isNull, value != .bool(false) {

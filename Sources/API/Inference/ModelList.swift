@@ -50,7 +50,7 @@ extension NodeAPI {
         }
         guard isListed(routes) else {
             throw APIError(
-                404, code: "model_not_found", parameter: "model", "no site that has \(routes.id) can be reached just now")
+                404, code: "model_not_found", parameter: "model", "no site that has \(routes.id) is currently reachable")
         }
         var writer = JSONWriter()
         describe(

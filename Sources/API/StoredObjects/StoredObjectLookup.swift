@@ -39,7 +39,7 @@ extension NodeAPI {
             if let answer = await querySiblings(of: id, question, caller.user, call.worker) { return answer }
             throw APIError(
                 503, type: "server_error", code: "keeper_unreachable",
-                "\(id) is kept by the node \(id.keeper.node) of site \(id.keeper.site), which cannot be reached just now",
+                "\(id) is stored on the node \(id.keeper.node) of site \(id.keeper.site), which is currently unreachable",
                 retryAfterSeconds: 30)
         }
         // The user's token is valid; the problem is between the two nodes.

@@ -80,7 +80,7 @@ extension AccessCapability {
         let id = String(call.path.dropFirst("/mesh/blocks/".count))
         let lifted = try await access.blocks.lift(nowSeconds: wallSeconds()) { $0.id == id }
         guard let block = lifted.first else {
-            throw APIError(404, code: "block_not_found", "there is no block \(id.prefix(64)) in force here")
+            throw APIError(404, code: "block_not_found", "there is no active block \(id.prefix(64)) on this node")
         }
         await recordLifted(lifted, call)
         await answer(block, call, status: 200)

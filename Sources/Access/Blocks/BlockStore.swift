@@ -37,7 +37,7 @@ package final class BlockStore: Sendable {
         self.log = log
         shelf = BlockDatabase(database: database, thread: thread)
         for block in found {
-            log(.warning, "in force: \(block.kind.rawValue) \(block.subject) is blocked by \(block.by): \(block.reason)")
+            log(.warning, "active block: \(block.kind.rawValue) \(block.subject) is blocked by \(block.by): \(block.reason)")
         }
     }
 
@@ -56,9 +56,10 @@ package final class BlockStore: Sendable {
             id: Self.makeID(), kind: order.kind, subject: order.subject, reason: order.reason, by: actor, at: nowSeconds,
             until: order.seconds.map { nowSeconds + $0 })
         guard let gone = put(block, nowSeconds) else {
-            throw APIError(409, code: "too_many_blocks", "this node holds \(Block.allowed) blocks already: lift some")
+            throw APIError(
+                409, code: "too_many_blocks", "this node holds \(Block.allowed) blocks, which is the limit: lift some")
         }
-        try await persist(block, insteadOf: gone, "the block is in force until this node starts again")
+        try await persist(block, insteadOf: gone, "the block is active until this node restarts")
         return block
     }
 
@@ -68,7 +69,7 @@ package final class BlockStore: Sendable {
     func lift(nowSeconds: UInt64, where matches: (Block) -> Bool) async throws(APIError) -> [Block] {
         let gone = held(matches)
         guard !gone.isEmpty else { return [] }
-        try await persist(nil, insteadOf: gone.map(\.id), "the block is still in force: it was to be lifted")
+        try await persist(nil, insteadOf: gone.map(\.id), "the block is still active: it was to be lifted")
         take(gone)
         return gone.filter { $0.isInForce(nowSeconds: nowSeconds) }
     }

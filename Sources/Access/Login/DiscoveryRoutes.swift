@@ -83,7 +83,7 @@ extension AccessCapability {
         if proof == nil {
             audit.record(
                 .refusal, actor: api.clientAddress(call.exchange)?.host ?? "unknown", subject: "API: invalid_challenge",
-                detail: "a client asked about a token that is not known here")
+                detail: "a client asked about an unknown token")
         }
         return proof
     }

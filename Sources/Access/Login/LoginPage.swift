@@ -54,9 +54,9 @@ enum LoginPage {
             <input type="hidden" name="ticket" value="\(escaped(ticket))">
             <label for="name">What the key is for</label>
             <input id="name" name="name" required maxlength="64" placeholder="my laptop" autocomplete="off">
-            <label for="days">Days that it lasts, \(maximumDays) at most and no longer than your login</label>
+            <label for="days">Lifetime in days, \(maximumDays) at most and no longer than your login</label>
             <input id="days" name="days" type="number" min="1" max="\(maximumDays)" value="\(min(30, maximumDays))" required>
-            <button>Make the key</button>
+            <button>Create the key</button>
             </form>
             """)
     }
@@ -69,14 +69,14 @@ enum LoginPage {
             <p>Copy it now: it is not shown again.</p>
             <code>\(escaped(key))</code>
             <p>Use it with <code>OPENAI_BASE_URL=\(escaped(apiURL))/v1</code> as <code>OPENAI_API_KEY</code>.
-            It lasts until \(escaped(expires)).</p>
-            <p><a href="/login">Make another</a></p>
+            It is valid until \(escaped(expires)).</p>
+            <p><a href="/login">Create another</a></p>
             """)
     }
 
     static func failed(_ message: String) -> String {
         page(
-            "The login did not work",
+            "Login failed",
             """
             <p class="bad">\(escaped(message))</p>
             <p><a href="/login">Try again</a></p>

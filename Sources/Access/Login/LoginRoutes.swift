@@ -77,7 +77,7 @@ extension AccessCapability {
             let name = exchange.query("state"),
             let verifier = logins.redeem(name, browser: browser, issuer: issuer, nowSeconds: wallSeconds())
         else {
-            return await show(call, 400, LoginPage.failed("This login was not begun in this browser, or too long ago."))
+            return await show(call, 400, LoginPage.failed("This login was not started in this browser, or has expired."))
         }
         if let problem = exchange.query("error") {
             let words = exchange.query("error_description") ?? problem
@@ -116,7 +116,7 @@ extension AccessCapability {
         guard let browser = cookie(exchange), let ticket = form["ticket"],
             let identity = logins.take(ticket, browser: browser, nowSeconds: wallSeconds())
         else {
-            return await show(call, 400, LoginPage.failed("This form was used already, or is too old."))
+            return await show(call, 400, LoginPage.failed("This form was already used, or has expired."))
         }
         do throws(APIError) {
             var order = CreateKeyRequest(name: form["name"] ?? "")
@@ -133,7 +133,7 @@ extension AccessCapability {
             audit.record(
                 .operator, actor: identity.auditName, subject: "key \(made.key.id)",
                 detail: "made at the login page, until \(expires)")
-            log.info("key \(made.key.id) made by \(identity.username) at the login page")
+            log.info("key \(made.key.id) created by \(identity.username) at the login page")
             await show(
                 call, 200, LoginPage.made(key: made.text, apiURL: api.settings.apiURL, expires: expires), endsLogin: true)
         } catch { await show(call, error.status, LoginPage.failed(error.message), endsLogin: true) }

@@ -62,7 +62,7 @@ struct IdentityProviders: Sendable {
             return .refused(refusal)
         }
         guard issuers.count == 1, issuers[0].issuer.introspects else {
-            return refusal("this token is not known here; \(advice)")
+            return refusal("this node does not recognize this token; \(advice)")
         }
         return await issuers[0].issuer.user(of: token, isSigned: false, from: client)
     }

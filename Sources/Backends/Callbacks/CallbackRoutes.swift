@@ -53,7 +53,7 @@ struct CallbackRoutes: Sendable {
         } catch {
             callback.answer.end(
                 error.status == 499
-                    ? TransportError(.connectionLost, "the worker at the endpoint ended before its answer did")
+                    ? TransportError(.connectionLost, "the worker at the endpoint exited before the response was complete")
                     : TransportError(.protocolViolation, "the function sent an invalid answer: \(error.reason)"))
             // Respond before closing the connection, so that the function cancels its own request at once.
             return await exchange.refuse(error.status == 499 ? 400 : error.status, "bad_answer", error.reason)

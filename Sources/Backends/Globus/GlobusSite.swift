@@ -291,7 +291,7 @@ extension GlobusSite {
         page.gauge("meshnode_globus_callbacks", "Tasks whose function may call back.", callbacks.count)
         let rows: [(String, String, (EndpointStatistics) -> Double?)] = [
             ("queued", "Tasks not yet submitted", { Double($0.queued) }),
-            ("outstanding", "Tasks submitted whose end is not known", { Double($0.outstanding) }),
+            ("outstanding", "Submitted tasks whose outcome is not known", { Double($0.outstanding) }),
             ("submission_wait_seconds", "Median wait for submission in the last minute", { $0.medianWaitSeconds }),
             ("queue_delay_seconds", "How long a new task would wait for submission", { $0.queueDelaySeconds }),
         ]

@@ -97,7 +97,7 @@ extension BatchesCapability {
                 return MeshResponse(200, "application/octet-stream", try await files.read(id, from..<to))
             } catch {
                 log.warning("a file cannot be read: \(error.message)")
-                return .refusal(503, "storage_unavailable", "this file cannot be read just now")
+                return .refusal(503, "storage_unavailable", "this file is temporarily unavailable")
             }
         default: return .refusal(400, "bad_question", "a file can be read and deleted")
         }
@@ -283,7 +283,7 @@ extension BatchesCapability {
         for seconds in 0... {
             do throws(StorageError) { return try await desk.files.append(file.id, of: file.owner, piece) } catch {
                 guard error.isTransient, loop.now < limit, !call.exchange.clientIsGone else { throw APIError(error) }
-                if seconds % 60 == 0 { log.warning("an upload waits: \(error.message)") }
+                if seconds % 60 == 0 { log.warning("an upload is paused: \(error.message)") }
                 await alarm.sleep(nanoseconds: 1_000_000_000)
             }
         }

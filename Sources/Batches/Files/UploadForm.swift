@@ -42,7 +42,7 @@ struct UploadForm {
             } else {
                 guard fields.count < Self.fieldsAllowed else {
                     throw HTTPSyntaxError(
-                        status: 400, reason: "the form has more than \(Self.fieldsAllowed) fields beside its file")
+                        status: 400, reason: "the form has more than \(Self.fieldsAllowed) fields besides its file")
                 }
                 fields[name] = []
             }

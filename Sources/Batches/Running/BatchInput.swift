@@ -225,7 +225,7 @@ struct BatchLine {
             throw BatchFault(
                 error.field == nil ? "invalid_json_line" : "duplicate_field", parameter: error.field,
                 error.field == nil
-                    ? "this line is no JSON object: \(error.reason) (at byte \(error.offset))"
+                    ? "this line is not a JSON object: \(error.reason) (at byte \(error.offset))"
                         // Typical of pretty-printed JSON that spans several lines.
                         + (error.offset == line.count ? "; each request must be on a single line" : "") : error.reason)
         }

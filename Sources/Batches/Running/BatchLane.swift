@@ -37,7 +37,7 @@ struct BatchLane: Sendable {
             let texts = try await desk.shelf.input(job.id, places.map(\.bytes))
             run.ready(places, texts, now: context.loop.now)
         } catch {
-            api.log.warning("lines of \(job.id) cannot be read just now: \(error.message)")
+            api.log.warning("lines of \(job.id) cannot currently be read: \(error.message)")
             run.ready(places, nil, now: context.loop.now)
         }
     }
@@ -239,7 +239,7 @@ extension BatchJob {
             // The batch was taken over from another node, whose static tokens this node may not have yet.
             guard let known = keys.staticToken(identity.staticName) else {
                 throw waitingError(
-                    "the static token \(identity.staticName) that made it is not in this node's configuration")
+                    "the static token \(identity.staticName) that created it is not in this node's configuration")
             }
             token = token ?? known
         }

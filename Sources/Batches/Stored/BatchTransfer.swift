@@ -41,7 +41,7 @@ package struct BatchTransfer: Sendable {
             for name in DirectoryNames.all(in: from) {
                 guard !name.hasSuffix(kind.unfinished), !name.hasSuffix(Self.goneSuffix) else { continue }
                 guard name.dropFirst(name.hasPrefix("file-") ? 5 : 6).hasPrefix("\(site)_") else {
-                    outcome.left.append("\(from)/\(name) is another site's: nobody would ask for it at site \(site)")
+                    outcome.left.append("\(from)/\(name) belongs to another site: it cannot be used at site \(site)")
                     continue
                 }
                 do throws(StorageError) {

@@ -296,7 +296,8 @@ package enum NodeName {
         guard let label = machine?.lowercased() else { return "n1" }
         guard Names.isLabel(label) else {
             throw CommandFailure(
-                exitCode: 2, message: "this machine's name, \(Quoting.excerpt(label)), cannot name a node: give --node NAME")
+                exitCode: 2,
+                message: "this machine's name, \(Quoting.excerpt(label)), is not a valid node name: give --node NAME")
         }
         return label
     }

@@ -44,7 +44,7 @@ package enum KeysCommand {
         if invocation.flag(.json) { return Output.writeLine(body) }
         let (made, key) = try secret(body)
         Output.note(
-            "key \(Quoting.cut(made.id)) (\(Quoting.cut(made.name))), expires \(made.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown this once:"
+            "key \(Quoting.cut(made.id)) (\(Quoting.cut(made.name))), expires \(made.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown only once:"
         )
         Output.write(key + "\n")
     }

@@ -20,7 +20,7 @@ package enum ModelsCommand {
                 model.capabilities.joined(separator: ", "),
             ])
         }
-        Output.write(table.isEmpty ? "no site offers a model just now\n" : table.text)
+        Output.write(table.isEmpty ? "no site currently offers a model\n" : table.text)
         var notes = answer.data.compactMap { model in
             model.retires.map { Finding.warn("model", "\(model.id) retires on \($0)", model.successor.map { "use \($0)" }) }
         }

@@ -122,7 +122,7 @@ extension Decision {
     func name(_ step: AttemptPlan.Step?, _ number: Int) -> String? {
         let places = among(number)
         guard let step, places.indices.contains(step.index) else { return nil }
-        return "\(places[step.index].name) (\(step.reason.rawValue)\(step.queues ? ", to wait in line" : ""))"
+        return "\(places[step.index].name) (\(step.reason.rawValue)\(step.queues ? ", queued" : ""))"
     }
 }
 

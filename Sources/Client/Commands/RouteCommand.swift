@@ -24,8 +24,8 @@ extension RouteAnswer {
             guard let start else { return "no site can take a request now" }
             let expected = start.etaSeconds.map { $0 > 0 ? ", expected in \(Int($0.rounded(.up))) s" : "" } ?? ""
             return start.underWay
-                ? "it runs nowhere, and is being started at \(Quoting.cut(start.site))\(expected): a request would wait for that"
-                : "it runs nowhere: a request now would have it started at \(Quoting.cut(start.site))\(expected)"
+                ? "it is not running anywhere, and is being started at \(Quoting.cut(start.site))\(expected): a request would wait for that"
+                : "it is not running anywhere: a request now would start it at \(Quoting.cut(start.site))\(expected)"
         }
         let waits = queues == true ? ", and be queued there: no free slot is known" : ""
         return "a request now would go to \(Quoting.cut(chosen)) (\(Quoting.cut(reason ?? "")))\(waits)"

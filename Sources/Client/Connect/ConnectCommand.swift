@@ -25,11 +25,12 @@ package enum ConnectCommand {
         // Login nodes limit the size of files: a write then fails, as on a full disk.
         signal(SIGXFSZ, SIG_IGN)
         let lock = try FileLock.take(
-            files.perMachinePath("lock"), seconds: 1, held: "meshnode connect runs already; see: meshnode connect status")
+            files.perMachinePath("lock"), seconds: 1,
+            held: "meshnode connect is already running; see: meshnode connect status")
         let federation = try federation(invocation, given, files)
         let (address, socket) = try files.listen()
         guard let worker = try? Worker(index: 0), worker.start() else {
-            throw CommandFailure(exitCode: 1, message: "no event loop can be started: look at ulimit -u and -n")
+            throw CommandFailure(exitCode: 1, message: "cannot start an event loop: check ulimit -u and -n")
         }
         let tokens = ConnectTokens(given: given, store: try TokenStore.own(), federation: federation.name)
         let connector = Connector(address, federation, tokens, files, on: worker)
@@ -65,7 +66,8 @@ package enum ConnectCommand {
 
     /// Reports that the proxy is already running. A running process keeps its token and its first node, whose site's data rules it follows.
     private static func reportRunning(_ invocation: Invocation, _ files: ConnectFiles) throws(CommandFailure) {
-        let message = "meshnode connect runs already; to change its first node or token, first run: meshnode connect stop"
+        let message =
+            "meshnode connect is already running; to change its first node or token, first run: meshnode connect stop"
         if let named = invocation.text(.node) {
             let url = try NodeClient(node: named, token: nil).node
             guard url == files.federation?.homeURL else { throw CommandFailure(exitCode: 1, message: message) }
@@ -110,7 +112,7 @@ package enum ConnectCommand {
     static func ask(_ files: ConnectFiles) throws(CommandFailure) -> (LocalAddress, ConnectStatus) {
         guard let address = files.running else {
             throw CommandFailure(
-                exitCode: 1, message: "meshnode connect does not run; start it: meshnode connect --background")
+                exitCode: 1, message: "meshnode connect is not running; start it: meshnode connect --background")
         }
         let client = try NodeClient(node: address.url, token: address.key, timeoutSeconds: 60)
         return (address, try decode(ConnectStatus.self, client.get(ConnectStatus.path)))
@@ -142,7 +144,7 @@ package enum ConnectCommand {
         if files.isLocked {
             kill(try ask(files).1.pid, SIGTERM)
             _ = try FileLock.take(
-                files.perMachinePath("lock"), seconds: 10, held: "meshnode connect has not ended within 10 s")
+                files.perMachinePath("lock"), seconds: 10, held: "meshnode connect did not stop within 10 s")
         }
         Output.write(wasRunning ? "stopped\n" : "meshnode connect was not running\n")
     }
@@ -151,7 +153,7 @@ package enum ConnectCommand {
 extension ConnectStatus {
     fileprivate var headline: String {
         "\(url) serves \(Quoting.cut(federation))"
-            + (node.map { ", through \(Quoting.cut($0))" } ?? "; no node answers just now")
+            + (node.map { ", through \(Quoting.cut($0))" } ?? "; no node is currently responding")
     }
 }
 

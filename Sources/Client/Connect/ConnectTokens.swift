@@ -64,7 +64,7 @@ final class ConnectTokens: Sendable {
     private func read(_ node: String, renewing: Bool) async -> Result<StoredToken, CommandFailure> {
         let (result, seconds) =
             await onThread { self.readNow(node, renewing: renewing) }
-            ?? (.failure(CommandFailure(exitCode: 1, message: "no thread can be started to read the login")), 1)
+            ?? (.failure(CommandFailure(exitCode: 1, message: "cannot start a thread to read the login")), 1)
         let now = mesh_monotonic_ns()
         entries.withLock {
             $0[node] = Entry(

@@ -119,7 +119,8 @@ final class Connector: HTTPHandler {
             else {
                 exchange.closesAfter = true
                 throw APIError(
-                    403, type: "permission_error", code: "other_user", "this port is another user's: run meshnode connect")
+                    403, type: "permission_error", code: "other_user",
+                    "this port belongs to another user: run meshnode connect")
             }
             exchange.attachment = self
         }
@@ -143,7 +144,7 @@ final class Connector: HTTPHandler {
                 node: node.name, url: node.url, roundTripMilliseconds: node.roundTripSeconds.map { $0 * 1000 },
                 state: chooser.exclusion(of: node)
                     ?? (node.refusesUntil > context.loop.now
-                        ? "refuses this user" : node.state == .draining ? "draining, starting or cut off" : "ready"))
+                        ? "refuses this user" : node.state == .draining ? "draining, starting or disconnected" : "ready"))
         }
         return ConnectStatus(
             url: address.url, pid: getpid(), federation: federation.name, node: ranked.first?.name,

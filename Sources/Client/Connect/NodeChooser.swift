@@ -65,7 +65,7 @@ final class NodeChooser {
     /// Why a node is not used.
     func exclusion(of node: EntryNode) -> String? {
         if node.problem != nil || isHome(node) { return node.problem }
-        if federation.hasDataRules { return "the data rules of \(federation.homeSite) may not hold there" }
+        if federation.hasDataRules { return "the data rules of \(federation.homeSite) may not apply there" }
         return connector.tokens.given == nil || node.knowsToken == true ? nil : "it does not know this token"
     }
 
@@ -250,7 +250,7 @@ final class EntryNode {
         let body = try await get(NodeDiscovery.path + (challenge.map { "?challenge=\($0.question)" } ?? ""), by: pool).body
         guard let found = try? NodeDiscovery.read(body, from: url) else {
             throw TransportError(
-                .protocolViolation, "something else answers there: does this network want a login in a browser?")
+                .protocolViolation, "something else answers there: does this network require a login in a browser?")
         }
         var (shortest, isReady) = (UInt64.max, false)
         for _ in 0..<2 {

@@ -62,9 +62,9 @@ package struct MeshFindings {
                     .about(site: site, node: node, since: since(site, node), alert: level == .fail ? .nodeLost : nil)
             }
             switch place.node.state {
-            case "dead": return finding(.fail, "dead", "see whether the machine and meshnode run there")
-            case "unreachable": return finding(.fail, "unreachable", "look at the machine and the network: meshnode doctor")
-            case "suspect": return finding(.warn, "late to answer", "it will recover or be dropped within seconds")
+            case "dead": return finding(.fail, "dead", "check that the machine and meshnode are running")
+            case "unreachable": return finding(.fail, "unreachable", "check the machine and the network: meshnode doctor")
+            case "suspect": return finding(.warn, "slow to respond", "it will recover or be dropped within seconds")
             case "alive" where place.node.draining:
                 return finding(.warn, "draining", "no requests are sent there until: meshnode undrain")
             default: return nil
@@ -84,8 +84,8 @@ package struct MeshFindings {
                 let seconds = Timestamp.seconds(last.at), now - seconds < 7 * 86_400
             else { return nil }
             return Finding.warn(
-                "node", "\(last.site)/\(last.node) was lost and has not come back",
-                "see whether the machine and meshnode run there"
+                "node", "\(last.site)/\(last.node) was lost and has not returned",
+                "check that the machine and meshnode are running"
             ).about(site: last.site, node: last.node, since: since(last.site, last.node))
         }.sorted { $0.what < $1.what }
     }
@@ -107,14 +107,14 @@ package struct MeshFindings {
         for node in health.nodes where reached.contains(node.name) && node.clockAheadSeconds == nil {
             guard let problem = node.problem else { continue }
             found.append(
-                .warn("link", "\(node.name) does not say how it is: \(problem)", "meshnode doctor tries the way there"))
+                .warn("link", "\(node.name) does not report its health: \(problem)", "meshnode doctor tests the connection"))
         }
         for link in mesh.links where link.state == "up" {
             guard let milliseconds = link.rttMilliseconds, milliseconds > Self.slowMilliseconds else { continue }
             found.append(
                 .warn(
-                    "link", "the link to \(link.to) is slow: \(short(milliseconds)) ms there and back",
-                    "look at the network between"))
+                    "link", "the link to \(link.to) is slow: \(short(milliseconds)) ms round trip",
+                    "check the network between them"))
         }
         return found
     }
@@ -128,7 +128,7 @@ package struct MeshFindings {
             return Finding(
                 level: end - now < Self.certificateSeconds.tooFew ? .fail : .warn, name: "certificate",
                 what: "the certificate of \(place.name) \(left)",
-                advice: "see that a registration authority is up, then: meshnode federation renew"
+                advice: "check that a registration authority is up, then: meshnode federation renew"
             ).about(site: place.site.site, node: place.node.node)
         }
     }
@@ -148,7 +148,7 @@ package struct MeshFindings {
                 found.append(
                     .warn(
                         "node", "\(node.name) is isolated: it serves only its own users, with its own models",
-                        "when that is over: meshnode isolate --off, at that node"))
+                        "to end it: meshnode isolate --off, at that node"))
             }
             if node.inOutcomes != true, let requests = node.requests, let failures = node.failures, failures > 0 {
                 let last = node.lastFailure.map { ": \($0)" } ?? ""
@@ -165,17 +165,17 @@ package struct MeshFindings {
                         level: ahead.magnitude > Finding.skewFailureSeconds ? .fail : .warn, name: "clock",
                         what:
                             "the clock of \(node.name) is \(short(ahead.magnitude)) s \(ahead < 0 ? "behind" : "ahead of") this node's",
-                        advice: "set the wrong one right: meshnode doctor"))
+                        advice: "correct the wrong clock: meshnode doctor"))
             }
             if let free = node.stateFreeBytes, free < Finding.fewBytes {
                 found.append(
                     Finding(
                         level: free < Finding.tooFewBytes ? .fail : .warn, name: "disk",
-                        what: "\(node.name) has \(free >> 20) MiB left for its state", advice: "make room there"))
+                        what: "\(node.name) has \(free >> 20) MiB left for its state", advice: "free disk space there"))
             }
             if let held = node.heldEntries, held > Self.heldEntries {
                 found.append(
-                    .warn("disk", "\(node.name) holds \(held) entries that it cannot write", "see its log, and its disk"))
+                    .warn("disk", "\(node.name) holds \(held) entries that it cannot write", "check its log and its disk"))
             }
             if let seconds = node.globusQueueSeconds, seconds > Self.globusSeconds {
                 found.append(
@@ -198,7 +198,7 @@ package struct MeshFindings {
             let offset = Lifetime.text(seconds: Int64(min(seconds.magnitude, 1e12)))
             return .fail(
                 "clock", "the clock of \(node) is \(offset) \(seconds < 0 ? "behind" : "ahead"), too far for the mesh",
-                "set the wrong one right: timedatectl")
+                "correct the wrong clock: timedatectl")
         }
     }
 
@@ -207,7 +207,9 @@ package struct MeshFindings {
         let byVersion = Dictionary(grouping: known) { $0.node.version ?? "" }
         guard byVersion.count > 1 else { return [] }
         let parts = byVersion.sorted { $0.key < $1.key }.map { "\($0.key) at \($0.value.map(\.name).listed)" }
-        return [.warn("version", "nodes run \(parts.joined(separator: "; "))", "that works; upgrade those that are behind")]
+        return [
+            .warn("version", "nodes run \(parts.joined(separator: "; "))", "they are compatible; upgrade the older ones")
+        ]
     }
 }
 
@@ -240,7 +242,7 @@ extension MeshFindings {
                 found.append(failures(total, unexplained: total.failures - explained, slots: load.slots))
             } else if load.waiting > 0, load.running >= load.slots {
                 found.append(
-                    .warn("model", "\(model.id) is full: \(load.waiting) in line", "add sites, or slots at one")
+                    .warn("model", "\(model.id) is full: \(load.waiting) queued", "add sites, or slots at one")
                         .about(model: model.id))
             }
             if sites.count == 1 { found += lastSite(model, usable[0].site) }
@@ -265,14 +267,14 @@ extension MeshFindings {
     private func broken(_ model: String, at place: CatalogAnswer.Site) -> Finding {
         let why = place.stateReason.map { ": \($0)" } ?? ""
         return .warn(
-            "backend", "\(model) is \(place.state) at \(place.name)\(why)", "look at its server: meshnode doctor, there"
+            "backend", "\(model) is \(place.state) at \(place.name)\(why)", "check its server: meshnode doctor, there"
         ).about(site: place.site, node: place.node, model: model, since: since(place.site, place.node, model))
     }
 
     private func lost(_ model: CatalogAnswer.Model) -> Finding {
         let states = model.sites.map { "\($0.isUsable ? "draining" : $0.state) at \($0.site)" }
         return .fail(
-            "model", "\(model.id) is available at no site: \(states.listed)", "requests are refused until one is back"
+            "model", "\(model.id) is available at no site: \(states.listed)", "requests are refused until a site recovers"
         ).about(model: model.id, since: lastLoss(model.id, model.sites), alert: .modelLost)
     }
 

@@ -216,7 +216,7 @@ struct LoopbackReceiver: ~Copyable {
                 answer(connection, "400 Bad Request", "This request does not belong to the pending login.")
             }
         }
-        throw CommandFailure(exitCode: 1, message: "nobody logged in within \(Self.waitSeconds / 60) minutes")
+        throw CommandFailure(exitCode: 1, message: "no login was completed within \(Self.waitSeconds / 60) minutes")
     }
 
     private func read(_ connection: Int32, state: String) -> Redirect {

@@ -66,7 +66,7 @@ struct LoginTokenProvider {
             // If the response omits them, the refresh token (RFC 6749 §6) and the scope (§5.1) stay the same.
             if fresh.refreshToken == nil { fresh.refreshToken = refreshToken }
             if fresh.scope.isEmpty { fresh.scope = token.scope }
-            guard fresh.covers(choice.site.scope) else { throw .refused("the scope was taken back") }
+            guard fresh.covers(choice.site.scope) else { throw .refused("the scope was revoked") }
             return (fresh, nil)
         } catch {
             switch error {

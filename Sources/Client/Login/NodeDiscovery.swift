@@ -43,10 +43,10 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
     /// Parses a discovery response. It is untrusted: the server may not be a node at all.
     static func read(_ body: [UInt8], from node: String) throws(CommandFailure) -> NodeDiscovery {
         guard let found = JSONCoding.decode(NodeDiscovery.self, body) else {
-            throw CommandFailure(exitCode: 1, message: "\(node) does not answer as a MeshNode does: is the address right?")
+            throw CommandFailure(exitCode: 1, message: "\(node) is not responding as a MeshNode: is the address correct?")
         }
         guard Names.isVisible(found.federation), Names.isVisible(found.site), found.federation.utf8.count <= 256 else {
-            throw CommandFailure(exitCode: 1, message: "\(node) gives no names for its federation and site")
+            throw CommandFailure(exitCode: 1, message: "\(node) did not report its federation and site")
         }
         return found
     }

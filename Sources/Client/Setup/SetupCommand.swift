@@ -84,13 +84,13 @@ package enum SetupCommand {
                 let text = try FileText(reading: file.path)
                 let merged: [UInt8]
                 do throws(SettingsError) { merged = try file.merged(into: text.bytes) } catch {
-                    Output.note("\(text.path) is left as it is: \(error.message); put this into it:")
+                    Output.note("\(text.path) was not changed: \(error.message); put this into it:")
                     Output.write(shown.alone)
                     refused = CommandFailure(exitCode: 1, message: "\(text.path) still has to be changed, as shown above")
                     continue
                 }
                 guard merged != text.bytes else {
-                    Output.write("\(text.path) has it already\n")
+                    Output.write("\(text.path) is already up to date\n")
                     continue
                 }
                 try text.replace(with: merged, isSecret: file.holdsKey)
@@ -125,10 +125,10 @@ extension Client {
             }
         } else {
             warnings.append(
-                "no site says how long the context of \(target.model) is: \(name) is told \(target.context) tokens")
+                "no site reports the context length of \(target.model): \(name) is configured for \(target.context) tokens")
         }
         if needsTools, !target.capabilities.contains("tools") {
-            warnings.append("no site says that \(target.model) can call tools, and \(name) needs them")
+            warnings.append("no site reports that \(target.model) can call tools, and \(name) needs them")
         }
         for variable in overriddenBy where target.variable(variable) != nil {
             warnings.append("\(variable) is set here, and \(name) prefers it to this configuration: unset it")

@@ -72,7 +72,7 @@ package struct JSON5Reader {
             index = start
             return .number(try number())
         default:
-            throw failure("found \(Quoting.cut(word)); allowed: a value (a string stands in quotes)", at: start)
+            throw failure("found \(Quoting.cut(word)); allowed: a value (a string needs quotes)", at: start)
         }
     }
 

@@ -30,11 +30,12 @@ extension ListenConfiguration {
         }
         if mesh.isWildcard && advertise.mesh == nil {
             fields["mesh"].fail(
-                "found \(fields["mesh"].found), which nobody can dial; say in `advertise.mesh` where others can")
+                "found \(fields["mesh"].found), which other nodes cannot connect to; set `advertise.mesh` to a reachable address"
+            )
         }
         if api.isWildcard && advertise.api == nil {
             fields["api"].fail(
-                "found \(fields["api"].found), which nobody can call; say in `advertise.api` where others can")
+                "found \(fields["api"].found), which clients cannot connect to; set `advertise.api` to a reachable address")
         }
         let given = [fields["api"], fields["mesh"], fields["admin"]]
         let used = UniqueNames()
@@ -150,7 +151,7 @@ extension ClusterNames: ConfigurationSection {
         let names = table.keys(sites.keys.sorted(), atMost: 64, "names") { name in
             // `v1` and `api` are reserved: they start paths that name no cluster.
             if Names.isLabel(name), !["v1", "api"].contains(name) { return nil }
-            return "stands at a name that no cluster can have; allowed: a name such as sophia (a-z, 0-9, and - inside)"
+            return "has an invalid cluster name; allowed: a name such as sophia (a-z, 0-9, and - inside)"
         }
         for name in names { table.text(name, &sites[name, default: ""]) { $0.label() } }
     }

@@ -51,7 +51,7 @@ extension AccessConfiguration: ConfigurationSection {
         table.written(if: !vouching.isEmpty).object("vouching") { table in
             let sites = table.keys(vouching.keys.sorted(), atMost: Vouching.sitesAllowed, "sites") {
                 Names.isLabel($0)
-                    ? nil : "stands under \(Quoting.excerpt($0)); allowed: a site's name (a-z, 0-9, and - inside)"
+                    ? nil : "has the invalid name \(Quoting.excerpt($0)); allowed: a site's name (a-z, 0-9, and - inside)"
             }
             // An empty list is allowed: that site may then vouch for no user.
             for site in sites {
@@ -74,10 +74,10 @@ extension AccessRule: ConfigurationSection {
         guard let fields = table.reading else { return }
         // An empty rule would look like a restriction but admit everyone.
         if isEmpty {
-            fields.failIfPresent("has nothing in it and would admit everyone; leave it out, or say who is admitted")
+            fields.failIfPresent("is empty and would admit everyone; omit it, or specify who is admitted")
         }
         if policies.contains(where: Names.isUUID), policies.contains(where: UserIdentity.isOpenID) {
-            fields["assurance"].fail("stands beside policies, and no login meets both; allowed: one of the two")
+            fields["assurance"].fail("conflicts with policies, and no login meets both; allowed: one of the two")
         }
     }
 
@@ -116,7 +116,7 @@ extension Project {
             let names = table.keys(projects.map(\.name), atMost: allowed, "projects") { name in
                 if isName(name) { return nil }
                 return
-                    "stands under \(Quoting.excerpt(name)); allowed: a name such as climate-2026 (letters, digits, and -_. "
+                    "has the invalid name \(Quoting.excerpt(name)); allowed: a name such as climate-2026 (letters, digits, and -_. "
                     + "inside), 1 to \(nameBytesAllowed) bytes"
             }
             projects = names.map { name in
@@ -164,7 +164,7 @@ extension DataPolicy: ConfigurationSection {
     private mutating func visitClasses(_ table: SettingsTable) {
         let names = table.keys(classes.map(\.name), atMost: DataClass.allowed, "classes") {
             Names.isLabel($0)
-                ? nil : "stands under \(Quoting.excerpt($0)); allowed: a name such as phi (a-z, 0-9, and - inside)"
+                ? nil : "has the invalid name \(Quoting.excerpt($0)); allowed: a name such as phi (a-z, 0-9, and - inside)"
         }
         classes = names.map { name in
             var own = self[name] ?? DataClass(name: name, paths: [])

@@ -79,7 +79,7 @@ extension GlobusConfiguration: ConfigurationSection {
         switch (secretFile, secretEnvironment) {
         case (nil, nil):
             fields["secretFile"].fail("is missing; allowed: the client's secret in secretFile or secretEnvironment")
-        case (_?, _?): fields["secretEnvironment"].fail("stands beside secretFile; allowed: one of the two")
+        case (_?, _?): fields["secretEnvironment"].fail("conflicts with secretFile; allowed: one of the two")
         default: break
         }
         if let url = redirectURL, WebAddress(url)?.path != "/login/callback" {

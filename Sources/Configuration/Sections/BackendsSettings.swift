@@ -127,7 +127,7 @@ extension OpenAIBackend: ConfigurationSection {
     static func checkCertificateFile(_ fields: ConfigurationFields, url: String) {
         guard fields["caFile"].isPresent, fields["url"].isPresent, WebAddress(url)?.scheme == "http" else { return }
         fields["caFile"].fail(
-            "stands beside an http:// url, where no certificate is checked; allowed: with https:// only")
+            "is set with an http:// url, where no certificate is checked; allowed: with https:// only")
     }
 }
 
@@ -155,7 +155,7 @@ extension TokenCommandConfiguration {
         own.arguments = arguments ?? []
         command = arguments == nil ? nil : own
         for key in ["tokenCommandSeconds", "tokenCommandEnvironment"] where command == nil && fields[key].isPresent {
-            fields[key].fail("stands without tokenCommand; allowed: beside it only")
+            fields[key].fail("is set without tokenCommand; allowed: only together with it")
         }
     }
 }
@@ -197,7 +197,7 @@ extension FirstBackend: ConfigurationSection {
         TokenCommandConfiguration.visit(&tokenCommand, table)
         guard let fields = table.reading else { return }
         if !["token", "tokenFile", "tokenCommand"].contains(where: { fields[$0].isPresent }) {
-            fields["token"].fail("is missing; allowed: an object { … }, or tokenFile or tokenCommand in its place")
+            fields["token"].fail("is missing; allowed: an object { … }, or tokenFile or tokenCommand instead")
         }
         fields.allowOne(of: ["token", "tokenFile", "tokenCommand"])
         OpenAIBackend.checkCertificateFile(fields, url: url)
@@ -253,7 +253,7 @@ extension TokenClientConfiguration: ConfigurationSection {
         table.text("authURL", &authURL) { $0.webAddress() }
         guard let fields = table.reading else { return }
         if secretFile == nil && secretEnvironment == nil {
-            fields["secretFile"].fail("is missing; allowed: the path of a file, or secretEnvironment in its place")
+            fields["secretFile"].fail("is missing; allowed: the path of a file, or secretEnvironment instead")
         }
         fields.allowOne(of: ["secretFile", "secretEnvironment"])
     }
@@ -266,7 +266,7 @@ extension ConfigurationFields {
         var first: String?
         for key in keys where self[key].isPresent {
             if let first {
-                self[key].fail("stands beside \(first); allowed: one of \(keys.joined(separator: ", "))")
+                self[key].fail("conflicts with \(first); allowed: one of \(keys.joined(separator: ", "))")
             } else {
                 first = key
             }

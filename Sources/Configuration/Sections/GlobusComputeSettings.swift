@@ -62,7 +62,7 @@ extension GlobusComputeConfiguration: ConfigurationSection {
     /// Checks that a secret is given in at most one of two ways, and in one if it is required.
     static func oneOf(_ fields: ConfigurationFields, _ first: String, _ second: String, isNeeded: Bool) {
         switch (fields[first].isPresent, fields[second].isPresent) {
-        case (true, true): fields[second].fail("stands beside \(first); allowed: one of the two")
+        case (true, true): fields[second].fail("conflicts with \(first); allowed: one of the two")
         case (false, false) where isNeeded:
             fields[first].fail("is missing; allowed: \(first), a file, or \(second), a variable's name")
         default: break
@@ -192,7 +192,9 @@ extension GlobusComputeBackend: ConfigurationSection {
                 server.fail(
                     "is missing its url; allowed: server: { url: \"http://127.0.0.1:8000\" }, as seen from the function")
             }
-            if fields["apiPort"].isPresent { fields["apiPort"].fail("is of style \"first\"; allowed there only") }
+            if fields["apiPort"].isPresent {
+                fields["apiPort"].fail("belongs to style \"first\"; allowed: only with that style")
+            }
         case .first:
             if apiPort == nil { fields["apiPort"].fail("is missing; allowed: the server's port, 1 to 65535") }
             if function == nil {
@@ -200,7 +202,7 @@ extension GlobusComputeBackend: ConfigurationSection {
             }
             if fields["direct"].isPresent {
                 fields["direct"].fail(
-                    "stands beside style \"first\", whose function proves itself to its own site only; allowed: with ours")
+                    "conflicts with style \"first\", whose function authenticates only to its own site; allowed: with ours")
             }
             if server.isPresent { server.fail("is of style \"meshnode\"; FIRST's function takes apiPort") }
         }
@@ -263,7 +265,7 @@ extension GlobusComputeBackend.Batch: ConfigurationSection {
             fields["function"].fail("is missing; allowed: the UUID that FIRST's batch function is registered by")
         }
         if endpoint == nil, endpointConfig != nil {
-            fields["endpointConfig"].fail("stands without endpoint; allowed: with another endpoint than the model's")
+            fields["endpointConfig"].fail("is set without endpoint; allowed: with another endpoint than the model's")
         }
     }
 

@@ -64,7 +64,7 @@ package struct IssuerConfiguration: Equatable, Sendable {
             fields["name"].fail("found \"globus\", which stands for Globus Auth; allowed: another name")
         }
         if secretFile != nil, secretEnvironment != nil {
-            fields["secretEnvironment"].fail("stands beside secretFile; allowed: one of the two")
+            fields["secretEnvironment"].fail("conflicts with secretFile; allowed: one of the two")
         }
         if clientID == nil, hasSecret {
             fields["clientId"].fail("is missing; allowed: the id of the client whose secret is given")

@@ -140,7 +140,7 @@ package struct ModelDataConfiguration: ConfigurationSection, Sendable {
             }
             guard let path, !known.paths.contains(path) else { continue }
             cursor.fail(
-                "the model \(Quoting.excerpt(model)) accepts the data class \(Quoting.excerpt(name)), whose paths do not hold "
+                "the model \(Quoting.excerpt(model)) accepts the data class \(Quoting.excerpt(name)), whose paths do not include "
                     + "its own, \(path.rawValue): no such data could ever go to it")
         }
     }
@@ -184,7 +184,7 @@ extension Retirement {
             fields["successor"].fail("found the model's own id; allowed: another model")
         }
         if successor != nil, day == nil {
-            fields["retires"].fail("is missing beside successor; allowed: a day such as \"2027-03-01\"")
+            fields["retires"].fail("is required with successor; allowed: a day such as \"2027-03-01\"")
         }
         retirement = day.flatMap(seconds).map { Retirement(at: $0, successor: successor) }
     }
@@ -258,10 +258,10 @@ extension Starter.Settings: ConfigurationSection {
         guard let fields = table.reading else { return }
         for (one, other) in [("stop", "idleSeconds"), ("idleSeconds", "stop")]
         where fields[one].isPresent && !fields[other].isPresent {
-            fields[one].fail("stands without \(other); allowed: both or neither")
+            fields[one].fail("is set without \(other); allowed: both or neither")
         }
         if fields["commandEnvironment"].isPresent, command == nil, stop == nil {
-            fields["commandEnvironment"].fail("stands without command and stop; allowed: beside one of them")
+            fields["commandEnvironment"].fail("is set without command and stop; allowed: together with one of them")
         }
     }
 
@@ -269,7 +269,7 @@ extension Starter.Settings: ConfigurationSection {
     package static func checkCommand(_ fields: ConfigurationFields) {
         guard !fields["command"].isPresent else { return }
         for key in ["keep", "stop"] where fields[key].isPresent {
-            fields[key].fail("stands without command, and nothing else starts this model; allowed: beside a command")
+            fields[key].fail("is set without command, and nothing else starts this model; allowed: together with a command")
         }
     }
 

@@ -58,7 +58,7 @@ extension OutboundConfiguration {
         guard let fields = table.reading else { return }
         outbound = own.carriers.isEmpty ? nil : own
         if outbound == nil, fields["parkedPerCarrier"].isPresent {
-            fields["parkedPerCarrier"].fail("stands without carriers; allowed: beside carriers: [\"HOST:PORT\", …]")
+            fields["parkedPerCarrier"].fail("is set without carriers; allowed: together with carriers: [\"HOST:PORT\", …]")
         }
         let names = UniqueNames()
         for carrier in own.carriers { names.claim(carrier.description, by: fields["carriers"]) }

@@ -46,7 +46,7 @@ extension QuotaRule {
         }
         if isForPeers, each == .key || each == .site {
             fields["each"].fail(
-                "found \(fields["each"].found) beside peers, which report neither the key nor the site of their users; allowed: peer, user, project, model"
+                "found \(fields["each"].found) together with peers, which report neither the key nor the site of their users; allowed: peer, user, project, model"
             )
         }
         // Other sites' users belong to projects that those sites define.

@@ -47,11 +47,11 @@ extension RoutingPolicies.Rule {
         }
         guard let fields = table.reading else { return }
         if policy == .pinned, sites.isEmpty {
-            fields["policy"].fail("pinned needs sites; allowed: beside sites: [\"SITE\", …], in their order")
+            fields["policy"].fail("pinned needs sites; allowed: together with sites: [\"SITE\", …], in their order")
         }
         if policy != .pinned, !sites.isEmpty {
             fields["sites"].fail(
-                "there are sites, which \(policy.rawValue) has no use for; allowed: beside policy: \"pinned\"")
+                "there are sites, which \(policy.rawValue) does not use; allowed: together with policy: \"pinned\"")
         }
     }
 }

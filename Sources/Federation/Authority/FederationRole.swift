@@ -36,7 +36,7 @@ package struct FederationRole: Sendable {
         let path = configuration.stateDirectory + "/federation.db"
         let (store, damagedFile) = try orFail { try InviteStore.open(path, thread: thread, now: PeerGate.now) }
         if let damaged = damagedFile {
-            log.error("\(path) was damaged and is now \(damaged); open invitations have to be made again")
+            log.error("\(path) was damaged and is now \(damaged); open invitations must be created again")
         }
         let address = HostAndPort(meshURL: meshURL)?.description ?? meshURL
         let authority = Registrar(
@@ -67,7 +67,7 @@ struct AuthorityReferral: Enrolment {
     func bundle() async -> EnrolmentResponse { refusal() }
 
     func join(_ body: [UInt8], from address: SocketAddress?) async -> EnrolmentResponse {
-        note(.joinRefused, address?.host ?? "unknown", "unknown", "this node is no registration authority")
+        note(.joinRefused, address?.host ?? "unknown", "unknown", "this node is not a registration authority")
         return refusal()
     }
 

@@ -44,7 +44,7 @@ extension FederationCapability {
         guard let authority = role.inviting else {
             throw APIError(
                 409, code: "not_an_authority",
-                "this node is no registration authority (trust.issuer is not in its configuration); ask one that is")
+                "this node is not a registration authority (trust.issuer is not in its configuration); ask one that is")
         }
         return authority
     }

@@ -89,11 +89,11 @@ final class Registrar: Enrolment {
     private func token(for order: InviteRequest) throws(APIError) -> InviteToken {
         for domain in order.domains ?? [] where domain != Admission.anyDomain && !Names.isFederation(domain) {
             throw .invalidParameter(
-                "domains", "\(Quoting.excerpt(domain)) is no domain of an identity provider such as anl.gov")
+                "domains", "\(Quoting.excerpt(domain)) is not an identity provider's domain such as anl.gov")
         }
         guard Names.isLabel(order.site) else {
             throw .invalidParameter(
-                "site", "\(Quoting.excerpt(order.site)) cannot name a site: a-z, 0-9 and - inside, at most 63")
+                "site", "\(Quoting.excerpt(order.site)) is not a valid site name: a-z, 0-9 and - inside, at most 63")
         }
         let asked = order.address ?? address
         guard let target = HostAndPort(asked), target.port > 0 else {
@@ -119,8 +119,8 @@ final class Registrar: Enrolment {
             throw APIError(
                 409, code: isKnown ? "site_exists" : "site_unknown", parameter: "site",
                 isKnown
-                    ? "\(order.site) is a member already; --add-nodes (addsNodes) invites more nodes of it"
-                    : "\(order.site) is no member yet; leave out --add-nodes (addsNodes)")
+                    ? "\(order.site) is already a member; --add-nodes (addsNodes) invites more nodes of it"
+                    : "\(order.site) is not a member yet; omit --add-nodes (addsNodes)")
         }
     }
 
@@ -358,14 +358,14 @@ enum JoinRefusal: Error, Sendable, Equatable {
     var message: String {
         switch self {
         case .unknownInvite:
-            "this invitation is not known here: ask the federation's operator for a new one"
+            "unknown invitation: ask the federation's operator for a new one"
         case .expiredInvite(let at):
             "this invitation expired at \(Timestamp.text(seconds: at)): ask the federation's operator for a new one"
         case .usedInvite(let nodes):
-            "this invitation was used already\(nodes == 1 ? "" : ", by all \(nodes) nodes that it is for"): if that was not you, "
+            "this invitation was already used\(nodes == 1 ? "" : ", by all \(nodes) nodes that it is for"): if that was not you, "
                 + "tell the federation's operator; else ask for a new one"
         case .revokedSite(let site):
-            "the site \(site), or a node of it, was revoked after this invitation was made: ask the federation's operator for a new one"
+            "the site \(site), or a node of it, was revoked after this invitation was created: ask the federation's operator for a new one"
         case .nameTaken(let site, let node):
             "another node has the name \(site)/\(node): choose another with --node, or have the operator revoke that one first"
         case .addressTaken(let name):

@@ -122,7 +122,7 @@ package struct Recovery: Sendable {
             if !condition { throw RenewalFailure(description: otherwise) }
         }
         guard let issuer = keeper.issuer?.issuer else {
-            throw RenewalFailure(description: "it is no registration authority")
+            throw RenewalFailure(description: "it is not a registration authority")
         }
         let expiredSeconds = PeerGate.now - leaf.notAfter
         try require(expiredSeconds >= 0, "the certificate has not expired by the authority's clock: check both clocks")

@@ -56,7 +56,7 @@ package final class RegistrationAuthority: Sendable {
             log.warning("certificates are issued by \(fresh.certificate.subject) from now on (\(Self.name(fresh)))")
         } catch {
             log.warnThrottled(
-                "issuer \(error.message)", "the issuer in \(files.certificateFile) does not take over yet: \(error)")
+                "issuer \(error.message)", "the issuer in \(files.certificateFile) is not in use yet: \(error)")
         }
     }
 

@@ -37,7 +37,7 @@ extension TrustService {
         guard let issuer = issuer?.issuer else {
             let others = router.view.mesh.nodes.filter { $0.identity?.issues == true }.compactMap { $0.identity?.api }
             let hint = others.isEmpty ? "" : "; these are: \(others.joined(separator: ", "))"
-            throw FederationRefusal(409, code: "no_authority", "this node is no registration authority\(hint)")
+            throw FederationRefusal(409, code: "no_authority", "this node is not a registration authority\(hint)")
         }
         guard site != me.site || node != nil && node != me.node else {
             throw FederationRefusal(
@@ -75,7 +75,7 @@ extension TrustService {
 
     func renewCertificate() async throws(FederationRefusal) -> (issuedBy: String, expires: UInt64) {
         guard !renewal.isInFlight else {
-            throw FederationRefusal(409, code: "renewal_under_way", "the certificate is being renewed already")
+            throw FederationRefusal(409, code: "renewal_under_way", "the certificate is already being renewed")
         }
         renewal.isInFlight = true
         defer { renewal.isInFlight = false }
@@ -189,7 +189,7 @@ extension TrustService {
         page.gauge(
             "meshnode_certificate_expires_timestamp_seconds", "Expiry of this node's certificate, seconds since 1970.",
             trust.current.certificate.notAfter)
-        page.gauge("meshnode_trust_bundle_serial", "Serial of the trust bundle in force.", ledger.bundle.serial)
+        page.gauge("meshnode_trust_bundle_serial", "Serial of the active trust bundle.", ledger.bundle.serial)
         page.gauge("meshnode_trust_statements", "Statements of the federation's operator held.", ledger.held.count)
         page.gauge("meshnode_revoked", "1 if this node was revoked.", ownRevocation == nil ? 0 : 1)
         page.counter("meshnode_certificate_renewals_total", "Renewals of this node's certificate.", renewal.renewals)

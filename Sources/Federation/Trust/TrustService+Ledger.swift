@@ -48,7 +48,7 @@ extension TrustService {
                 if error == .badSignature || error == .malformed || error == .foreignFederation { forgeries += 1 }
                 if let peer, error != .expired {
                     log.warnThrottled(
-                        "statement \(error) \(peer)", "a statement by way of \(peer) is refused: \(error.rawValue)")
+                        "statement \(error) \(peer)", "a statement received from \(peer) is refused: \(error.rawValue)")
                 }
             }
         }
@@ -71,7 +71,7 @@ extension TrustService {
         store.save(ledger)
         do throws(TrustError) {
             try trust.refresh(bundleChanged: bundle)
-        } catch { log.error("the federation's new roots are in force, but: \(error)") }
+        } catch { log.error("the federation's new roots are active, but: \(error)") }
         await publish()
         wake()
     }
@@ -198,7 +198,7 @@ extension Trust.Statement {
     /// A one-line description for the log.
     package var summary: String {
         switch body {
-        case .bundle(let bundle): "the trust bundle \(serial) with \(bundle.roots.count) roots is in force"
+        case .bundle(let bundle): "the trust bundle \(serial) with \(bundle.roots.count) roots is active"
         case .admission(let admission):
             "site \(admission.site) is admitted, for users of \(admission.domains.joined(separator: ", "))"
         case .revocation(let revocation):

@@ -74,7 +74,7 @@ extension TrustService {
     private func logRenewalFailure(_ failure: RenewalFailure, _ schedule: RenewalSchedule) {
         let now = PeerGate.now
         let until =
-            "this node's certificate ends on \(Self.text(schedule.endsAt)) (\(Int(schedule.spent(now: now) * 100)) % of its life is over)"
+            "this node's certificate expires on \(Self.text(schedule.endsAt)) (\(Int(schedule.spent(now: now) * 100)) % of its lifetime has passed)"
         let message = "\(until) and could not be renewed: \(failure)"
         switch schedule.urgency(now: now) {
         case .none: log.warnThrottled("renewal", message)
@@ -84,7 +84,7 @@ extension TrustService {
         case .over:
             let advice = Recovery.advice(site: me.site, certificateFile: trust.files.certificateFile)
             log.error(
-                "CERTIFICATE ENDED: \(message). The node serves its own users and keeps trying. If it stays refused: \(advice)"
+                "CERTIFICATE EXPIRED: \(message). The node serves its own users and keeps trying. If it stays refused: \(advice)"
             )
         }
     }
@@ -110,7 +110,7 @@ extension TrustService {
         renewal.renewals += 1
         renewal.nextTry = RenewalSchedule(leaf).firstTry(spread: unit())
         if isOutdated { renewal.nextTry = wallSeconds + Self.rolloverRetrySeconds * (0.8 + 0.4 * unit()) }
-        log.info("certificate renewed by \(authority), good until \(Self.text(leaf.notAfter))")
+        log.info("certificate renewed by \(authority), valid until \(Self.text(leaf.notAfter))")
         audit.record(
             .renewal, actor: authority, subject: "\(me)", detail: "certificate good until \(Self.text(leaf.notAfter))")
         // Publish immediately: peers verify signatures by the new key against this record.
@@ -135,7 +135,7 @@ extension TrustService {
             $0.id != me && $0.identity?.issues == true && ($0.state == .alive || $0.state == .suspect)
         }
         guard !authorities.isEmpty else {
-            throw RenewalFailure(description: "no registration authority is in the mesh just now")
+            throw RenewalFailure(description: "no registration authority is currently in the mesh")
         }
         var last = ""
         for node in authorities.shuffled(using: &random).prefix(8) {
@@ -200,7 +200,7 @@ extension TrustService {
     /// Handles a peer's renewal request.
     nonisolated func certify(_ call: MeshCall) -> MeshResponse {
         guard let issuer = issuer?.issuer else {
-            return .refusal(409, "no_authority", "this node is no registration authority")
+            return .refusal(409, "no_authority", "this node is not a registration authority")
         }
         do throws(TrustError) {
             let previous = try Certificate(der: call.certificate)
@@ -230,7 +230,7 @@ extension TrustService {
         throws(TrustError) -> [Certificate]
     {
         let chain = try Renewal.issue(request, like: previous, of: node, by: issuer, revokedAt: revokedAt(node))
-        log.info("certificate of \(node) renewed, good until \(Self.text(chain[0].notAfter))")
+        log.info("certificate of \(node) renewed, valid until \(Self.text(chain[0].notAfter))")
         audit.record(
             .renewal, actor: "\(me)", subject: "\(node)", detail: "certificate good until \(Self.text(chain[0].notAfter))")
         return chain

@@ -137,7 +137,7 @@ package final class SiteBatches: Sendable {
     package func unavailable(_ error: any Error) -> APIError {
         log(.error, "batches cannot be read or written: \(error)")
         return APIError(
-            503, type: "server_error", code: "storage_unavailable", "batches cannot be read or written just now",
+            503, type: "server_error", code: "storage_unavailable", "the batch database is temporarily unavailable",
             retryAfterSeconds: 10)
     }
 
@@ -228,7 +228,7 @@ extension SiteBatches {
         case .failed(let text, _): await end(batch.id, .failed, failure: RemoteFailure(exceptionText: text).summary)
         case .lost(let why):
             await end(
-                batch.id, .failed, failure: "\(why) It may have ended while this node was away: look into the output folder."
+                batch.id, .failed, failure: "\(why) It may have ended while this node was offline: check the output folder."
             )
         case .deadline:
             // A task is tracked for at most a day at a time.

@@ -110,7 +110,7 @@ public struct ClaimRules: Sendable, Equatable {
         // A domain without a dot could be confused with a site, as in the name of that site's static token.
         let isFree = domain.contains(".") && !reservedDomains.contains(domain) && !Self.isOfGlobus(domain: domain)
         guard domains.contains("*") && isFree || domain != "*" && domains.contains(domain) else {
-            return .failure(GlobusRefusal(.identity, "\(issuer) may not speak for users of \(domain) at this node"))
+            return .failure(GlobusRefusal(.identity, "\(issuer) may not vouch for users of \(domain) at this node"))
         }
         return .success(("\(parts[0])@\(domain)", domain))
     }

@@ -25,8 +25,8 @@ extension GossipMachine {
         heard(from: peer)
         apply(message.claims, from: peer, authority)
         // 3. A peer that only this message introduced may have a tombstone here.
-        let told = (warnings.isEmpty ? claims(about: peer) : warnings) + claims(with: message.body) + claims(with: body)
-        return (reply(to: message, from: peer, body, claims: Array(told.prefix(WireLimits.claims))), finish())
+        let outgoing = (warnings.isEmpty ? claims(about: peer) : warnings) + claims(with: message.body) + claims(with: body)
+        return (reply(to: message, from: peer, body, claims: Array(outgoing.prefix(WireLimits.claims))), finish())
     }
 
     /// Handles the reply to one of our requests. `peer` is the node authenticated by the connection.

@@ -89,7 +89,9 @@ extension GossipMachine {
     private mutating func notifyOfTombstone(
         _ item: DeltaItem, from peer: NodeID, _ authority: some RecordAuthority
     ) throws(RecordRefusal) {
-        if let told = tombstones[item.origin]?.notifiedAt, now.seconds(since: told) < GossipMachine.tombstoneNoticeSeconds {
+        if let notifiedAt = tombstones[item.origin]?.notifiedAt,
+            now.seconds(since: notifiedAt) < GossipMachine.tombstoneNoticeSeconds
+        {
             return
         }
         guard refused.cause(of: item.token, from: peer.digestHash) == nil else { return }

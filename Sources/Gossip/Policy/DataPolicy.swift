@@ -86,7 +86,7 @@ public struct UnknownDataClass: Error, Sendable, Hashable, CustomStringConvertib
     public var description: String {
         known.isEmpty
             ? "this node has no data classes configured, so it cannot enforce the data class \(name)"
-            : "the data class \(name) is not known here; known classes: \(known.sorted().joined(separator: ", "))"
+            : "the data class \(name) is unknown; known classes: \(known.sorted().joined(separator: ", "))"
     }
 }
 

@@ -287,7 +287,7 @@ extension NodeGroup {
         }
         let isDrawn = way == "count" || way == "share"
         if !isDrawn, fields["mayBeSeeds"].isPresent {
-            fields["mayBeSeeds"].fail("stands beside \(way); allowed: beside count or share")
+            fields["mayBeSeeds"].fail("conflicts with \(way); allowed: together with count or share")
         }
         let mayBeSeeds = isDrawn ? fields["mayBeSeeds"].boolean(default: false) : false
         switch way {

@@ -66,7 +66,7 @@ enum AuditVerifyCommand {
         for witness in invocation.list(.witness) ?? [] {
             let found = try fetchWitnessedHeads(witness, configuration, invocation)
             if found.isEmpty {
-                Output.note("\(witness) has witnessed nothing of \(configuration.site)/\(configuration.node)")
+                Output.note("\(witness) has not witnessed the audit log of \(configuration.site)/\(configuration.node)")
             }
             heads += found
         }
@@ -93,7 +93,7 @@ enum AuditVerifyCommand {
         guard !invocation.flag(.json) else { return }
         let older = report.start.sequence > 0 ? " (older files were removed)" : ""
         Output.write(
-            "the audit log of \(name) is whole: entries \(report.start.sequence + 1) to \(report.head.sequence)\(older), "
+            "the audit log of \(name) is intact: entries \(report.start.sequence + 1) to \(report.head.sequence)\(older), "
                 + "\(report.witnesses) witnessed heads agree; last hash \(report.head.hash.hex)\n")
     }
 

@@ -11,7 +11,7 @@ enum BackupCommand {
         let manifest = try Backup(directory: place.directory, files: place.files, node: place.node).write(to: target)
         let bytes = manifest.files.reduce(0) { $0 + $1.bytes }
         Output.write("\(manifest.files.count) files, \(bytes >> 10) KiB, of \(place.name) are in \(target)\n")
-        Output.note("it holds the node's keys and secrets: whoever can read it can act as this node")
+        Output.note("it holds the node's keys and secrets: anyone who can read it can act as this node")
     }
 }
 
@@ -66,17 +66,18 @@ enum RestoreCommand {
         if StateDirectory.isInUse(place.directory) {
             try PendingRestore.lay(source, manifest, in: place.directory)
             Output.write(
-                "a node runs with the state in \(place.directory): it becomes that of \(manifest.at) at its next start\n")
+                "a node is running with the state in \(place.directory): the backup of \(manifest.at) is restored at its next start\n"
+            )
             return Output.note("restart the node to apply the backup; until then nothing changes")
         }
         let hold = try StateDirectory.claim(place.directory)
         defer { withExtendedLifetime(hold) {} }
         let outcome = try Restore(backup: source, manifest: manifest, directory: place.directory).run()
         PendingRestore.drop(in: place.directory)
-        Output.write("the state in \(place.directory) is that of \(manifest.at)\n")
+        Output.write("the state in \(place.directory) is restored to \(manifest.at)\n")
         printOutcome(outcome)
         Output.note(
-            "keys revoked and blocks set since then stay so; keys made since then are gone, blocks lifted since then are back"
+            "later key revocations and blocks are kept; keys created later are gone, and blocks lifted later are active again"
         )
     }
 
@@ -87,7 +88,7 @@ enum RestoreCommand {
                 message: "restore: a copy that an upgrade left is restored in its own directory; omit --config and --state")
         }
         let outcome = try Restore.goBack(to: copy)
-        Output.write("\(copy.original) is again as it was before the upgrade\n")
+        Output.write("\(copy.original) is restored to its state before the upgrade\n")
         printOutcome(outcome)
     }
 

@@ -27,7 +27,7 @@ enum DoctorCommand {
         let failed = doctor.findings.filter { $0.level == .fail }.count
         if asJSON { Output.write(try encode(Answer(ok: failed == 0, findings: doctor.findings))) }
         guard failed == 0 else {
-            throw CommandFailure(exitCode: 1, message: "\(failed) of \(doctor.findings.count) things are wrong")
+            throw CommandFailure(exitCode: 1, message: "\(failed) of \(doctor.findings.count) checks failed")
         }
     }
 

@@ -30,7 +30,7 @@ enum PolicyCommand {
         let answer = try decode(PolicyAnswer.self, body)
         Output.write(invocation.flag(.json) ? String(decoding: body, as: UTF8.self) + "\n" : answer.text)
         if !answer.allowed {
-            throw CommandFailure(exitCode: 1, message: "policy lets requests of \(user) for \(model) run nowhere")
+            throw CommandFailure(exitCode: 1, message: "by policy, requests of \(user) for \(model) are allowed nowhere")
         }
     }
 

@@ -28,7 +28,8 @@ extension Doctor {
             add([
                 .fail(
                     "certificate", "\(files.certificateFile): \(refusal)",
-                    "run meshnode serve: the node renews it by itself. If its log says that this is refused: \(otherwise)")
+                    "run meshnode serve: the node renews it automatically. If its log says that this is refused: \(otherwise)"
+                )
             ])
             return nil
         } else if let refusal = trust.ownRefusal {
@@ -44,11 +45,13 @@ extension Doctor {
     static func life(of certificate: Certificate, now: Int64, _ path: String) -> Finding {
         let life = max(1, certificate.notAfter - certificate.notBefore)
         let used = Int(max(0, now - certificate.notBefore) * 100 / life)
-        let what = "\(path): \(Lifetime.text(seconds: certificate.notAfter - now)) left, \(used) % of its life is over"
+        let what =
+            "\(path): \(Lifetime.text(seconds: certificate.notAfter - now)) left, \(used) % of its lifetime has passed"
         switch used {
         case ..<55: return .ok("certificate", what)
         case ..<80:
-            return .warn("certificate", what, "it should have renewed itself at half of its life: see the node's log")
+            return .warn(
+                "certificate", what, "it should have renewed itself halfway through its lifetime: see the node's log")
         default:
             return .fail(
                 "certificate", what, "renew it now: meshnode federation renew (see the node's log for why it did not)")
@@ -67,7 +70,7 @@ extension Doctor {
     private static func advice(for message: String, _ files: TrustConfiguration) -> String? {
         if message.contains("chmod") { return nil }
         if message.contains("not valid before") { return "correct this machine's clock" }
-        return "check trust.certificateFile, trust.keyFile and trust.caFile; meshnode federation join makes them anew"
+        return "check trust.certificateFile, trust.keyFile and trust.caFile; meshnode federation join recreates them"
     }
 
     /// Checks the API port's certificate.
@@ -87,7 +90,7 @@ extension Doctor {
         } catch { return [.fail("tls", "\(error)", "check tls.certificateFile and tls.keyFile")] }
         let left = certificate.notAfter - Int64(wallSeconds())
         let what = "\(tls.certificateFile): until \(Timestamp.text(seconds: certificate.notAfter))"
-        if left <= 0 { return [.fail("tls", what, "put a new certificate there: clients refuse this one")] }
+        if left <= 0 { return [.fail("tls", what, "install a new certificate: clients refuse this one")] }
         if FIPS.isOn, !certificate.hasApprovedKey {
             return [
                 .fail(
@@ -98,11 +101,11 @@ extension Doctor {
         if let host = configuration.advertise.api.flatMap({ WebAddress($0)?.host }), !certificate.isFor(host: host) {
             return [
                 .fail(
-                    "tls", "\(tls.certificateFile) is not for \(host), which advertise.api tells clients",
+                    "tls", "\(tls.certificateFile) is not for \(host), the host in advertise.api",
                     "get one for that name")
             ]
         }
-        if left < Self.apiWarningDays * 86_400 { return [.warn("tls", what, "put a new certificate there soon")] }
+        if left < Self.apiWarningDays * 86_400 { return [.warn("tls", what, "install a new certificate soon")] }
         return [.ok("tls", what)]
     }
 }

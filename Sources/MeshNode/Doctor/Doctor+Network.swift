@@ -41,7 +41,8 @@ extension Doctor {
 
     static func name(_ host: String, _ addresses: [String], seconds: Double) -> Finding {
         guard !addresses.isEmpty else {
-            return .fail("dns", "no address is known for \(host)", "is it spelt right? what does getent hosts \(host) say?")
+            return .fail(
+                "dns", "no address is known for \(host)", "is it spelled correctly? what does getent hosts \(host) say?")
         }
         let what = "\(host) is \(addresses.joined(separator: ", ")), after \(short(seconds * 1000)) ms"
         return seconds > slowSeconds
@@ -73,11 +74,12 @@ extension Doctor {
                 isMesh ? trust.flatMap { meshHolder(of: address, worker, $0) } : apiHolder(of: address, worker)
             if holder == me {
                 found.isRunning = true
-                add([.ok("port", "\(field) \(address) is held by this node, which runs")])
+                add([.ok("port", "\(field) \(address) is in use by this node, which is running")])
             } else if let holder {
                 add([
                     .fail(
-                        "port", "\(field) \(address) is held by the node \(holder)", "choose another port, or stop that node"
+                        "port", "\(field) \(address) is in use by the node \(holder)",
+                        "choose another port, or stop that node"
                     )
                 ])
             } else {
@@ -99,7 +101,7 @@ extension Doctor {
         func says(_ code: Int32) -> Bool { refusal.hasSuffix(String(cString: strerror(code))) }
         if says(EADDRNOTAVAIL) { return "this machine has no address \(address.address): see ip address" }
         if says(EACCES) { return "ports below 1024 need AmbientCapabilities=CAP_NET_BIND_SERVICE, or choose a higher port" }
-        return "see who holds it: ss -ltnp 'sport = :\(address.port)'"
+        return "see what uses it: ss -ltnp 'sport = :\(address.port)'"
     }
 
     /// The address at which this machine reaches its own listener.
@@ -167,10 +169,10 @@ extension NodeConfiguration {
         var found: [String] = []
         if let proxy {
             let hosts = (proxy.noProxy ?? []).joined(separator: ", ")
-            found.append("connections outwards by \(proxy.url)\(hosts.isEmpty ? "" : ", but for \(hosts)")")
+            found.append("outbound connections through \(proxy.url)\(hosts.isEmpty ? "" : ", except for \(hosts)")")
         }
-        if let proxy = globusCompute?.services.proxy { found.append("Globus Compute by \(proxy)") }
-        if let proxy = authentication.globus?.reach.proxy { found.append("Globus Auth by \(proxy)") }
+        if let proxy = globusCompute?.services.proxy { found.append("Globus Compute through \(proxy)") }
+        if let proxy = authentication.globus?.reach.proxy { found.append("Globus Auth through \(proxy)") }
         return found
     }
 }

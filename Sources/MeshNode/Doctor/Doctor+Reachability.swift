@@ -59,7 +59,7 @@ extension Doctor {
         add(found)
         if standIn != nil { _ = Blocking.run { await worker.drain() } }
         if configuration.outbound != nil {
-            add([.ok("dial-back", "this node takes no calls: its carriers bring them")])
+            add([.ok("dial-back", "this node accepts no inbound connections: its carriers relay them")])
         } else if !isAsked {
             add([
                 .warn(
@@ -108,7 +108,7 @@ extension Doctor {
     }
 
     static func version(_ software: String, of peer: NodeID) -> Finding {
-        if software == Version.text { return .ok("version", "\(peer) runs \(software), as this is") }
+        if software == Version.text { return .ok("version", "\(peer) runs \(software), the same as this node") }
         return .warn(
             "version", "\(peer) runs \(software), this is \(Version.text)",
             "they are compatible; upgrade the older one when convenient"
@@ -134,7 +134,7 @@ extension Doctor {
                     "clock", what, "correct the wrong clock: signatures of either node are refused as too early or too late")
             ]
         }
-        if ahead.magnitude > Finding.skewWarningSeconds { return [.warn("clock", what, "let both be kept right by NTP")] }
+        if ahead.magnitude > Finding.skewWarningSeconds { return [.warn("clock", what, "synchronize both with NTP")] }
         return [.ok("clock", what)]
     }
 
@@ -151,7 +151,7 @@ extension Doctor {
         case .refused:
             return .fail(
                 "dial-back", "\(answer.peer) does not reach this node at \(address)",
-                "does advertise.mesh name the place that leads to listen.mesh? look at port forwarding and NAT, and give the network team "
+                "does advertise.mesh name an address that leads to listen.mesh? check port forwarding and NAT, and give the network team "
                     + "meshnode doctor --firewall; if no port can be opened, name carriers (docs/network.md)")
         case .timedOut:
             return .fail(
@@ -165,13 +165,13 @@ extension Doctor {
         switch error.code {
         case .timedOut:
             advice = "outbound TCP to it is dropped, or it is down: give the network team meshnode doctor --firewall"
-        case .unknownHost: advice = "is its name right in seeds? does this machine's DNS know it?"
+        case .unknownHost: advice = "is its name correct in seeds? does this machine's DNS know it?"
         case .tls, .handshakeCut:
             advice =
                 "a certificate of another federation, a wrong clock, or a device in between that inspects TLS: exempt \(seed) from it"
-        default: advice = "does a node listen there? is the address in seeds right?"
+        default: advice = "is a node listening there? is the address in seeds correct?"
         }
-        return .fail(name, "\(seed) is not reached: \(error.message)", advice)
+        return .fail(name, "\(seed) is unreachable: \(error.message)", advice)
     }
 }
 

@@ -89,29 +89,29 @@ extension Doctor {
         var microseconds = 0
         let state = mesh_clock_is_synchronised(&microseconds)
         let now = Timestamp.text(seconds: Int64(wallSeconds()))
-        if state < 0 { return [.warn("clock", "\(now); the kernel does not tell whether anything keeps it right")] }
+        if state < 0 { return [.warn("clock", "\(now); the kernel does not report whether it is synchronized")] }
         let error = Double(microseconds) / 1e6
         guard state == 1 else {
             return [
                 .warn(
-                    "clock", "\(now); nothing keeps it right, says the kernel",
+                    "clock", "\(now); not synchronized, according to the kernel",
                     "run an NTP client (chrony, systemd-timesyncd); in a container, run it on the host")
             ]
         }
         guard error <= clockErrorSeconds else {
             return [
                 .warn(
-                    "clock", "\(now); kept right, but only to \(short(error)) s", "look at the NTP client: chronyc tracking")
+                    "clock", "\(now); synchronized, but only to \(short(error)) s", "check the NTP client: chronyc tracking")
             ]
         }
-        return [.ok("clock", "\(now); kept right by NTP")]
+        return [.ok("clock", "\(now); synchronized by NTP")]
     }
 
     static func state(_ path: String) -> [Finding] {
         if let shared = SharedFileSystem.under(path) {
             return [
                 .fail(
-                    "state", "\(path) is on \(shared.name), which machines share: databases are damaged there",
+                    "state", "\(path) is on \(shared.name), a shared file system, which corrupts databases",
                     "name a directory on a disk of this machine as stateDirectory, such as /var/lib/meshnode")
             ]
         }
@@ -122,10 +122,10 @@ extension Doctor {
                 return [
                     .fail(
                         "state", "\(path) cannot be used: \(String(cString: strerror(errno)))",
-                        "make it, for the user that runs the node: install -d -m 700 \(path)")
+                        "create it for the user that runs the node: install -d -m 700 \(path)")
                 ]
             }
-            return [.ok("state", "\(path) is made at the first start")]
+            return [.ok("state", "\(path) is created at the first start")]
         }
         guard status.st_mode & S_IFMT == S_IFDIR else {
             return [.fail("state", "\(path) is not a directory", "name another stateDirectory")]
@@ -147,8 +147,8 @@ extension Doctor {
         }
         let free = mesh_free_bytes(path)
         let room = "\(path) has \(free >> 20) MiB left"
-        if free < Finding.tooFewBytes { return [.fail("state", room, "make room there")] }
-        if free < Finding.fewBytes { return [.warn("state", room, "make room there")] }
+        if free < Finding.tooFewBytes { return [.fail("state", room, "free disk space there")] }
+        if free < Finding.fewBytes { return [.warn("state", room, "free disk space there")] }
         return [.ok("state", "\(path) is writable, \(free >> 20) MiB free")]
     }
 
@@ -211,21 +211,23 @@ extension Doctor {
             return [
                 .ok(
                     "backend",
-                    "\(name) answers\(server.hasKey ? ", takes the key" : "") and lists \(wanted.joined(separator: ", "))")
+                    "\(name) answers\(server.hasKey ? ", accepts the key" : "") and lists \(wanted.joined(separator: ", "))")
             ]
-        case .lists(nil): return [.ok("backend", "\(name) answers\(server.hasKey ? " and takes the key" : "")")]
+        case .lists(nil): return [.ok("backend", "\(name) answers\(server.hasKey ? " and accepts the key" : "")")]
         case .refusesKey(let status):
             return [
                 .fail(
-                    "backend", "\(name) answers \(status)\(server.hasKey ? ": it refuses the key" : ": it wants a key")",
-                    "look at keyFile, keyEnvironment, tokenFile or tokenCommand of the model's backend")
+                    "backend", "\(name) answers \(status)\(server.hasKey ? ": it refuses the key" : ": it requires a key")",
+                    "check keyFile, keyEnvironment, tokenFile or tokenCommand of the model's backend")
             ]
         case .answers(let status):
             return [
                 .fail("backend", "\(name) answers \(status) to /v1/models", "is its url the server's base URL with /v1?")
             ]
         case .unreachable(let why):
-            return [.fail("backend", "\(name) is not reached: \(why)", "does the inference server run, and listen there?")]
+            return [
+                .fail("backend", "\(name) is unreachable: \(why)", "is the inference server running and listening there?")
+            ]
         }
     }
 

@@ -57,7 +57,7 @@ struct FirewallRequest: Encodable {
 
     private mutating func addMesh(_ configuration: NodeConfiguration) {
         let carriers = configuration.outbound?.carriers ?? []
-        for carrier in carriers { addPeer(carrier, "the federation's mesh, and calls that come by way of this carrier") }
+        for carrier in carriers { addPeer(carrier, "the federation's mesh, and connections relayed by this carrier") }
         for seed in configuration.seeds where !carriers.contains(seed) {
             addPeer(seed, "the federation's mesh: other nodes too, as they join")
         }
@@ -80,7 +80,7 @@ struct FirewallRequest: Encodable {
         exempt.append(peer.description)
     }
 
-    private func way(to host: String) -> String { proxy?.covers(host) == true ? ", by the proxy" : "" }
+    private func way(to host: String) -> String { proxy?.covers(host) == true ? ", through the proxy" : "" }
 
     private mutating func addAPI(_ configuration: NodeConfiguration) {
         guard configuration.tls != nil || !configuration.trustedProxies.isEmpty else { return }
@@ -107,7 +107,7 @@ struct FirewallRequest: Encodable {
     private mutating func addGlobus(_ configuration: NodeConfiguration) {
         func add(_ url: String, _ purpose: String, _ proxy: String?) {
             guard let address = WebAddress(url), !SharedNames.isLoopback(address.host) else { return }
-            let way = proxy.map { ", by the proxy \($0)" } ?? way(to: address.host)
+            let way = proxy.map { ", through the proxy \($0)" } ?? way(to: address.host)
             let row = Row(
                 source: "this node", host: address.host, port: address.port, network: "TCP, TLS 1.2 or later, HTTP\(way)",
                 purpose: purpose)
@@ -174,7 +174,7 @@ struct FirewallRequest: Encodable {
             Inbound:
             \(table(inbound))
             Must not be opened by TLS inspection
-            (both sides prove themselves by certificates; an opened connection is refused):
+            (both sides authenticate with certificates; an opened connection is refused):
             \(exempt.map { "\($0)\n" }.joined())
             """
     }

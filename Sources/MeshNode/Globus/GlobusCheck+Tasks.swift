@@ -59,7 +59,7 @@ extension GlobusCheck {
             } catch { throw CheckFailure(error.message) }
             (value, waited) = try await result(
                 arguments: arguments, function: try function(of: model), model.backend.settings)
-            return "FIRST's function brought \(try firstAnswer(value)) bytes, submitted after \(waited)"
+            return "FIRST's function returned \(try firstAnswer(value)) bytes, submitted after \(waited)"
         }
         guard value["status"]?.text == "returned" else { throw unexpectedResult(value) }
         let (status, text) = (value["http"]?.integer ?? 0, value["body"]?.text ?? "")
@@ -89,7 +89,7 @@ extension GlobusCheck {
             throw CheckFailure(arrival, advice: "see server.keyEnvironment of the model's backend")
         }
         guard let status = value["http"]?.integer else {
-            throw CheckFailure("the answer was cut: \(value["why"]?.text ?? "")")
+            throw CheckFailure("the response was truncated: \(value["why"]?.text ?? "")")
         }
         guard (200..<300).contains(status) else {
             throw CheckFailure(
@@ -200,7 +200,7 @@ extension GlobusCheck {
             if mayRaise, remote.kind == .raised { return (.string(remote.summary), "") }
             var advice: String?
             if remote.kind == .jobFailed { advice = "check account, partition and worker_init in the endpoint's template" }
-            if remote.kind == .notPermitted { advice = "have the endpoint's owner put \(function) into allowed_functions" }
+            if remote.kind == .notPermitted { advice = "ask the endpoint's owner to add \(function) to allowed_functions" }
             if remote.kind == .serializerRefused {
                 advice = "allow JSONData and PureSourceTextInspect in the endpoint's engine"
             }
@@ -214,7 +214,7 @@ extension GlobusCheck {
                 advice: "does the endpoint's scheduler give it a node? --timeout-seconds waits longer")
         case .lost(let why): throw CheckFailure(why)
         case .refused(let refusal): throw failure(refusal, settings.endpoint)
-        case .released: throw CheckFailure("the task was given up")
+        case .released: throw CheckFailure("the task was abandoned")
         }
     }
 
@@ -222,7 +222,7 @@ extension GlobusCheck {
         guard value["status"]?.text == "failed" else { return CheckFailure("the function returned an unexpected result") }
         let code = value["code"]?.text ?? ""
         let advice =
-            code.hasPrefix("upstream") ? "does the inference server run there? see server of the model's backend" : nil
+            code.hasPrefix("upstream") ? "is the inference server running there? see server of the model's backend" : nil
         return CheckFailure(value["message"]?.text ?? "the function failed: \(code)", advice: advice)
     }
 }

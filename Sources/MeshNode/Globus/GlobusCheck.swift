@@ -164,7 +164,7 @@ extension GlobusCheck {
         guard missing.isEmpty else {
             throw CheckFailure(
                 "its site does not allow \(missing.joined(separator: ", "))",
-                advice: "have the endpoint's owner put these ids into allowed_functions of its configuration")
+                advice: "ask the endpoint's owner to add these ids to allowed_functions of its configuration")
         }
         return "\(allowed.functions.count) functions may run\(known)"
     }
@@ -175,7 +175,7 @@ extension GlobusCheck {
             switch failure.code {
             case .endpointNotFound: "check the endpoint's UUID in the configuration: \(endpoint)"
             case .functionNotFound: "register the function again: meshnode globus register --force --config FILE"
-            case .functionNotPermitted: "have the endpoint's owner put the function's id into allowed_functions"
+            case .functionNotPermitted: "ask the endpoint's owner to add the function's id to allowed_functions"
             case .forbidden, .endpointStartFailed:
                 "the endpoint sees the identity \(identity): start it with this client's GLOBUS_COMPUTE_CLIENT_ID and GLOBUS_COMPUTE_CLIENT_SECRET, "
                     + "or have its owner map the identity; globus-compute-endpoint render-user-config checks its template"

@@ -75,7 +75,7 @@ struct Findings: Sendable {
                 }
                 let ids = models.map(\.id).filter { (1...256).contains($0.utf8.count) && Names.isModel($0) }
                 server.models = Array(ids.prefix(modelsAllowed))
-            case 401, 403: server.obstacle = "it wants a key: set keyFile or keyEnvironment"
+            case 401, 403: server.obstacle = "it requires a key: set keyFile or keyEnvironment"
             default: server.obstacle = "it answered \(answer.status)"
             }
         } catch { server.obstacle = unreachable }

@@ -16,7 +16,7 @@ struct FirstNode {
         let folder = JoinFolder(invocation.text(.nodeDirectory) ?? site)
         guard !folder.isComplete else {
             throw CommandFailure(
-                exitCode: 1, message: "\(folder.configurationFile) is there already; give another --node-directory")
+                exitCode: 1, message: "\(folder.configurationFile) already exists; give another --node-directory")
         }
         let node = try NodeName.of(invocation)
         let local = NodeAddresses.outward

@@ -130,7 +130,7 @@ struct JoinCheck {
     func ledger(_ answer: BufferedHTTPResponse) throws(JoinFailure) -> TrustLedger {
         guard answer.status == 200 else { throw refusal(answer) }
         guard let bundle = JSONCoding.decode(JoinBundle.self, answer.body) else {
-            throw JoinFailure("\(token.address) answers, but not as a MeshNode of this version does")
+            throw JoinFailure("\(token.address) responds, but is not a MeshNode of this version")
         }
         let roots: [Certificate]
         do throws(TrustError) {
@@ -166,7 +166,7 @@ struct JoinCheck {
             try verify(chain, ledger, expected: (token.authoritySite, token.authorityNode))
         } catch {
             throw TransportError(
-                .revoked, "the node at \(token.address) is not to be trusted: nothing secret was sent to it: \(error)")
+                .revoked, "the node at \(token.address) is not trusted: nothing secret was sent to it: \(error)")
         }
     }
 
@@ -176,7 +176,7 @@ struct JoinCheck {
     ) throws(JoinFailure) -> JoinResponse {
         guard answer.status == 200 else { throw refusal(answer) }
         guard let given = JSONCoding.decode(JoinResponse.self, answer.body) else {
-            throw JoinFailure("\(token.address) answers, but not as a MeshNode of this version does")
+            throw JoinFailure("\(token.address) responds, but is not a MeshNode of this version")
         }
         guard given.federation == token.federation, given.site == token.site else {
             throw JoinFailure("\(token.address) returned a federation or site that differs from the invitation's")

@@ -84,7 +84,7 @@ struct NodeSetup {
 
     private func text(_ report: Report) -> String {
         var out = isAuthority ? "founded" : "joined"
-        out += " \(report.federation) as \(report.site)/\(report.node); the certificate lasts until "
+        out += " \(report.federation) as \(report.site)/\(report.node); the certificate is valid until "
         out += "\(report.certificateExpires) and renews itself\n"
         var table = Table(["", ""])
         for server in findings.servers {

@@ -32,7 +32,7 @@ enum PassphraseSource {
             throw TrustError(
                 .limitExceeded, "a passphrase has at least \(PrivateKey.passphraseBytes.lowerBound) bytes")
         }
-        guard constantTimeEqual(first, try ask("the same again: ")) else {
+        guard constantTimeEqual(first, try ask("repeat the passphrase: ")) else {
             throw TrustError(.wrongPassphrase, "the two passphrases differ")
         }
         return first

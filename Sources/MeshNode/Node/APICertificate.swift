@@ -53,7 +53,7 @@ actor APICertificate {
             do throws(TransportError) {
                 source.replace(with: try Self.context(files))
                 stamps = found
-                log.info("the API port shows the certificate that is now in \(files.certificateFile)")
+                log.info("the API port now presents the certificate in \(files.certificateFile)")
             } catch {
                 // The certificate and the key may not be replaced at the same moment.
                 log.warnThrottled("api certificate", "the API's new certificate is not used yet: \(error.message)")

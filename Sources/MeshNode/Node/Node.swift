@@ -71,7 +71,7 @@ final class Node {
             if pulse.beats() { manager.tell(.alive) }
             switch Signals.wait(milliseconds: isReady ? pulse.milliseconds : Self.settlingMilliseconds) {
             case SIGINT, SIGTERM:
-                manager.tell(.stopping, "ends \(api.inFlightCount) requests under way")
+                manager.tell(.stopping, "ends \(api.inFlightCount) requests in flight")
                 return stop()
             case SIGHUP:
                 manager.tell(.reloading)
@@ -110,16 +110,16 @@ final class Node {
             return tell(of: change)
         } catch {
             for line in error.message.split(separator: "\n") { log.error("\(line)") }
-            log.error("not reloaded: the configuration from before stays in force")
-            return "the new configuration has errors, the one from before is in force: \(error.message.prefix(200))"
+            log.error("not reloaded: the previous configuration stays active")
+            return "the new configuration has errors, the previous one stays active: \(error.message.prefix(200))"
         }
     }
 
     private func tell(of change: ConfigurationChange) -> String {
-        let nothing = change.waiting.isEmpty ? "nothing that it says is new" : "nothing else is new"
+        let nothing = change.waiting.isEmpty ? "nothing has changed" : "nothing else has changed"
         let applied = change.applied.isEmpty ? nothing : change.applied.joined(separator: ", ")
         let waiting = change.waiting.joined(separator: ", ")
-        if !waiting.isEmpty { log.warning("needs a restart, and is as before until then: \(waiting)") }
+        if !waiting.isEmpty { log.warning("needs a restart to take effect: \(waiting)") }
         log.info("reloaded: \(applied)")
         environment.audit.record(
             .operator, actor: "\(environment.me)", subject: "node", detail: "reloads its configuration: \(applied)")
@@ -129,7 +129,7 @@ final class Node {
     // MARK: Stopping
 
     private func stop() {
-        log.info("stopping: leaving the mesh, \(api.inFlightCount) requests under way")
+        log.info("stopping: leaving the mesh, \(api.inFlightCount) requests in flight")
         environment.audit.record(.operator, actor: "\(environment.me)", subject: "node", detail: "stops: a signal came")
         for capability in capabilities { capability.beginShutdown() }
         let (workers, mesh, hasLeft) = (environment.workers, mesh, Flag())
@@ -151,7 +151,7 @@ final class Node {
         StateDirectory.settle(configuration.stateDirectory)
         for writer in api.registry.current.databaseWriters where writer.waitingCount > 0 {
             log.error(
-                "\(writer.waitingCount) entries for \(writer.databaseName) could not be written and end with this process")
+                "\(writer.waitingCount) entries for \(writer.databaseName) could not be written and will be lost")
         }
         log.info("stopped")
     }

@@ -85,7 +85,7 @@ struct NodeParts {
             me: me, choice: choice, timeouts: ForwardTimeouts(configuration), receipts: recorder.ring,
             directUses: DirectUses { use, site in
                 log.info(
-                    "direct: \(use.requestID) of \(use.user) for \(use.model) goes to the endpoint of \(site), whose node is away"
+                    "direct: \(use.requestID) of \(use.user) for \(use.model) goes to the endpoint of \(site), whose node is offline"
                 )
             },
             asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
@@ -154,7 +154,7 @@ struct NodeParts {
                 let host = address?.host ?? "unknown"
                 guard error.wasRejected else {
                     return log.warnThrottled(
-                        "mesh \(host) \(error.message)", "mesh connection from \(host) came to nothing: \(error.message)")
+                        "mesh \(host) \(error.message)", "mesh connection from \(host) failed: \(error.message)")
                 }
                 audit.record(.refusal, actor: host, subject: "mesh connection", detail: error.message)
                 // Log once a minute per reason and host, so that a client that retries every second cannot fill the log.
@@ -165,7 +165,8 @@ struct NodeParts {
             routes: routes,
             audit: { peer, use in
                 log.warning(
-                    "direct: \(peer) submitted \(use.requestID) of \(use.user) for \(use.model) at \(use.at) in our absence")
+                    "direct: \(peer) submitted \(use.requestID) of \(use.user) for \(use.model) at \(use.at) while this node was offline"
+                )
             },
             refusals: { audit.record(.refusal, actor: "\($0)", subject: "mesh port", detail: $1) },
             enrolment: federation.role.enrolment,

@@ -51,7 +51,7 @@ struct ListeningSockets: Sendable {
             throw CommandFailure(
                 exitCode: 2,
                 message:
-                    "the socket at \(socket.address) was handed over, which is no address to call; say in `advertise.\(name)` "
+                    "the socket at \(socket.address) was handed over, which is not a reachable address; specify in `advertise.\(name)` "
                     + "where others reach it")
         }
     }

@@ -30,7 +30,7 @@ struct Backup {
     func write(to target: String, at time: String = Timestamp.now) throws(CommandFailure) -> BackupManifest {
         var status = stat()
         guard lstat(target, &status) != 0 else {
-            throw CommandFailure(exitCode: 1, message: "\(target) is there already; a backup overwrites nothing")
+            throw CommandFailure(exitCode: 1, message: "\(target) already exists; a backup overwrites nothing")
         }
         let beside = "\(target).\(Digest.hex(Random.bytes(6))).tmp"
         do throws(CommandFailure) {
@@ -177,7 +177,7 @@ struct BackupManifest: Codable, Equatable {
         struct Head: Decodable { var format: Int }
         let data = Data(bytes)
         if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > currentFormat {
-            throw bad("a later version of meshnode made it; restore it with that one")
+            throw bad("a later version of meshnode created it; restore it with that one")
         }
         guard let manifest = try? JSONDecoder().decode(BackupManifest.self, from: data),
             manifest.files.count <= filesAllowed, manifest.files.allSatisfy({ isSafe($0.path) })
@@ -187,7 +187,7 @@ struct BackupManifest: Codable, Equatable {
             do throws(TrustError) {
                 digest = try Digest.sha256(file: "\(backup)/\(file.path)")
             } catch { throw bad(error.message) }
-            guard digest.hex == file.sha256 else { throw bad("\(file.path) is not as it was written") }
+            guard digest.hex == file.sha256 else { throw bad("\(file.path) was altered after it was written") }
         }
         return manifest
     }

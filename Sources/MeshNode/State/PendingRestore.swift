@@ -34,14 +34,14 @@ enum PendingRestore {
             let outcome = try Restore(backup: waiting, manifest: manifest, directory: directory).run()
             removeTree(waiting)
             log.warning(
-                "the state is that of \(manifest.at) now, as was asked for; what was there is in \(outcome.aside ?? "no place")"
+                "the state is restored to \(manifest.at), as requested; the previous state is in \(outcome.aside ?? "no directory")"
             )
             for loss in outcome.lost { log.warning("restored: \(loss)") }
         } catch {
             let aside = "\(directory)/\(refusedPrefix)\(mesh_realtime_ns() / 1_000_000)"
             _ = rename(waiting, aside)
             log.error(
-                "the staged backup is not restored, and was moved to \(aside); the state is as it was: \(error.message)")
+                "the staged backup is not restored, and was moved to \(aside); the state is unchanged: \(error.message)")
         }
     }
 

@@ -51,7 +51,7 @@ struct Restore {
         if present.fault == nil { return true }
         // A freshly set up node has started a different log.
         outcome.lost.append(
-            "the audit log that was there does not go on from the backup's, which ends with entry \(kept.head.sequence); it is set aside"
+            "the existing audit log does not continue the backup's, which ends with entry \(kept.head.sequence); it is set aside"
         )
         return false
     }

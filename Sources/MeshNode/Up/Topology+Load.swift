@@ -172,7 +172,7 @@ extension EmulatedEndpoint {
             if own["simulated"].isPresent {
                 server = .simulated(
                     own["simulated"].object { SimulatedServerOptions.decode($0, contextTokens: description.contextTokens) })
-                if own["url"].isPresent { own["url"].fail("stands beside simulated; allowed: one of the two") }
+                if own["url"].isPresent { own["url"].fail("conflicts with simulated; allowed: one of the two") }
             } else {
                 server = .url(own["url"].webAddress())
             }
@@ -193,7 +193,9 @@ extension EmulatedEndpoint {
             backend.batch = fields["batch"].optional(GlobusComputeBackend.Batch.decode)
             let batchFunctionFile = own["batchFunctionFile"].optional { $0.file() }
             if batchFunctionFile != nil {
-                if backend.batch == nil { own["batchFunctionFile"].fail("stands without batch; allowed: beside it") }
+                if backend.batch == nil {
+                    own["batchFunctionFile"].fail("is set without batch; allowed: only together with it")
+                }
                 backend.batch?.style = .first
             }
             return EmulatedEndpoint(

@@ -166,7 +166,7 @@ extension Topology {
         for site in sites {
             guard site.outboundOnly else {
                 if !site.carriers.isEmpty {
-                    cursor.fail("site \(site.site) has carriers; allowed: only beside outboundOnly: true")
+                    cursor.fail("site \(site.site) has carriers; allowed: only with outboundOnly: true")
                 }
                 continue
             }
@@ -179,7 +179,7 @@ extension Topology {
                 }
                 if !named.contains(where: { !$0.outboundOnly }) {
                     cursor.fail(
-                        "carrier \(Quoting.excerpt(name)) of site \(site.site) is none; allowed: a site or node of this "
+                        "carrier \(Quoting.excerpt(name)) of site \(site.site) is not valid; allowed: a site or node of this "
                             + "topology that is not outboundOnly")
                 }
             }

@@ -66,6 +66,6 @@ final class JournalSink: AuditSink {
             return was != $0
         }
         guard changed else { return }
-        log(reason.map { "the journal does not take audit entries: \($0)" } ?? "the journal takes audit entries again")
+        log(reason.map { "the journal does not accept audit entries: \($0)" } ?? "the journal accepts audit entries again")
     }
 }

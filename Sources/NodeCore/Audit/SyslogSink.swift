@@ -130,12 +130,12 @@ package actor SyslogSender {
                 if let last = frames.last { _ = await onThread { sink.mark(sent: last.sequence) } }
                 let lost = sink.sent(frames.count)
                 if lost > 0 { dropped(lost) }
-                if failures > 0 { log("the syslog server \(name) takes audit entries again") }
+                if failures > 0 { log("the syslog server \(name) accepts audit entries again") }
                 failures = 0
             } catch {
                 stream?.close()
                 stream = nil
-                if failures == 0 { log("the syslog server \(name) does not take audit entries: \(error.message)") }
+                if failures == 0 { log("the syslog server \(name) does not accept audit entries: \(error.message)") }
                 let pause = Self.pauseNanoseconds[min(failures, Self.pauseNanoseconds.count - 1)]
                 failures += 1
                 await Alarm(loop: loop).sleep(nanoseconds: pause)

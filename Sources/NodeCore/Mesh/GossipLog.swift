@@ -12,7 +12,7 @@ struct GossipLog: Sendable {
         case .nodeState(let node, let from, let to):
             guard node != me else { return }
             let message =
-                "node \(node) is \(to.rawValue)" + (from.map { " (was \($0.rawValue))" } ?? ", heard of for the first time")
+                "node \(node) is \(to.rawValue)" + (from.map { " (was \($0.rawValue))" } ?? ", seen for the first time")
             if to == .alive || to == .left { log.info(message) } else { log.warning(message) }
         case .record(let node, let kind): log.debug("\(kind) of \(node) is new")
         case .forgotten(let node): log.info("node \(node) is forgotten")
@@ -24,12 +24,12 @@ struct GossipLog: Sendable {
         case .refused(let refusal, let peer, let origin):
             log.warnThrottled(
                 "record \(refusal) \(peer)",
-                "record of \(origin.map { "\($0)" } ?? "unknown") by way of \(peer) refused: \(refusal.rawValue)")
+                "record of \(origin.map { "\($0)" } ?? "unknown") received from \(peer) refused: \(refusal.rawValue)")
         case .seedIsSelf(let address): log.debug("seed \(address) is this node")
         case .wrongNode(let expected, let found):
             log.warnThrottled("wrong \(expected)", "\(found) answers where \(expected) should be")
         case .generationRaised(let from, let to):
-            log.warning("generation raised from \(from) to \(to): another node has our name, or our state was set back")
+            log.warning("generation raised from \(from) to \(to): another node has our name, or our state was rolled back")
         case .notPublished(let kind, let reason): log.error("our \(kind) could not be signed: \(reason)")
         case .greylisted(let peer, let score):
             log.warning(
@@ -37,10 +37,14 @@ struct GossipLog: Sendable {
         case .equivocated(let node, let kind):
             log.warnThrottled(
                 "equivocation \(node)",
-                "\(node) signed two different records (\(kind)) of one version: a copy of it runs, or its key was stolen")
+                "\(node) signed two different records (\(kind)) of one version: a copy of it is running, or its key was stolen"
+            )
         case .doubting(let doubting):
-            log.warning(doubting ? "more than half of the mesh looks dead: doubting ourselves first" : "no longer in doubt")
-        case .paused(let seconds): log.warning("this process stood still for \(Int(seconds)) s")
+            log.warning(
+                doubting
+                    ? "more than half of the mesh looks dead: suspecting this node's own network first"
+                    : "no longer suspecting this node's own network")
+        case .paused(let seconds): log.warning("this process was stalled for \(Int(seconds)) s")
         }
     }
 
@@ -84,7 +88,7 @@ package struct GossipMetrics: Sendable {
 
     private var totals: [(String, String, UInt64)] {
         [
-            ("meshnode_gossip_exchanges_total", "Gossip exchanges begun.", counters.exchangesBegun),
+            ("meshnode_gossip_exchanges_total", "Gossip exchanges started.", counters.exchangesBegun),
             ("meshnode_gossip_exchanges_failed_total", "Gossip exchanges that failed.", counters.exchangesFailed),
             ("meshnode_gossip_exchanges_answered_total", "Gossip exchanges of peers answered.", counters.exchangesAnswered),
             (

@@ -43,13 +43,13 @@ package struct MeshCapability: Capability {
             settings: settings, workers: workers, service: meshService,
             changed: { carriers in
                 log.info(
-                    "calls come by way of \(carriers.isEmpty ? "nobody just now" : carriers.map(\.description).joined(separator: ", "))"
+                    "inbound connections are relayed by \(carriers.isEmpty ? "no carrier" : carriers.map(\.description).joined(separator: ", "))"
                 )
                 await mesh.update { $0.via = carriers }
             }, log: { log.warnThrottled("park \($0.prefix(120))", $0) })
         if outbound.carriers.count == 1 {
             log.warning(
-                "calls come by one carrier alone: name a second in `carriers`, so that the loss of one stops nothing")
+                "only one carrier relays inbound connections: name a second in `carriers` for redundancy")
         }
         links.metrics.watch(parker)
         parker.start()

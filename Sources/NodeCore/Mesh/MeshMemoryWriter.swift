@@ -37,10 +37,10 @@ package final class MeshMemoryWriter {
         func write(_ nodes: [KnownPeerStore.Node], _ now: Int64) async {
             do throws(StorageError) {
                 try await memory.keep(nodes, now: now)
-                if failed.exchange(false, ordering: .relaxed) { log.info("the last known mesh is kept again") }
+                if failed.exchange(false, ordering: .relaxed) { log.info("the last known mesh is saved again") }
             } catch {
                 guard !failed.exchange(true, ordering: .relaxed) else { return }
-                log.warning("the last known mesh cannot be kept, a restart will need its seeds: \(error.message)")
+                log.warning("the last known mesh cannot be saved, a restart will need its seeds: \(error.message)")
             }
         }
     }
@@ -59,7 +59,7 @@ package final class MeshMemoryWriter {
             let others = opened.nodes.filter { $0.site != me.site || $0.node != me.node }
             return (MeshMemoryWriter(Writer(opened.memory, log)), others.prefix(addressesRemembered).map(\.address))
         } catch {
-            log.warning("the last known mesh cannot be kept, this node needs its seeds: \(error.message)")
+            log.warning("the last known mesh cannot be saved, this node needs its seeds: \(error.message)")
             return (nil, [])
         }
     }

@@ -146,7 +146,7 @@ extension MeshShell {
             deadline: mesh_monotonic_ns() &+ UInt64(seconds * 1e9)
         ) { (stream) throws(TransportError) in
             guard stream.peerIdentity as? NodeID == node else {
-                throw TransportError(.tls, "another node answers at \(address) than \(node)")
+                throw TransportError(.tls, "another node answers at \(address) instead of \(node)")
             }
         }
     }
@@ -199,10 +199,10 @@ extension MeshShell {
                 MeshPort.directUsesPath, to: node, at: address, fields: [("Content-Type", "application/json")], body: body,
                 limit: 65_536, seconds: 10)
             guard answer.status == 200 else { throw TransportError(.protocolViolation, "it answered \(answer.status)") }
-            log.info("told \(node) of \(uses.count) requests submitted to its endpoints in its absence")
+            log.info("notified \(node) of \(uses.count) requests submitted to its endpoints while it was offline")
         } catch {
             router.directUses.putBack(uses, of: node.site)
-            log.warnThrottled("uses \(node)", "\(node) could not be told of the use of its endpoints: \(error.message)")
+            log.warnThrottled("uses \(node)", "\(node) could not be notified of the use of its endpoints: \(error.message)")
         }
     }
 }

@@ -61,7 +61,7 @@ package final class MeshTrust: Sendable {
                 let clock =
                     PeerGate.now < identity.certificate.notBefore
                     ? "; this machine's clock says \(Timestamp.text(seconds: wallSeconds())), at least \(behind) behind "
-                        + "the issuer's: set it right (timedatectl)" : ""
+                        + "the issuer's: correct it (timedatectl)" : ""
                 throw CommandFailure(
                     exitCode: 1, message: "certificate \(files.certificateFile) cannot be used: \(error)\(clock)")
             }

@@ -23,7 +23,7 @@ package struct StatementStore: Sendable {
     package func load(into ledger: TrustLedger, now: Int64) {
         var status = stat()
         if stat(path, &status) == 0, status.st_size == 0 {
-            log.warning("\(path) is damaged: it has 0 bytes. Revocations are unknown until peers bring them again")
+            log.warning("\(path) is damaged: it has 0 bytes. Revocations are unknown until peers resend them")
         }
         var refused = 0
         for token in tokens() {
@@ -31,7 +31,7 @@ package struct StatementStore: Sendable {
                 _ = try ledger.take(token, now: now)
             } catch { if error == .malformed || error == .badSignature { refused += 1 } }
         }
-        if refused > 0 { log.warning("\(path): \(refused) statements are damaged and left out; peers bring them again") }
+        if refused > 0 { log.warning("\(path): \(refused) statements are damaged and skipped; peers will resend them") }
     }
 
     /// Writes the ledger atomically. Earlier bundles are kept ahead of the current one.

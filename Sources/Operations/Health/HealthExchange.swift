@@ -141,7 +141,7 @@ struct HistoryFile: Sendable {
     func save() {
         history.save { changes in
             do { try SecretFile.write(path, Array(JSONEncoder().encode(changes))) } catch {
-                log.warnThrottled("history", "the history of states cannot be written just now: \(error)")
+                log.warnThrottled("history", "the state history cannot be written: \(error)")
                 return false
             }
             return true

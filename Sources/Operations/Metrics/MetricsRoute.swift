@@ -51,7 +51,7 @@ extension OperationsCapability {
             "meshnode_retries_denied_total", "Attempts not made because the retry budget was exhausted.",
             router.retries.denied)
         count(
-            "meshnode_batch_retries_total", "Batch lines sent again, for want of room or after a failure.",
+            "meshnode_batch_retries_total", "Batch lines retried because no slot was free or after a failure.",
             counters.batchRetries)
         count("meshnode_hedged_total", "Hedged attempts started because the first byte was late.", router.hedges.made)
         count("meshnode_hedges_won_total", "Hedged attempts that won.", router.hedges.won)

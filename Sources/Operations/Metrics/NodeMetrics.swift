@@ -12,13 +12,15 @@ struct ProcessMetrics: Sendable {
     private let startedAt = time(nil)
 
     func add(to page: inout MetricsPage) {
-        page.family(.gauge, "meshnode_build_info", "1; what runs is in the labels.") { $0.add(["version": Version.text], 1) }
+        page.family(.gauge, "meshnode_build_info", "Always 1; the labels identify the build.") {
+            $0.add(["version": Version.text], 1)
+        }
         var used = timespec()
         clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used)
         page.family(.counter, "process_cpu_seconds_total", "Processor time taken.") {
             $0.add([:], Double(used.tv_sec) + Double(used.tv_nsec) * 1e-9)
         }
-        page.gauge("process_start_time_seconds", "When the process began, seconds since 1970.", startedAt)
+        page.gauge("process_start_time_seconds", "When the process started, seconds since 1970.", startedAt)
         if let bytes = residentBytes { page.gauge("process_resident_memory_bytes", "Memory in use.", bytes) }
         if let count = openFiles { page.gauge("process_open_fds", "Open files and connections.", count) }
         page.gauge("process_max_fds", "Open files and connections that are allowed.", mesh_descriptor_limit())
@@ -57,10 +59,10 @@ package struct StateMetrics: Sendable {
 
     func add(to page: inout MetricsPage) {
         page.gauge(
-            "meshnode_state_free_bytes", "Room left on the disk of the state directory.", freeBytes)
+            "meshnode_state_free_bytes", "Free space on the disk of the state directory.", freeBytes)
         page.family(
             .gauge, "meshnode_state_held",
-            "What waits in memory to be written to a database: much of it for long means a full disk."
+            "Entries queued in memory for a database; a lasting backlog means a full disk."
         ) { series in
             for writer in writers { series.add(["file": writer.databaseName], writer.waitingCount) }
         }

@@ -20,7 +20,7 @@ extension OperationsCapability {
     /// `GET /mesh/policy` (`as` is an alias of `user`).
     func explainRoute(_ call: HTTPCall) async throws(APIError) {
         guard let model = call.exchange.query("model"), !model.isEmpty else {
-            throw APIError(400, code: "missing_parameter", parameter: "model", "say which model: /mesh/route?model=NAME")
+            throw APIError(400, code: "missing_parameter", parameter: "model", "specify the model: /mesh/route?model=NAME")
         }
         var needs = RequestNeeds(model: model)
         if let text = call.exchange.query("tokens") {

@@ -128,11 +128,11 @@ struct ColdWait {
     }
 
     /// Adds to a failure the reasons of the nodes that refused to start the model.
-    func told(_ failure: RoutingFailure) -> RoutingFailure {
+    func addingRefusals(to failure: RoutingFailure) -> RoutingFailure {
         guard !refusals.isEmpty else { return failure }
-        var told = failure
-        told.message += "; asked to start it: " + refusals.joined(separator: "; ")
-        return told
+        var extended = failure
+        extended.message += "; asked to start it: " + refusals.joined(separator: "; ")
+        return extended
     }
 }
 
@@ -145,7 +145,7 @@ extension RoutingFailure {
     /// - Parameter seconds: The estimated time until it runs; nil if unknown, 0 if overdue.
     static func notYet(_ model: String, at site: String, _ seconds: Double?) -> RoutingFailure {
         guard let seconds, seconds > 0 else {
-            let why = seconds == nil ? "nobody knows when it will run" : "it is late"
+            let why = seconds == nil ? "its start time is unknown" : "it is late"
             var failure = RoutingFailure(
                 .noneRunning, status: 503, "\(model) is being started at site \(site): \(why)",
                 retryAfterSeconds: unknownStartRetrySeconds)

@@ -12,9 +12,9 @@ extension LocalModel {
     func start(for site: String?, _ user: UserIdentity?, log: @escaping @Sendable (String) -> Void)
         -> Starter.Answer
     {
-        guard let starter else { return .refused("nobody can start it") }
+        guard let starter else { return .refused("its node cannot start it") }
         if isRetired { return .refused("it is retired") }
-        if variant.state == .running { return .underWay(seconds: 0) }
+        if variant.state == .running { return .inProgress(seconds: 0) }
         let others = site == nil ? nil : hooks?.others
         let admission = starter.isStarting ? nil : others?.begin(id)
         if let others, admission == .tooMany {
@@ -84,8 +84,8 @@ extension LocalModel {
                 limits.seconds = commandSeconds
                 let output = try ProgramRun.run(command, passing: passing, limits: limits)
                 if output.status == 0 { return nil }
-                let said = String(decoding: output.errors.prefix(300), as: UTF8.self)
-                return "\(program) ended with \(output.ending)\(said.isEmpty ? "" : ": \(said)")"
+                let errorOutput = String(decoding: output.errors.prefix(300), as: UTF8.self)
+                return "\(program) ended with \(output.ending)\(errorOutput.isEmpty ? "" : ": \(errorOutput)")"
             } catch { return error.description }
         } ?? .some(TokenFailure.noThread.description)
     }
@@ -103,9 +103,9 @@ extension LocalModel {
                     server.upstream, target: target, fields: fields, limit: 4 << 20,
                     deadline: context.loop.now &+ 3_600_000_000_000)
                 guard answer.status == 200, let properties = ServerProperties(answer.body) else {
-                    let told = FirstError(
+                    let refusal = FirstError(
                         status: answer.status, body: answer.body, otherwise: "its server answered \(answer.status)")
-                    return failed(told.message)
+                    return failed(refusal.message)
                 }
                 self.hasLoaded(properties)
             } catch { failed(error.message) }
@@ -169,33 +169,33 @@ extension LocalModel {
         let look = Starter.Look(
             raw: raw, state: variant.state, isBusy: gated.running + gated.waiting > 0 || serverIsBusy,
             entered: statistics.entered, mayStart: own.mayStart() && !isRetired)
-        let tells = own.tells
+        let log = own.tells
         switch starter.duty(after: look, now: mesh_monotonic_ns()) {
         case .none: return
         case .start:
-            tells("\(id) is kept running and is not: it is started")
+            log("\(id) is pinned but not running: starting it")
             startStateDidChange()
             persistStartState()
-            runStart(tells)
-        case .release: release(starter, tells)
+            runStart(log)
+        case .release: release(starter, log)
         case .released(let startsAgain):
             gate.open()
-            tells("\(id) has stopped\(startsAgain ? ", and is started again: it was asked for meanwhile" : "")")
+            log("\(id) has stopped\(startsAgain ? ", and is restarting: it was requested in the meantime" : "")")
             startStateDidChange()
-            if startsAgain { runStart(tells) }
+            if startsAgain { runStart(log) }
         case .runsOn:
             gate.open()
-            tells("\(id) was stopped, and still runs \(Starter.stopTimeout / 1_000_000_000) s later: it stays in use")
+            log("\(id) was stopped, and still runs \(Starter.stopTimeout / 1_000_000_000) s later: it stays in use")
             startStateDidChange()
         }
     }
 
     /// Stops an idle model: closes the gate, advertises the model as stopped, then stops it, so that no request is in flight when it goes down.
-    private func release(_ starter: Starter, _ tells: @escaping @Sendable (String) -> Void) {
+    private func release(_ starter: Starter, _ log: @escaping @Sendable (String) -> Void) {
         guard let command = starter.settings.stop else { return }
         guard gate.closeIfIdle() else { return starter.used(now: mesh_monotonic_ns()) }
         starter.beginStop(now: mesh_monotonic_ns())
-        tells("\(id) is released: no request for \(Int(starter.settings.idleSeconds ?? 0)) s")
+        log("\(id) is released: no request for \(Int(starter.settings.idleSeconds ?? 0)) s")
         startStateDidChange()
         Task.detached {
             guard let why = await Self.run(command, passing: starter.settings.commandEnvironment) else {
@@ -203,7 +203,7 @@ extension LocalModel {
             }
             starter.stopFailed(now: mesh_monotonic_ns())
             self.gate.open()
-            tells("\(self.id) could not be stopped, and stays in use: \(why)")
+            log("\(self.id) could not be stopped, and stays in use: \(why)")
             self.startStateDidChange()
         }
     }
@@ -227,7 +227,7 @@ extension MeshPort {
         if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
         let site = peer.site == router.me.site ? nil : peer.site
         switch model.start(for: site, user?.identity, log: router.tells) {
-        case .begin(let seconds), .underWay(let seconds):
+        case .begin(let seconds), .inProgress(let seconds):
             let eta = seconds.map { "\(Int($0))" } ?? "null"
             await exchange.respond(
                 status: 202, contentType: "application/json", body: #"{"state":"starting","etaSeconds":\#(eta)}"#)

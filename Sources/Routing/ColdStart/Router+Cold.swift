@@ -86,7 +86,7 @@ extension Router {
             let plan = wait.plan(candidates, for: request.needs, choice, site: me.site)
             let (index, seconds): (Int, Double?)
             switch plan {
-            case .none: return wait.told(explainNone(routes, request.needs, or: failure))
+            case .none: return wait.addingRefusals(to: explainNone(routes, request.needs, or: failure))
             case .wait(let found, let left): (index, seconds) = (found, left)
             case .start(let found, let left):
                 (index, seconds) = (found, left)

@@ -7,7 +7,7 @@ public final class Starter: Sendable {
     public enum Answer: Sendable, Equatable {
         /// The caller must run the start now. `seconds` is the estimated duration; nil if unknown.
         case begin(seconds: Double?)
-        case underWay(seconds: Double?)
+        case inProgress(seconds: Double?)
         case refused(String)
     }
 
@@ -109,9 +109,9 @@ public final class Starter: Sendable {
         if let site, let refusal = refusal(site, user) { return .refused(refusal) }
         return state.withLock { state in
             if case .starting(let since) = state.phase {
-                return .underWay(seconds: Self.remainingSeconds(state, since, now))
+                return .inProgress(seconds: Self.remainingSeconds(state, since, now))
             }
-            if case .stopping(let stop) = state.phase, stop.isWanted { return .underWay(seconds: state.expectedSeconds) }
+            if case .stopping(let stop) = state.phase, stop.isWanted { return .inProgress(seconds: state.expectedSeconds) }
             if now < state.restsUntil { return .refused("its last start failed: \(state.failure ?? "reason unknown")") }
             if site != nil, let budget = settings.nodeHoursPerDay {
                 if state.day != wallSeconds / 86_400 { (state.day, state.spent) = (wallSeconds / 86_400, 0) }
@@ -123,7 +123,7 @@ public final class Starter: Sendable {
             if case .stopping(var stop) = state.phase {
                 stop.isWanted = true
                 state.phase = .stopping(stop)
-                return .underWay(seconds: state.expectedSeconds)
+                return .inProgress(seconds: state.expectedSeconds)
             }
             Self.begin(&state, now)
             return .begin(seconds: state.expectedSeconds)
@@ -142,7 +142,7 @@ public final class Starter: Sendable {
     private func refusal(_ site: String, _ user: UserIdentity?) -> String? {
         guard offer.isFor(site) else { return "it is not started for users of \(site)" }
         guard settings.groups.isEmpty || !settings.groups.allSatisfy({ user?.groups.contains($0) != true }) else {
-            return "it is started for members of certain groups alone"
+            return "it is started only for members of certain groups"
         }
         return nil
     }
@@ -434,11 +434,11 @@ public final class RemoteStartLimiter: Sendable {
 
     public init(limit: Int) { self.limit = limit }
 
-    enum Beginning { case begun, underWay, tooMany }
+    enum Beginning { case begun, inProgress, tooMany }
 
     func begin(_ model: String) -> Beginning {
         models.withLock { models in
-            guard !models.contains(model) else { return .underWay }
+            guard !models.contains(model) else { return .inProgress }
             guard models.count < limit else { return .tooMany }
             models.insert(model)
             return .begun

@@ -143,11 +143,11 @@ extension LinkedFederation {
                 let catalog = node.catalog, let offered = catalog.linked?[self.federation]
             else { return nil }
             let models = catalog.models.filter { offered.contains($0.id) }.map { variant in
-                var told = variant
+                var exported = variant
                 // Our endpoints are for our own federation.
-                told.direct = nil
-                told.access += rule.map { [$0] } ?? []
-                return told
+                exported.direct = nil
+                exported.access += rule.map { [$0] } ?? []
+                return exported
             }
             guard !models.isEmpty else { return nil }
             let load = node.load?.models.filter { offered.contains($0.id) } ?? []

@@ -220,7 +220,7 @@ public final class EndpointMonitor: Sendable {
             if case .failed(let text, _) = outcome { why = RemoteFailure(exceptionText: text).summary }
             if case .deadline = outcome { why = "it did not end in time" }
             if case .refused(let refusal) = outcome { why = refusal.message }
-            log("the status function of endpoint \(status.endpoint) brought no report: \(why)")
+            log("the status function of endpoint \(status.endpoint) returned no report: \(why)")
             return nil
         } catch {
             log("the status function of endpoint \(status.endpoint) could not be submitted: \(error.message)")

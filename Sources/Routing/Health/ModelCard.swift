@@ -185,8 +185,8 @@ struct ServerProperties: Decodable, Equatable {
     func add(to seen: inout Observation) {
         seen.slots = slots
         if let contextTokens { seen.contextTokens = contextTokens }
-        seen.abilities.tell(.images, takesImages)
-        seen.abilities.tell(.audio, takesAudio)
+        seen.abilities.record(.images, takesImages)
+        seen.abilities.record(.audio, takesAudio)
     }
 }
 

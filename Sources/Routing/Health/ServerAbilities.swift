@@ -8,7 +8,7 @@ struct Abilities: Sendable, Equatable {
     private(set) var lacks: Capabilities = []
 
     /// - Parameter isAble: nil if unknown.
-    mutating func tell(_ capability: Capabilities, _ isAble: Bool?) {
+    mutating func record(_ capability: Capabilities, _ isAble: Bool?) {
         guard let isAble else { return }
         if isAble { has.insert(capability) } else { lacks.insert(capability) }
     }
@@ -100,16 +100,16 @@ struct SGLangModel: Decodable, Equatable {
 
     var abilities: Abilities {
         var found = Abilities()
-        found.tell(.images, takesImages)
-        found.tell(.audio, takesAudio)
+        found.record(.images, takesImages)
+        found.record(.audio, takesAudio)
         guard let generates else { return found }
         let ranks = architectures?.contains { $0.hasSuffix("ForSequenceClassification") } == true
-        found.tell(.chat, generates)
-        found.tell(.completions, generates)
-        found.tell(.embeddings, !generates && !ranks)
-        found.tell(.rerank, !generates && ranks)
-        found.tell(.score, generates || ranks)
-        found.tell(.transcription, architectures?.contains { name in Self.transcribing.contains { name.contains($0) } })
+        found.record(.chat, generates)
+        found.record(.completions, generates)
+        found.record(.embeddings, !generates && !ranks)
+        found.record(.rerank, !generates && ranks)
+        found.record(.score, generates || ranks)
+        found.record(.transcription, architectures?.contains { name in Self.transcribing.contains { name.contains($0) } })
         return found
     }
 }
@@ -129,9 +129,9 @@ extension ServerPoll {
         }
         for probe in AbilityProbe.all(engine, model: model) {
             guard let answer = try await post(probe) else { continue }
-            found.tell(probe.capability, AbilityProbe.isAble(status: answer.status, body: answer.body))
+            found.record(probe.capability, AbilityProbe.isAble(status: answer.status, body: answer.body))
         }
-        if engine == .vLLM { found.tell(.tokenization, true) }
+        if engine == .vLLM { found.record(.tokenization, true) }
         server.learn(found, of: model)
         return found
     }

@@ -43,7 +43,7 @@ public final class IdentityAsserter: Sendable {
     private let me: NodeID
     private let federation: String
     private let signer: @Sendable (String) -> IdentityKey
-    private let made = Locked<[Key: CachedAssertion]>([:])
+    private let cache = Locked<[Key: CachedAssertion]>([:])
     private let signed = Atomic<Int>(0)
 
     /// Number of signatures made since the start.
@@ -78,30 +78,30 @@ public final class IdentityAsserter: Sendable {
         link: String = ""
     ) -> [UInt8]? {
         let signer = signer(link)
-        var told = user
+        var disclosed = user
         var key = Key(subject: user.subject, site: site, groups: nil, project: project, keyID: signer.keyID)
         if user.groups.count > IdentityLimits.groups
             || user.groups.reduce(0, { $0 + $1.utf8.count }) > IdentityLimits.groupBytes
         {
-            let asked = Set(rules.flatMap(\.rule.groups))
-            told.groups = user.groups.filter(asked.contains)
-            key = Key(subject: user.subject, site: site, groups: told.groups, project: project, keyID: signer.keyID)
+            let ruleGroups = Set(rules.flatMap(\.rule.groups))
+            disclosed.groups = user.groups.filter(ruleGroups.contains)
+            key = Key(subject: user.subject, site: site, groups: disclosed.groups, project: project, keyID: signer.keyID)
         }
-        let known = made.withLock { $0[key] }
-        if let known, known.identity == told, nowSeconds >= known.issuedAt,
+        let known = cache.withLock { $0[key] }
+        if let known, known.identity == disclosed, nowSeconds >= known.issuedAt,
             nowSeconds - known.issuedAt <= IdentityLimits.lifetimeSeconds - Self.renewSeconds
         {
             return known.token
         }
-        guard IdentityLimits.hold(told), let token = sign(told, project, for: site, by: signer, nowSeconds) else {
+        guard IdentityLimits.hold(disclosed), let token = sign(disclosed, project, for: site, by: signer, nowSeconds) else {
             return nil
         }
-        made.withLock {
+        cache.withLock {
             if $0.count >= Self.kept {
                 $0 = $0.filter { nowSeconds < $0.value.issuedAt + IdentityLimits.lifetimeSeconds }
                 if $0.count >= Self.kept { $0.removeAll() }
             }
-            $0[key] = CachedAssertion(identity: told, token: token, issuedAt: nowSeconds)
+            $0[key] = CachedAssertion(identity: disclosed, token: token, issuedAt: nowSeconds)
         }
         return token
     }

@@ -187,7 +187,7 @@ public struct QuotaRefusal: Error, Sendable {
         let amount = meter.amount(tokens)
         let allowed: String
         switch meter.count {
-        case .underWay:
+        case .inFlight:
             unit = .requests
             isDaily = false
             allowed = "\(meter.limit) requests at once"
@@ -212,8 +212,8 @@ public struct QuotaRefusal: Error, Sendable {
             let milliseconds = max(1, Int((min(max(stand.resetSeconds, 0), 86_400) * 1000).rounded(.up)))
             retryAfterMilliseconds = milliseconds
             let left = max(0, stand.remaining)
-            let wants = unit == .tokens ? "\(left) are left, and this request may take \(amount)" : "all are taken"
-            message = "\(rule) \(allowed); \(wants): come again in \((milliseconds + 999) / 1000) s"
+            let wants = unit == .tokens ? "\(left) are left, and this request may take \(amount)" : "all are in use"
+            message = "\(rule) \(allowed); \(wants): retry in \((milliseconds + 999) / 1000) s"
         }
         self.met = met
     }

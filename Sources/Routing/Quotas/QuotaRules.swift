@@ -159,7 +159,7 @@ public final class QuotaRules: Sendable {
         }
         // Check the purely local limit first.
         return [
-            meter(rule.concurrentRequests) { _ in .underWay(underWay(Subject(rule: rule.name, subject: subject))) },
+            meter(rule.concurrentRequests) { _ in .inFlight(inFlightCount(Subject(rule: rule.name, subject: subject))) },
             counted(rule.requestsPerMinute, .requests, .minute), counted(rule.tokensPerMinute, .tokens, .minute),
             counted(rule.tokensPerDay, .tokens, .day),
         ].compactMap { $0 }
@@ -181,7 +181,7 @@ public final class QuotaRules: Sendable {
         return max(0, limit - counter.stand(nowMilliseconds: now).remaining)
     }
 
-    private func underWay(_ subject: Subject) -> InFlightCount {
+    private func inFlightCount(_ subject: Subject) -> InFlightCount {
         running.withLock { running in
             if let known = running[subject]?.count { return known }
             if running.count >= Self.kept { running = running.filter { $0.value.count != nil } }
@@ -196,7 +196,7 @@ public final class QuotaRules: Sendable {
 final class QuotaMeter: Sendable {
     enum Count: Sendable {
         case counted(QuotaCounter, QuotaKey.Unit, QuotaKey.Window)
-        case underWay(InFlightCount)
+        case inFlight(InFlightCount)
     }
 
     /// The rule and the subject, as text for messages.
@@ -223,7 +223,7 @@ final class QuotaMeter: Sendable {
         // An amount above the limit can never be granted, so do not ask.
         case .counted(let counter, _, _) where amount > limit: return .refused(counter.stand(nowMilliseconds: now))
         case .counted(let counter, _, _): return counter.tryTake(amount, nowMilliseconds: now)
-        case .underWay(let running):
+        case .inFlight(let running):
             let stand = QuotaStatus(limit: limit, remaining: 0, resetSeconds: Self.concurrencyRetrySeconds)
             return running.begin(limit: limit) ? .taken(stand) : .refused(stand)
         }
@@ -245,7 +245,7 @@ final class QuotaMeter: Sendable {
     ///   - tokens: the estimate that was reserved.
     func settle(_ used: Int?, _ tokens: TokenEstimate, takenAt: UInt64) {
         switch count {
-        case .underWay(let running): running.end()
+        case .inFlight(let running): running.end()
         case .counted(let counter, let unit, _):
             let taken = amount(tokens)
             let difference = unit == .tokens ? (used ?? 0) - taken : used == nil ? -taken : 0

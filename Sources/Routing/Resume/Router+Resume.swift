@@ -48,7 +48,7 @@ extension Router {
         let random = random(request.worker)
         // Use the current view, because the request's routes may be stale.
         let eligible = (view.routes[routes.id] ?? routes).ableToContinue(with: origin.variant, besides: gone)
-        var journey = AttemptPlan()
+        var attempts = AttemptPlan()
         // A continuation repeats work, so it is charged to the retry budget.
         guard !eligible.candidates.isEmpty, retries.take(now: loop.now) else { return nil }
         progress.receipt.goesOn(among: eligible.candidates)
@@ -58,7 +58,7 @@ extension Router {
             needs.answerTokens = max(needs.answerTokens - answer.tokens, 1)
             guard
                 let step = progress.receipt.next(
-                    &journey, choice, for: needs, now: loop.now, random: &random.generator)
+                    &attempts, choice, for: needs, now: loop.now, random: &random.generator)
             else { return nil }
             request.trace?.tries(progress.receipt)
             let candidate = eligible.candidates[step.index]
@@ -66,7 +66,7 @@ extension Router {
             request.wording.splices = answer.splices(style)
             request.isContinuation = answer.hasText
             answer.goesOn(at: candidate.node.siteName)
-            request.hasAlternative = hasAlternative(request, than: step.index, eligible.candidates, journey, now: loop.now)
+            request.hasAlternative = hasAlternative(request, than: step.index, eligible.candidates, attempts, now: loop.now)
             progress.receipt.tries += 1
             progress.receipt.site = candidate.node.siteName
             progress.receipt.reason = .continued
@@ -102,16 +102,16 @@ extension Router {
             case .clientGone: return .ended(Self.left)
             case .refused:
                 if step.queues {
-                    journey.failed(step.index)
+                    attempts.failed(step.index)
                 } else {
-                    journey.refused(step.index)
+                    attempts.refused(step.index)
                     candidate.load.refused(now: loop.now)
                     progress.receipt.bounces += 1
                     counters.bounces.increment()
                 }
             case .failed(let failure):
                 gone.append(candidate.node)
-                journey.failed(step.index)
+                attempts.failed(step.index)
                 if failure.kind.isPolicy || failure.kind == .userBlocked || failure.isStale || request.inFlight.block != nil
                 {
                     continue

@@ -211,17 +211,17 @@ extension Router {
 
     /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
     func hasAlternative(
-        _ request: InferenceRequest, than index: Int, _ candidates: [Candidate], _ journey: AttemptPlan, now: UInt64
+        _ request: InferenceRequest, than index: Int, _ candidates: [Candidate], _ attempts: AttemptPlan, now: UInt64
     ) -> Bool {
         let variant = candidates[index].variant
         guard variant.state == .running,
             // A peer's first task may have to wait for a cluster node.
             variant.backend != "globusCompute" || candidates[index].isLocal
                 || candidates[index].load.firstByte.measured.count > 0,
-            journey.failures < journey.limits.failovers
+            attempts.failures < attempts.limits.failovers
         else { return false }
         return candidates.indices.contains { other in
-            other != index && journey.failed & (1 << UInt64(other)) == 0
+            other != index && attempts.failed & (1 << UInt64(other)) == 0
                 && choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
         }
     }
@@ -238,6 +238,6 @@ extension Router {
         wait.givenUp(now: now)
         counters.firstBytesLate.increment()
         let seconds = Double((now - min(wait.began, now)) / 100_000_000) / 10
-        return RoutingFailure(.unreachable, status: 504, "site \(site) gave no first byte within \(seconds) s")
+        return RoutingFailure(.unreachable, status: 504, "site \(site) sent no first byte within \(seconds) s")
     }
 }

@@ -17,7 +17,7 @@ struct Flight {
     /// Whether the sender still awaits the result.
     var isAwaited = true
     /// Whether the receiver has yet to handle the request.
-    var isUnderway = true
+    var isInTransit = true
     var hasTimeout = false
     /// The receiver's epoch, if the exchange uses an existing connection.
     var connectionEpoch: UInt32?
@@ -57,7 +57,7 @@ struct Flights {
 
     /// Frees the slot once neither side has anything pending.
     mutating func settle(_ slot: Int) {
-        guard !slots[slot].isAwaited, !slots[slot].isUnderway else { return }
+        guard !slots[slot].isAwaited, !slots[slot].isInTransit else { return }
         slots[slot].message = Message(.ack)
         slots[slot].tag &+= 1
         free.append(Int32(slot))

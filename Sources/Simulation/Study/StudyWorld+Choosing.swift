@@ -6,8 +6,8 @@ extension StudyWorld {
     mutating func choose(_ request: Int) {
         if placement == .best { return chooseAsNode(request) }
         let entry = setting.requests[request].entry
-        let failures = ways[request].journey.failures
-        guard failures <= ways[request].journey.limits.failovers, let site = place(request, entry) else {
+        let failures = ways[request].attempts.failures
+        guard failures <= ways[request].attempts.limits.failovers, let site = place(request, entry) else {
             return fail(request)
         }
         send(request, to: site, queues: true)
@@ -19,11 +19,11 @@ extension StudyWorld {
         let loads = candidates[entry].loads
         let needs = needs(of: request)
         guard
-            let step = ways[request].journey.next(
+            let step = ways[request].attempts.next(
                 choice, candidates[entry], loads.span, for: needs, now: moment(now), random: &random)
         else { return fail(request) }
         let probed = choice.claimProbes(
-            beside: step, of: ways[request].journey, candidates[entry], for: needs, now: moment(now))
+            beside: step, of: ways[request].attempts, candidates[entry], for: needs, now: moment(now))
         for site in sites.indices where probed & 1 << UInt64(site) != 0 {
             schedule(.probe(site: site, entry: entry), at: now + setting.paths[entry][site])
         }
@@ -31,7 +31,7 @@ extension StudyWorld {
     }
 
     private mutating func place(_ request: Int, _ entry: Int) -> Int? {
-        let failed = ways[request].journey.failed
+        let failed = ways[request].attempts.failed
         switch placement {
         case .best: return nil
         case .home:

@@ -5,7 +5,7 @@ import Routing
 struct StudyWorld {
     /// The progress of one request.
     struct RequestProgress {
-        var journey = AttemptPlan()
+        var attempts = AttemptPlan()
         /// Number of times the request was sent.
         var attempt = 0
         var startedAt = 0.0
@@ -116,7 +116,7 @@ struct StudyWorld {
             case .death(let site): die(site)
             case .jobEnd(let site): endJob(site)
             case .jobStart(let site): startJob(site)
-            case .known(let site, let standing): know(site, standing)
+            case .known(let site, let status): know(site, status)
             }
         }
         outcome.waits.sort()
@@ -222,7 +222,7 @@ extension StudyWorld {
             views[entry][site].ended(reported: false)
             views[entry][site].refused(now: moment(now))
         }
-        ways[request].journey.refused(site)
+        ways[request].attempts.refused(site)
         choose(request)
     }
 
@@ -259,7 +259,7 @@ extension StudyWorld {
             finish(request)
             if setting.requests[request].isCounted { outcome.interrupted += 1 }
         } else {
-            ways[request].journey.failed(site, isUnreached: isUnreached)
+            ways[request].attempts.failed(site, isUnreached: isUnreached)
             choose(request)
         }
     }
@@ -289,10 +289,10 @@ extension StudyWorld {
     }
 
     /// Makes a site's status known to all nodes.
-    mutating func know(_ site: Int, _ standing: StudySiteStatus) {
+    mutating func know(_ site: Int, _ status: StudySiteStatus) {
         guard statuses[site] != .dead else { return }
-        if standing == .draining, sites[site].isDown { return }
-        statuses[site] = standing
+        if status == .draining, sites[site].isDown { return }
+        statuses[site] = status
         for entry in sites.indices { candidates[entry][site] = candidate(site, for: entry) }
         publishJobEnd(of: site)
     }
@@ -328,11 +328,11 @@ extension StudyWorld {
     private static let defaultAnswerTokens = 512
 
     func candidate(_ site: Int, for entry: Int) -> Candidate {
-        let standing = statuses[site]
+        let status = statuses[site]
         return Candidate(
             node: NodeID(site: "s\(site)", node: "n1"), isLocal: site == entry,
-            nodeState: standing == .dead ? .dead : .alive, isDraining: standing == .draining,
-            variant: Variant(id: Self.model, state: standing == .starting ? .starting : .running, backend: "simulated"),
+            nodeState: status == .dead ? .dead : .alive, isDraining: status == .draining,
+            variant: Variant(id: Self.model, state: status == .starting ? .starting : .running, backend: "simulated"),
             load: views[entry][site])
     }
 

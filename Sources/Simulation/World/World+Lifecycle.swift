@@ -291,7 +291,7 @@ extension World {
             guard flights.holds(event) else { continue }
             let slot = Int(event.flight)
             if event.kind == .request, !flights[slot].isAwaited {
-                flights[slot].isUnderway = false
+                flights[slot].isInTransit = false
                 flights.settle(slot)
                 continue
             }

@@ -102,7 +102,7 @@ extension World {
         }
         flights[slot].connectionEpoch = nodes[to].epoch
         guard admitOrDefer(event, to) else { return }
-        flights[slot].isUnderway = false
+        flights[slot].isInTransit = false
         guard let message = roundTrip(flights[slot].message) else {
             links.close(from, to)
             return refuse(slot, at: now + VirtualTime.nanoseconds(network.pathSeconds(from, to, seed: seed)))
@@ -209,13 +209,13 @@ extension World {
 
     /// Drops the message, so that the sender times out.
     private mutating func lose(_ slot: Int) {
-        flights[slot].isUnderway = false
+        flights[slot].isInTransit = false
         expectTimeout(slot)
         flights.settle(slot)
     }
 
     private mutating func refuse(_ slot: Int, at moment: UInt64) {
-        flights[slot].isUnderway = false
+        flights[slot].isInTransit = false
         guard flights[slot].isAwaited else { return flights.settle(slot) }
         guard moment < flights[slot].deadline else { return expectTimeout(slot) }
         queue.push(

@@ -64,9 +64,9 @@ public enum Digest {
 
         static func ofThisThread() -> OpaquePointer {
             if let known = pthread_getspecific(key) { return OpaquePointer(known) }
-            guard let made = EVP_MD_CTX_new() else { preconditionFailure("no memory for a digest") }
-            pthread_setspecific(key, UnsafeRawPointer(made))
-            return made
+            guard let created = EVP_MD_CTX_new() else { preconditionFailure("no memory for a digest") }
+            pthread_setspecific(key, UnsafeRawPointer(created))
+            return created
         }
     }
 }

@@ -46,17 +46,17 @@ struct CertificateBuilder {
         key: PublicKey, issuer: Certificate?, signer: PrivateKey, digest: String = "SHA256"
     ) throws(TrustError) -> Certificate {
         ERR_clear_error()
-        guard let made = X509_new() else { throw .library("make a certificate") }
+        guard let certificate = X509_new() else { throw .library("make a certificate") }
         do throws(TrustError) {
-            try fill(made, key: key, issuer: issuer)
-            guard let algorithm = EVP_get_digestbyname(digest), X509_sign(made, signer.handle, algorithm) > 0 else {
+            try fill(certificate, key: key, issuer: issuer)
+            guard let algorithm = EVP_get_digestbyname(digest), X509_sign(certificate, signer.handle, algorithm) > 0 else {
                 throw .library("sign a certificate")
             }
         } catch {
-            X509_free(made)
+            X509_free(certificate)
             throw error
         }
-        return try Certificate(adopting: made)
+        return try Certificate(adopting: certificate)
     }
 
     /// Signs a certificate for the public part of a private key.
@@ -66,23 +66,24 @@ struct CertificateBuilder {
         try sign(key: try key.publicKey(), issuer: issuer, signer: signer, digest: digest)
     }
 
-    private func fill(_ made: OpaquePointer, key: PublicKey, issuer: Certificate?) throws(TrustError) {
-        let subject = X509_get_subject_name(made)
+    private func fill(_ certificate: OpaquePointer, key: PublicKey, issuer: Certificate?) throws(TrustError) {
+        let subject = X509_get_subject_name(certificate)
         let name = Array(commonName.utf8.prefix(Self.maximumCommonNameBytes))
-        guard X509_set_version(made, 2) == 1, setSerial(made), setTime(X509_getm_notBefore(made), notBefore),
-            setTime(X509_getm_notAfter(made), notAfter), X509_set_pubkey(made, key.handle) == 1,
+        guard X509_set_version(certificate, 2) == 1, setSerial(certificate),
+            setTime(X509_getm_notBefore(certificate), notBefore),
+            setTime(X509_getm_notAfter(certificate), notAfter), X509_set_pubkey(certificate, key.handle) == 1,
             X509_NAME_add_entry_by_NID(subject, NID_commonName, MBSTRING_UTF8, name, Int32(name.count), -1, 0) == 1,
-            X509_set_issuer_name(made, issuer.map { X509_get_subject_name($0.handle) } ?? subject) == 1
+            X509_set_issuer_name(certificate, issuer.map { X509_get_subject_name($0.handle) } ?? subject) == 1
         else { throw .library("fill a certificate") }
-        try addNames(made)
+        try addNames(certificate)
         for entry in extensions {
             var context = X509V3_CTX()
-            X509V3_set_ctx(&context, issuer?.handle ?? made, made, nil, nil, 0)
+            X509V3_set_ctx(&context, issuer?.handle ?? certificate, certificate, nil, nil, 0)
             guard let found = X509V3_EXT_nconf_nid(nil, &context, entry.identifier, entry.value) else {
                 throw .library("make the certificate extension \(entry.value)")
             }
             defer { X509_EXTENSION_free(found) }
-            guard X509_add_ext(made, found, -1) == 1 else { throw .library("add a certificate extension") }
+            guard X509_add_ext(certificate, found, -1) == 1 else { throw .library("add a certificate extension") }
         }
     }
 
@@ -91,19 +92,19 @@ struct CertificateBuilder {
     }
 
     /// 128 random bits: unique without a registry, and unpredictable (CA/Browser Forum BR §7.1 requires 64).
-    private func setSerial(_ made: OpaquePointer) -> Bool {
+    private func setSerial(_ certificate: OpaquePointer) -> Bool {
         let bytes = Random.bytes(Self.serialByteCount)
         guard let number = BN_bin2bn(bytes, Int32(bytes.count), nil) else { return false }
         defer { BN_free(number) }
-        return BN_to_ASN1_INTEGER(number, X509_get_serialNumber(made)) != nil
+        return BN_to_ASN1_INTEGER(number, X509_get_serialNumber(certificate)) != nil
     }
 
-    private func addNames(_ made: OpaquePointer) throws(TrustError) {
+    private func addNames(_ certificate: OpaquePointer) throws(TrustError) {
         let subject = SubjectNames(uris: uris, dnsNames: dnsNames, addresses: addresses)
         guard !subject.isEmpty else { return }
         let names = try subject.encoded()
         defer { mesh_GENERAL_NAMES_free(names) }
-        guard X509_add1_ext_i2d(made, NID_subject_alt_name, UnsafeMutableRawPointer(names), 0, 0) == 1 else {
+        guard X509_add1_ext_i2d(certificate, NID_subject_alt_name, UnsafeMutableRawPointer(names), 0, 0) == 1 else {
             throw .library("add names to a certificate")
         }
     }
@@ -139,13 +140,13 @@ struct SubjectNames {
     }
 
     private static func text(_ string: String) -> UnsafeMutablePointer<ASN1_STRING>? {
-        guard let made = ASN1_STRING_type_new(V_ASN1_IA5STRING) else { return nil }
+        guard let ia5 = ASN1_STRING_type_new(V_ASN1_IA5STRING) else { return nil }
         let bytes = Array(string.utf8)
-        guard ASN1_STRING_set(made, bytes, Int32(bytes.count)) == 1 else {
-            ASN1_STRING_free(made)
+        guard ASN1_STRING_set(ia5, bytes, Int32(bytes.count)) == 1 else {
+            ASN1_STRING_free(ia5)
             return nil
         }
-        return made
+        return ia5
     }
 
     private static func push(

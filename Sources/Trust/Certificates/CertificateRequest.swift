@@ -45,17 +45,17 @@ public struct CertificateRequest: Sendable {
         key: PrivateKey, commonName: String, names: SubjectNames, purpose: Purpose
     ) throws(TrustError) -> [UInt8] {
         ERR_clear_error()
-        guard let made = X509_REQ_new() else { throw .library("make a request") }
-        defer { X509_REQ_free(made) }
-        let subject = X509_REQ_get_subject_name(made)
+        guard let created = X509_REQ_new() else { throw .library("make a request") }
+        defer { X509_REQ_free(created) }
+        let subject = X509_REQ_get_subject_name(created)
         let name = Array(commonName.utf8.prefix(64))
-        guard X509_REQ_set_version(made, 0) == 1, X509_REQ_set_pubkey(made, key.handle) == 1,
+        guard X509_REQ_set_version(created, 0) == 1, X509_REQ_set_pubkey(created, key.handle) == 1,
             X509_NAME_add_entry_by_NID(subject, NID_commonName, MBSTRING_UTF8, name, Int32(name.count), -1, 0) == 1
         else { throw .library("fill a request") }
-        try addExtensions(made, names, purpose)
-        guard X509_REQ_sign(made, key.handle, EVP_sha256()) > 0 else { throw .library("sign a request") }
+        try addExtensions(created, names, purpose)
+        guard X509_REQ_sign(created, key.handle, EVP_sha256()) > 0 else { throw .library("sign a request") }
         var encoded: UnsafeMutablePointer<UInt8>?
-        let count = i2d_X509_REQ(made, &encoded)
+        let count = i2d_X509_REQ(created, &encoded)
         defer { mesh_OPENSSL_free(encoded) }
         guard count > 0, let encoded else { throw .library("encode a request") }
         return Array(UnsafeBufferPointer(start: encoded, count: Int(count)))
@@ -124,7 +124,7 @@ public struct CertificateRequest: Sendable {
     }
 
     private static func addExtensions(
-        _ made: OpaquePointer, _ names: SubjectNames, _ purpose: Purpose
+        _ created: OpaquePointer, _ names: SubjectNames, _ purpose: Purpose
     ) throws(TrustError) {
         guard let all = mesh_X509_EXTENSIONS_new() else { throw .library("make a request") }
         defer { mesh_X509_EXTENSIONS_free(all) }
@@ -146,13 +146,13 @@ public struct CertificateRequest: Sendable {
         let encoded = try names.encoded()
         defer { mesh_GENERAL_NAMES_free(encoded) }
         try push(X509V3_EXT_i2d(NID_subject_alt_name, 0, UnsafeMutableRawPointer(encoded)), onto: all)
-        guard X509_REQ_add_extensions(made, all) == 1 else { throw .library("add extensions to a request") }
+        guard X509_REQ_add_extensions(created, all) == 1 else { throw .library("add extensions to a request") }
     }
 
-    private static func push(_ made: OpaquePointer?, onto all: OpaquePointer) throws(TrustError) {
-        guard let made else { throw .library("make an extension of a request") }
-        guard mesh_X509_EXTENSIONS_push(all, made) > 0 else {
-            X509_EXTENSION_free(made)
+    private static func push(_ created: OpaquePointer?, onto all: OpaquePointer) throws(TrustError) {
+        guard let created else { throw .library("make an extension of a request") }
+        guard mesh_X509_EXTENSIONS_push(all, created) > 0 else {
+            X509_EXTENSION_free(created)
             throw .library("add an extension to a request")
         }
     }

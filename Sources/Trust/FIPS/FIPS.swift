@@ -82,7 +82,7 @@ public enum FIPS {
     private static func refused(_ why: String) -> TrustError {
         TrustError(
             .noFIPS,
-            "FIPS is required, but OpenSSL cannot give it: \(why); install OpenSSL's FIPS provider and name its fipsmodule.cnf in "
+            "FIPS is required, but OpenSSL cannot provide it: \(why); install OpenSSL's FIPS provider and name its fipsmodule.cnf in "
                 + "openssl.cnf or the file in OPENSSL_CONF (docs/fips.md)")
     }
 }

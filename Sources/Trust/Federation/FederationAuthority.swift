@@ -107,7 +107,7 @@ public struct FederationAuthority: Sendable {
         guard SPIFFEID.isFederation(federation) else {
             throw TrustError(
                 .malformedName,
-                "\"\(printable(federation.utf8, limit: 64))\" cannot name a federation: a-z, 0-9 and - inside, dots between labels"
+                "\"\(printable(federation.utf8, limit: 64))\" is not a valid federation name: a-z, 0-9 and - inside, dots between labels"
             )
         }
         guard (1...maximumValidDays).contains(validDays) else {
@@ -154,7 +154,7 @@ public struct FederationAuthority: Sendable {
         }
         guard now < root.notAfter else {
             throw TrustError(
-                .unusableCertificate, "\(root.subject) has expired on \(Timestamp.text(seconds: root.notAfter))")
+                .unusableCertificate, "\(root.subject) expired on \(Timestamp.text(seconds: root.notAfter))")
         }
     }
 
@@ -178,7 +178,7 @@ extension FederationAuthority {
         for path in paths where access(path, F_OK) == 0 {
             throw TrustError(
                 .alreadyExists,
-                "\(path) is there already; give another --directory, or remove it if \(federation) is to begin anew")
+                "\(path) already exists; give another --directory, or remove it if \(federation) is to start over")
         }
     }
 
@@ -199,7 +199,7 @@ extension FederationAuthority {
     /// the key.
     public static func request(federation: String, directory: String) throws(TrustError) -> CertificateRequest {
         guard SPIFFEID.isFederation(federation) else {
-            throw TrustError(.malformedName, "\"\(printable(federation.utf8, limit: 64))\" cannot name a federation")
+            throw TrustError(.malformedName, "\"\(printable(federation.utf8, limit: 64))\" is not a valid federation name")
         }
         try prepare(directory, federation: federation, keepsIssuerKey: true)
         let key: PrivateKey
@@ -231,7 +231,7 @@ extension FederationAuthority {
         let issuer = try Issuer(chain: chain, key: key)
         guard issuer.federation == federation else {
             throw TrustError(
-                .unusableCertificate, "the certificate is of the federation \(issuer.federation), not of \(federation)")
+                .unusableCertificate, "the certificate belongs to the federation \(issuer.federation), not to \(federation)")
         }
         try prove(issuer, root: root, now: now)
         return try finish(directory, federation, root, issuer, nil, now: now)

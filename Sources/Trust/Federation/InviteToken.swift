@@ -44,7 +44,7 @@ public struct InviteToken: Sendable, Equatable {
         else {
             throw TrustError(
                 .malformedName,
-                "\"\(printable("\(federation)/\(site)".utf8, limit: 64))\" cannot name a federation and a site")
+                "\"\(printable("\(federation)/\(site)".utf8, limit: 64))\" is not a valid federation and site name")
         }
         pin = root.der.withUnsafeBytes { Digest.sha256($0) }
         self.secret = secret
@@ -63,20 +63,20 @@ public struct InviteToken: Sendable, Equatable {
         let bytes = Array(trimmed.reversed().drop { $0 <= 0x20 }.reversed())
         guard bytes.count <= Self.maximumCharacters else {
             throw TrustError(
-                .malformedToken, "this is no invitation: it is longer than \(Self.maximumCharacters) characters")
+                .malformedToken, "this is not an invitation: it is longer than \(Self.maximumCharacters) characters")
         }
         guard bytes.starts(with: Self.prefix.utf8) else {
-            throw TrustError(.malformedToken, "this is no invitation: one begins with \(Self.prefix)")
+            throw TrustError(.malformedToken, "this is not an invitation: one begins with \(Self.prefix)")
         }
         let altered = TrustError(
-            .malformedToken, "this invitation was cut short or altered: copy it again, whole, on one line")
+            .malformedToken, "this invitation was truncated or altered: copy all of it again, on one line")
         guard let all = try? Base64.decodedURL(bytes[Self.prefix.utf8.count...]) else { throw altered }
         let least = 1 + Self.pinBytes + Self.secretBytes + Self.checksumBytes
         guard all.count > least else { throw altered }
         let body = Array(all.dropLast(Self.checksumBytes))
         guard Self.checksum(of: body) == Array(all.suffix(Self.checksumBytes)) else { throw altered }
         guard body[0] == Self.version else {
-            throw TrustError(.malformedToken, "this invitation is of a later version of meshnode: install that one")
+            throw TrustError(.malformedToken, "this invitation is from a later version of meshnode: install that one")
         }
         let pinEnd = 1 + Self.pinBytes
         let secretEnd = pinEnd + Self.secretBytes

@@ -51,10 +51,10 @@ public struct RootRollover: Sendable {
                 try key.write(pemFile: Self.nextKeyPath(directory))
             }
         }
-        let made = try FederationAuthority.selfSigned(
+        let created = try FederationAuthority.selfSigned(
             federation, key, now: now, until: now + Int64(validDays) * 86_400)
-        try made.write(pemFile: Self.nextCertificatePath(directory))
-        new = made
+        try created.write(pemFile: Self.nextCertificatePath(directory))
+        new = created
     }
 
     /// Signs a bundle of both roots with the old one. With `renewBefore`, it asks all nodes to renew their certificates.

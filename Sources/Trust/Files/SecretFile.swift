@@ -33,7 +33,7 @@ public enum SecretFile {
         guard mode & 0o077 == 0 else {
             throw TrustError(
                 .exposedFile,
-                "\(path) can be reached by others (mode 0\(String(mode, radix: 8))); run: chmod 600 \(path)")
+                "\(path) is accessible by others (mode 0\(String(mode, radix: 8))); run: chmod 600 \(path)")
         }
     }
 

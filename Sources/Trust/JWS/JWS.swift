@@ -122,7 +122,7 @@ struct JWSHeader {
             case "alg" where algorithm == nil: algorithm = value
             case "kid" where keyID == nil: keyID = value
             case "typ" where type == nil: type = value
-            case "alg", "kid", "typ": throw Self.refused("\(name) stands there twice")
+            case "alg", "kid", "typ": throw Self.refused("\(name) appears twice")
             default: throw Self.refusedMember(name)
             }
         }
@@ -137,7 +137,7 @@ struct JWSHeader {
     static func refusedMember(_ name: String) -> TrustError {
         let shown = printable(name.utf8, limit: 32)
         switch name {
-        case "jwk", "jku", "x5c", "x5u", "x5t", "x5t#S256": return refused("\(shown) brings a key of its own")
+        case "jwk", "jku", "x5c", "x5u", "x5t", "x5t#S256": return refused("\(shown) carries its own key")
         case "crit", "b64": return refused("\(shown) asks for an extension")
         default: return refused("\(shown) is not expected there")
         }

@@ -9,14 +9,14 @@ struct MemoryBIO: ~Copyable {
     /// Creates a BIO that contains `bytes`.
     init(_ bytes: [UInt8]) throws(TrustError) {
         ERR_clear_error()
-        guard bytes.count <= Int(Int32.max), let made = BIO_new(BIO_s_secmem()) else {
+        guard bytes.count <= Int(Int32.max), let created = BIO_new(BIO_s_secmem()) else {
             throw .library("make a memory buffer")
         }
-        guard bytes.isEmpty || BIO_write(made, bytes, Int32(bytes.count)) == bytes.count else {
-            BIO_free_all(made)
+        guard bytes.isEmpty || BIO_write(created, bytes, Int32(bytes.count)) == bytes.count else {
+            BIO_free_all(created)
             throw .library("fill a memory buffer")
         }
-        pointer = made
+        pointer = created
     }
 
     deinit { BIO_free_all(pointer) }

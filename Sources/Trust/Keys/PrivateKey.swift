@@ -15,8 +15,8 @@ public final class PrivateKey: @unchecked Sendable {
     /// A new key.
     public static func generate() throws(TrustError) -> PrivateKey {
         ERR_clear_error()
-        guard let made = mesh_EVP_EC_gen("P-256") else { throw .library("make a P-256 key") }
-        return PrivateKey(adopting: made)
+        guard let created = mesh_EVP_EC_gen("P-256") else { throw .library("make a P-256 key") }
+        return PrivateKey(adopting: created)
     }
 
     /// Reads a PEM file (PKCS #8 or SEC 1, without passphrase) that nobody but its owner can read.
@@ -155,7 +155,7 @@ extension PrivateKey {
         }
         guard let found else {
             guard !isEncrypted else {
-                throw TrustError(.wrongPassphrase, "the passphrase does not open \(path)")
+                throw TrustError(.wrongPassphrase, "the passphrase does not decrypt \(path)")
             }
             throw TrustError(.unusableKey, "\(path) holds no private key in PEM: \(openSSLReason())")
         }

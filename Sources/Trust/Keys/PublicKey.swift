@@ -179,21 +179,21 @@ enum ES256 {
 
     /// Converts raw r and s to DER.
     private static func der(_ signature: [UInt8]) -> [UInt8]? {
-        guard let made = ECDSA_SIG_new() else { return nil }
-        defer { ECDSA_SIG_free(made) }
+        guard let created = ECDSA_SIG_new() else { return nil }
+        defer { ECDSA_SIG_free(created) }
         let halves = signature.withUnsafeBufferPointer { buffer -> (OpaquePointer?, OpaquePointer?) in
             guard let start = buffer.baseAddress else { return (nil, nil) }
             let half = Int32(halfByteCount)
             return (BN_bin2bn(start, half, nil), BN_bin2bn(start + halfByteCount, half, nil))
         }
         // Takes ownership of both numbers on success.
-        guard ECDSA_SIG_set0(made, halves.0, halves.1) == 1 else {
+        guard ECDSA_SIG_set0(created, halves.0, halves.1) == 1 else {
             BN_free(halves.0)
             BN_free(halves.1)
             return nil
         }
         var bytes: UnsafeMutablePointer<UInt8>?
-        let count = i2d_ECDSA_SIG(made, &bytes)
+        let count = i2d_ECDSA_SIG(created, &bytes)
         guard count > 0, let bytes else { return nil }
         defer { mesh_OPENSSL_free(bytes) }
         return Array(UnsafeBufferPointer(start: bytes, count: Int(count)))

@@ -153,17 +153,17 @@ public enum PeerRefusal: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .noCertificate: "the peer showed no certificate"
-        case .expired(let notAfter): "the certificate has expired on \(Timestamp.text(seconds: notAfter)): renew it"
+        case .expired(let notAfter): "the certificate expired on \(Timestamp.text(seconds: notAfter)): renew it"
         case .notYetValid(let notBefore):
             "the certificate is not valid before \(Timestamp.text(seconds: notBefore)): compare the clocks"
         case .untrustedChain(let reason): "the certificate is not trusted by this federation: \(reason)"
-        case .wrongUsage(let reason): "the certificate is not made for mesh links: \(reason)"
+        case .wrongUsage(let reason): "the certificate is not valid for mesh links: \(reason)"
         case .noIdentity: "the certificate carries no URI that names a node"
         case .severalIdentities: "the certificate carries more than one URI: its node is ambiguous"
         case .malformedIdentity(let uri):
             "the certificate names no node: \(uri) is not spiffe://federation/site/name/node/name"
         case .otherFederation(let found, let expected):
-            "the certificate is of the federation \(found), this node is of \(expected)"
+            "the certificate belongs to the federation \(found), this node to \(expected)"
         case .notALeaf: "the certificate is an authority's, not a node's"
         case .weakKey: "the certificate or one of its issuers has a key that is too weak"
         case .unsuitableKey(let reason): "the certificate's key, or that of one of its issuers, is not used here: \(reason)"
@@ -172,7 +172,7 @@ public enum PeerRefusal: Error, Hashable, Sendable, CustomStringConvertible {
             "the certificate names \(node), and an issuer of it (\(issuer)) may not sign for that site"
         case .revoked(let at, let reason):
             "the certificate was revoked on \(Timestamp.text(seconds: at)) by the federation's operator: \(printable(reason.utf8))"
-        case .unexpectedNode(let found, let expected): "the certificate is of the node \(found), not of \(expected)"
+        case .unexpectedNode(let found, let expected): "the certificate belongs to the node \(found), not to \(expected)"
         }
     }
 }

@@ -171,7 +171,7 @@ private func expectation(_ fields: String) -> String {
             ),
             (
                 scenario("groups: [{ name: 'a', rest: true, mayBeSeeds: true }]"),
-                "2: groups[0].mayBeSeeds: stands beside rest"
+                "2: groups[0].mayBeSeeds: conflicts with rest"
             ),
             (
                 scenario("groups: [{ name: 'a', count: 6 }, { name: 'b', count: 4 }]"),

@@ -48,15 +48,15 @@ import Testing
 
     @Test(arguments: [
         ("command: ['a'], commandEnvironment: ['A B']", "models[0].start.commandEnvironment[0]: found"),
-        ("command: ['a'], idleSeconds: 60", "models[0].start.idleSeconds: stands without stop; allowed: both or neither"),
-        ("command: ['a'], stop: ['b']", "models[0].start.stop: stands without idleSeconds; allowed: both or neither"),
+        ("command: ['a'], idleSeconds: 60", "models[0].start.idleSeconds: is set without stop; allowed: both or neither"),
+        ("command: ['a'], stop: ['b']", "models[0].start.stop: is set without idleSeconds; allowed: both or neither"),
         ("command: ['a'], stop: [], idleSeconds: 60", "models[0].start.stop: found"),
         ("command: ['a'], stop: 'b', idleSeconds: 60", "models[0].start.stop: found"),
         ("command: ['a'], stop: ['b'], idleSeconds: 0", "models[0].start.idleSeconds: found 0"),
         ("command: ['a'], stop: ['b'], idleSeconds: 2592001", "models[0].start.idleSeconds: found 2592001"),
         ("command: ['a'], keep: 'yes'", "models[0].start.keep: found"),
-        ("keep: true", "models[0].start.keep: stands without command"),
-        ("stop: ['b'], idleSeconds: 60", "models[0].start.stop: stands without command"),
+        ("keep: true", "models[0].start.keep: is set without command"),
+        ("stop: ['b'], idleSeconds: 60", "models[0].start.stop: is set without command"),
         ("command: ['a'], kept: true", "models[0].start.kept: unknown key"),
         ("command: ['a'], expectedSeconds: 0.5", "models[0].start.expectedSeconds: found 0.5"),
     ])
@@ -74,6 +74,6 @@ import Testing
             try Decoding.decode(
                 Array(text.utf8), file: "t.json5", directory: "/", validatingFiles: false, Topology.decode)
         }
-        #expect(found.map { "\($0)" }?.contains("start.keep: stands without command") == true)
+        #expect(found.map { "\($0)" }?.contains("start.keep: is set without command") == true)
     }
 }

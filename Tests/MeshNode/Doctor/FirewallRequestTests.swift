@@ -49,7 +49,7 @@ import Testing
         #expect(request.inbound.allSatisfy { !$0.purpose.contains("mesh") })
         #expect(request.outbound.map(\.host).prefix(2) == ["proxy.anl.gov", "mesh.ornl.gov"])
         #expect(request.outbound.filter { $0.host == "mesh.ornl.gov" }.count == 1)
-        let proxied = request.outbound.filter { $0.network.hasSuffix("by the proxy") }.map(\.host)
+        let proxied = request.outbound.filter { $0.network.hasSuffix("through the proxy") }.map(\.host)
         #expect(proxied == ["mesh.ornl.gov", "auth.globus.org", "compute.api.globus.org"])
         #expect(request.exempt == ["mesh.ornl.gov:8201"])
     }

@@ -141,7 +141,7 @@ private func note(_ texts: [String], in directory: String) async throws {
     try await note(["an", "other", "log"], in: sides.directory)
     let outcome = try sides.restore(["audit.db"])
     #expect(try AuditVerification.check(directory: sides.directory).head == head)
-    #expect(outcome.lost.count == 1 && outcome.lost[0].contains("does not go on from the backup"), "\(outcome.lost)")
+    #expect(outcome.lost.count == 1 && outcome.lost[0].contains("does not continue the backup"), "\(outcome.lost)")
 }
 
 /// Writes down requests of one token each, the first at minute `from` of a day.

@@ -9,43 +9,43 @@ import Transport
     private let b = NodeID(site: "b", node: "1")
 
     @Test func nodesAreBoundedEachAndTogether() {
-        let desk = RelayBroker(RelayNodeSettings(parkedPerNode: 2, parked: 3))
+        let broker = RelayBroker(RelayNodeSettings(parkedPerNode: 2, parked: 3))
         let links = [
             ReverseConnection(node: a), ReverseConnection(node: a), ReverseConnection(node: a), ReverseConnection(node: b),
             ReverseConnection(node: b),
         ]
-        #expect(links.map { desk.park($0) } == [true, true, false, true, false])
-        desk.remove(links[0])
-        #expect(desk.park(links[2]))
-        let figures = desk.figures()
+        #expect(links.map { broker.park($0) } == [true, true, false, true, false])
+        broker.remove(links[0])
+        #expect(broker.park(links[2]))
+        let figures = broker.figures()
         #expect(figures.parked.map(\.node) == [a, b])
         #expect(figures.parked.map(\.count) == [2, 1])
         #expect(figures.refusals == 2)
     }
 
     @Test func splicesAreBounded() {
-        let desk = RelayBroker(RelayNodeSettings(splices: 3, splicesPerCaller: 2))
-        #expect(desk.beginSplice(for: a))
-        #expect(desk.beginSplice(for: a))
+        let broker = RelayBroker(RelayNodeSettings(splices: 3, splicesPerCaller: 2))
+        #expect(broker.beginSplice(for: a))
+        #expect(broker.beginSplice(for: a))
         // One caller cannot take what others need.
-        #expect(!desk.beginSplice(for: a))
-        #expect(desk.beginSplice(for: b))
-        #expect(!desk.beginSplice(for: b))
-        desk.endSplice(for: a)
-        #expect(desk.beginSplice(for: b))
-        #expect(desk.figures().splices == 3)
-        #expect(desk.figures().splicesEver == 4)
+        #expect(!broker.beginSplice(for: a))
+        #expect(broker.beginSplice(for: b))
+        #expect(!broker.beginSplice(for: b))
+        broker.endSplice(for: a)
+        #expect(broker.beginSplice(for: b))
+        #expect(broker.figures().splices == 3)
+        #expect(broker.figures().splicesEver == 4)
     }
 
     /// What died while it waited is passed over; without any, the caller is told at once.
     @Test func theDeadArePassedOver() async {
-        let desk = RelayBroker()
+        let broker = RelayBroker()
         let links = [ReverseConnection(node: a), ReverseConnection(node: a)]
-        for link in links { #expect(desk.park(link)) }
+        for link in links { #expect(broker.park(link)) }
         for link in links { link.end(nil) }
-        #expect(await desk.take(a) == nil)
-        #expect(await desk.take(b) == nil)
-        #expect(desk.figures().parked.isEmpty)
+        #expect(await broker.take(a) == nil)
+        #expect(await broker.take(b) == nil)
+        #expect(broker.figures().parked.isEmpty)
     }
 
     /// A claim at the very moment when the wait ends is not lost.

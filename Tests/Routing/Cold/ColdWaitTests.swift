@@ -59,11 +59,13 @@ import Testing
     @Test func whoWouldNotStartItIsTold() {
         var wait = ColdWait(StartEstimates(), model: "m")
         let failure = RoutingFailure(.noneRunning, status: 503, "no site runs it")
-        #expect(wait.told(failure).message == "no site runs it")
+        #expect(wait.addingRefusals(to: failure).message == "no site runs it")
         wait.refused(node("a"), "it is full")
         for index in 0..<20 { wait.refused(node("b\(index)"), "no") }
         #expect(awaited(wait, among: ["a", "b19", "c"]) == "c" && awaited(wait, among: ["a", "b19"]) == nil)
-        #expect(wait.told(failure).message.hasPrefix("no site runs it; asked to start it: a: it is full; b0: no; "))
-        #expect(!wait.told(failure).message.contains("b7"))
+        #expect(
+            wait.addingRefusals(to: failure).message.hasPrefix("no site runs it; asked to start it: a: it is full; b0: no; ")
+        )
+        #expect(!wait.addingRefusals(to: failure).message.contains("b7"))
     }
 }

@@ -40,7 +40,7 @@ import Testing
         #expect(look(starter, .offline, at: 6) == .start)
         #expect(look(starter, .offline, at: 7) == .none)
         // A request that comes meanwhile is one more who waits for it.
-        #expect(starter.ask(from: nil, nil, now: at(8), wallSeconds: 0) == .underWay(seconds: nil))
+        #expect(starter.ask(from: nil, nil, now: at(8), wallSeconds: 0) == .inProgress(seconds: nil))
         #expect(look(starter, .running, at: 30) == .none)
         #expect(starter.counts.starts == 1)
         // It ended, as jobs do.
@@ -159,14 +159,15 @@ import Testing
         starter.beginStop(now: at(10))
         #expect(
             starter.ask(from: "third", nil, now: at(11), wallSeconds: 0) == .refused("it is not started for users of third"))
-        #expect(starter.ask(from: "other", nil, now: at(11), wallSeconds: 0) == .underWay(seconds: nil))
-        #expect(starter.ask(from: "other", nil, now: at(12), wallSeconds: 0) == .underWay(seconds: nil), "it is spent once")
+        #expect(starter.ask(from: "other", nil, now: at(11), wallSeconds: 0) == .inProgress(seconds: nil))
+        #expect(
+            starter.ask(from: "other", nil, now: at(12), wallSeconds: 0) == .inProgress(seconds: nil), "it is spent once")
         #expect(starter.seen(Observation(state: .running), now: at(12)).state == .starting)
         #expect(look(starter, .running, at: 13) == .none)
         starter.stopEnded()
         #expect(look(starter, .offline, at: 14) == .released(startsAgain: true))
         #expect(starter.seen(Observation(state: .offline), now: at(15)).state == .starting)
-        #expect(starter.ask(from: nil, nil, now: at(16), wallSeconds: 0) == .underWay(seconds: nil))
+        #expect(starter.ask(from: nil, nil, now: at(16), wallSeconds: 0) == .inProgress(seconds: nil))
         #expect(starter.counts.starts == 1)
     }
 

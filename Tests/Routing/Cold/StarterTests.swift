@@ -23,8 +23,8 @@ import Testing
     @Test func manyWhoAskStartItOnce() {
         let starter = starter()
         #expect(ask(starter) == .begin(seconds: 100))
-        #expect(ask(starter, from: "other", at: 31) == .underWay(seconds: 70))
-        #expect(ask(starter, at: 150) == .underWay(seconds: 0))
+        #expect(ask(starter, from: "other", at: 31) == .inProgress(seconds: 70))
+        #expect(ask(starter, at: 150) == .inProgress(seconds: 0))
     }
 
     @Test func itsOwnUsersAlwaysOthersByConsent() {
@@ -32,8 +32,8 @@ import Testing
         let starter = starter { $0.groups = [group] }
         func user(_ groups: [String]) -> UserIdentity { UserIdentity(subject: "s", username: "u@x.org", groups: groups) }
         #expect(ask(starter, from: "third", user([group])) == .refused("it is not started for users of third"))
-        #expect(ask(starter, from: "other", user([])) == .refused("it is started for members of certain groups alone"))
-        #expect(ask(starter, from: "other") == .refused("it is started for members of certain groups alone"))
+        #expect(ask(starter, from: "other", user([])) == .refused("it is started only for members of certain groups"))
+        #expect(ask(starter, from: "other") == .refused("it is started only for members of certain groups"))
         #expect(ask(starter, from: "other", user([group])) == .begin(seconds: 100))
         let closed = self.starter { $0.sites = [] }
         #expect(ask(closed, from: "other") != .begin(seconds: 100))
@@ -70,7 +70,7 @@ import Testing
         #expect(memory.startedAt == 5 * 86_400 && memory.spent == 1 && memory.day == 5)
         let again = made()
         again.remember(memory, now: at(50), wallSeconds: 5 * 86_400 + 40)
-        #expect(ask(again, from: "other", at: 50, day: 5) == .underWay(seconds: 60))
+        #expect(ask(again, from: "other", at: 50, day: 5) == .inProgress(seconds: 60))
         // It runs; a later start would be the second of the two node-hours, and a third is refused.
         #expect(again.seen(Observation(state: .running), now: at(60)).walltimeRemainingSeconds == 3600)
         let later = made()
@@ -105,7 +105,7 @@ import Testing
 
     @Test func onlySoManyAreStartedForOthersAtOnce() {
         let others = RemoteStartLimiter(limit: 2)
-        #expect(["a", "b", "a", "c"].map(others.begin) == [.begun, .begun, .underWay, .tooMany])
+        #expect(["a", "b", "a", "c"].map(others.begin) == [.begun, .begun, .inProgress, .tooMany])
         others.end("a")
         #expect(["c", "a"].map(others.begin) == [.begun, .tooMany])
     }
@@ -139,7 +139,7 @@ import Testing
     @Test func whatNobodyKnowsIsNotTold() {
         let starter = starter { $0.expectedSeconds = nil }
         #expect(starter.offer == StartOffer(sites: ["other"], seconds: 600, isGuess: true))
-        #expect(ask(starter, at: 10) == .begin(seconds: nil) && ask(starter, at: 20) == .underWay(seconds: nil))
+        #expect(ask(starter, at: 10) == .begin(seconds: nil) && ask(starter, at: 20) == .inProgress(seconds: nil))
         let seen = starter.seen(Observation(state: .stopped), now: at(30))
         #expect(seen.state == .starting && seen.etaSeconds == nil)
         #expect(starter.seen(Observation(state: .stopped), now: at(1800)).state == .starting)

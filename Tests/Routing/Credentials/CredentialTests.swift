@@ -144,7 +144,7 @@ private final class Clock: Sendable {
         clock.pass(100)
         await credential.prepare()
         #expect(credential.authorization == "Bearer one")
-        #expect(warnings.lines.withLock { $0 } == ["no file; the one held is kept"])
+        #expect(warnings.lines.withLock { $0 } == ["no file; the current token is kept"])
         await credential.prepare()
         #expect(origin.refusals.count == 2)
         origin.failure = nil

@@ -258,7 +258,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
             ),
             (
                 messages(#"{"role":"user","content":[{"type":"container_upload","file_id":"f"}]}"#),
-                "messages.0.content.0: the server of this model takes no container_upload here"
+                "messages.0.content.0: the server of this model does not accept container_upload here"
             ),
             (
                 hello + #","tools":[{"type":"web_search_20250305","name":"web_search"}]"#,

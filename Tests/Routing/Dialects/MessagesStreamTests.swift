@@ -189,7 +189,7 @@ private func json(_ index: Int, _ part: String) -> String {
                 "out of memory"
             ),
             (#"data: {"object":"error","message":"too many","code":429}"#, "rate_limit_error", "too many"),
-            ("data: <html>", "api_error", "the server sent an event that is no JSON object"),
+            ("data: <html>", "api_error", "the server sent an event that is not a JSON object"),
             (
                 call(3, #""function":{"arguments":"{}"}"#), "api_error",
                 "the server sent a part of a tool call that has no beginning"

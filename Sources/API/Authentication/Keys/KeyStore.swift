@@ -68,12 +68,12 @@ package final class KeyStore: Sendable {
     ) throws(StorageError) {
         let database = try DatabaseFile.open(path, migrations: KeyDatabase.migrations, nowSeconds: nowSeconds)
         if let damaged = database.damagedFile {
-            log(.error, "\(path) was damaged and is now \(damaged); the keys in it are lost and have to be made again")
+            log(.error, "\(path) was damaged and is now \(damaged); the keys in it are lost and must be created again")
         }
         try KeyDatabase.prune(database, nowSeconds: nowSeconds)
         try KeyDatabase.bindToTokens(database) { replacedTokens.contains($0) ? nil : staticToken($0) }
         let (keys, unreadable) = try KeyDatabase.load(database)
-        if unreadable > 0 { log(.warning, "\(unreadable) rows of \(path) cannot be read and are left out") }
+        if unreadable > 0 { log(.warning, "\(unreadable) rows of \(path) cannot be read and are skipped") }
         var state = State()
         for key in keys {
             state.byDigest[key.digest] = key
@@ -99,13 +99,13 @@ package final class KeyStore: Sendable {
             return .refused(
                 AuthenticationRefusal(
                     code: "key_of_other_site",
-                    "this key was made at the site \(site) and is valid only there; this is \(self.site)"))
+                    "this key was created at the site \(site) and is valid only there; this is \(self.site)"))
         }
         let digest = Digest.sha256(token)
         guard let key = state.withLock({ $0.byDigest[digest] }) else {
             return .refused(
                 AuthenticationRefusal(
-                    code: "invalid_key", "this key is not known here: it was revoked, or made at another node"))
+                    code: "invalid_key", "unknown API key: it was revoked, or created at another node"))
         }
         if let refusal = refusal(of: key, nowSeconds: nowSeconds) { return .refused(refusal) }
         if let use = key.note(nowSeconds: nowSeconds) { save { try await $0.note(key.id, use) } }
@@ -130,7 +130,7 @@ package final class KeyStore: Sendable {
     /// Why a known key is currently not accepted; nil if it is.
     private func refusal(of key: APIKey, nowSeconds: UInt64) -> AuthenticationRefusal? {
         guard nowSeconds < key.expiresAt else {
-            return AuthenticationRefusal(code: "key_expired", "this key has expired; log in and make another")
+            return AuthenticationRefusal(code: "key_expired", "this key has expired; log in and create a new one")
         }
         return refusal(of: key.owner, token: key.token, nowSeconds: nowSeconds)
     }
@@ -141,7 +141,7 @@ package final class KeyStore: Sendable {
         if identity.isStatic {
             return isValid(token, of: identity)
                 ? nil
-                : AuthenticationRefusal(code: "key_owner_gone", "the token that created this is not valid any more")
+                : AuthenticationRefusal(code: "key_owner_gone", "the token that created this is no longer valid")
         }
         guard nowSeconds < owner.seenAt + UInt64(settings.unseenDays) * 86_400 else {
             return AuthenticationRefusal(
@@ -223,7 +223,7 @@ extension KeyStore {
     ) async throws(APIError) -> (key: APIKey, text: String) {
         // The token may have been replaced since the request began.
         guard !user.isStatic || isValid(token, of: user) else {
-            throw APIError(401, type: "authentication_error", code: "invalid_token", "this token is not valid any more")
+            throw APIError(401, type: "authentication_error", code: "invalid_token", "this token is no longer valid")
         }
         do throws(AccessRefusal) {
             try checkRole(of: user, nowSeconds: nowSeconds)
@@ -256,7 +256,7 @@ extension KeyStore {
     /// The key's expiry: as requested, capped by the maximum lifetime and the remaining validity of the owner's login.
     private func expiry(_ order: CreateKeyRequest, of user: UserIdentity, nowSeconds: UInt64) throws(APIError) -> UInt64 {
         guard settings.maximumDays > 0 else {
-            throw APIError(403, type: "permission_error", code: "keys_disabled", "this site makes no API keys")
+            throw APIError(403, type: "permission_error", code: "keys_disabled", "this site does not issue API keys")
         }
         var latest = nowSeconds + UInt64(settings.maximumDays) * 86_400
         if !user.isProgram {
@@ -287,14 +287,14 @@ extension KeyStore {
             var gone = own.filter { $0.expiresAt <= nowSeconds }.sorted { $0.expiresAt < $1.expiresAt }
             let living = own.count - gone.count
             guard living < settings.perUser else {
-                return .failure(Refusal("you have \(living) keys, as many as one user may have: revoke some"))
+                return .failure(Refusal("you have \(living) keys, which is the limit per user: revoke some"))
             }
             gone = Array(gone.prefix(max(0, own.count + 1 - settings.perUser)))
             if gone.isEmpty, state.byID.count >= settings.allowed {
                 guard let oldest = state.byID.values.min(by: { $0.expiresAt < $1.expiresAt }), oldest.expiresAt <= nowSeconds
                 else {
                     if own.isEmpty { state.owners[key.owner.subject] = nil }
-                    return .failure(Refusal("this node has as many keys as it can hold"))
+                    return .failure(Refusal("this node has reached its limit of keys"))
                 }
                 gone = [oldest]
             }
@@ -348,7 +348,7 @@ extension KeyStore {
             log(.error, "the revocation of key \(id) could not be saved: \(error)")
             throw APIError(
                 503, type: "server_error", code: "storage_unavailable",
-                "the key is revoked until this node starts again, but that could not be saved: try again")
+                "the key is revoked until this node restarts, but that could not be saved: try again")
         }
         return key
     }

@@ -120,7 +120,7 @@ final class BatchUpload: WebBodySource {
                 (before, seconds) = (sent, sent == before ? seconds + 1 : 0)
             }
             clear()
-            Output.note("still waiting for the node to take the file; if its disk is full, it waits up to 5 min for room")
+            Output.note("still waiting for the node to accept the file; if its disk is full, it waits up to 5 min for room")
         }
     }
 }
@@ -187,7 +187,7 @@ extension NodeClient {
         }
         // Print each validation error on its own line.
         let faults = Quoting.cut(said, scalars: 4000).replacing("; line ", with: "\n  line ")
-        throw CommandFailure(exitCode: 1, message: "the file was not taken:\n  \(faults)")
+        throw CommandFailure(exitCode: 1, message: "the file was rejected:\n  \(faults)")
     }
 
     /// Downloads a file, resuming after the bytes already on disk. The response has no body if `download` consumed it.

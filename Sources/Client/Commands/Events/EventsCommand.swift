@@ -135,7 +135,7 @@ extension NodeEvent {
             )
         case "model":
             guard let state = fields.state else {
-                return ("\(word(fields.model)) is not offered at \(node) any more", .faint)
+                return ("\(word(fields.model)) is no longer offered at \(node)", .faint)
             }
             return ("\(word(fields.model)) is \(word(state)) at \(node)\(was)", TextStyle(state: state))
         case "route":

@@ -59,7 +59,7 @@ package enum BlockCommands {
             guard let block = found.first(where: { $0.kind == what && $0.subject.lowercased() == subject.lowercased() })
             else {
                 throw CommandFailure(
-                    exitCode: 1, message: "no block on \(Quoting.cut(what)) \(Quoting.cut(subject)) is in force there")
+                    exitCode: 1, message: "no block on \(Quoting.cut(what)) \(Quoting.cut(subject)) is active there")
             }
             id = block.id
         }

@@ -19,7 +19,7 @@ package enum DrainCommand {
         Output.write(
             invocation.flag(.json)
                 ? String(decoding: body, as: UTF8.self) + "\n"
-                : "the node takes requests again; \(counted(answer.inFlight, "request")) under way\n")
+                : "the node accepts requests again; \(counted(answer.inFlight, "request")) in flight\n")
     }
 
     package static func drain(_ invocation: Invocation) throws(CommandFailure) {
@@ -32,13 +32,13 @@ package enum DrainCommand {
             let progress = ProgressLine("drain")
             defer { progress.clear() }
             while answer.draining, answer.inFlight > 0 {
-                progress.show("\(counted(answer.inFlight, "request")) under way")
+                progress.show("\(counted(answer.inFlight, "request")) in flight")
                 guard Double(mesh_monotonic_ns() - began) / 1e9 < seconds else {
                     progress.clear()
                     throw CommandFailure(
                         exitCode: 1,
                         message:
-                            "\(counted(answer.inFlight, "request")) still under way after \(short(seconds)) s; the node goes on "
+                            "\(counted(answer.inFlight, "request")) still in flight after \(short(seconds)) s; the node keeps "
                             + "draining: wait longer, or stop it, which ends them")
                 }
                 usleep(pollIntervalMicroseconds)
@@ -54,8 +54,8 @@ package enum DrainCommand {
             invocation.flag(.json)
                 ? String(decoding: body, as: UTF8.self) + "\n"
                 : answer.inFlight == 0
-                    ? "the node is drained: nothing is under way\n"
-                    : "other nodes send nothing here any more; \(counted(answer.inFlight, "request")) under way\n")
+                    ? "the node is drained: no requests are in flight\n"
+                    : "other nodes no longer send requests here; \(counted(answer.inFlight, "request")) in flight\n")
     }
 
     private static let pollIntervalMicroseconds: useconds_t = 200_000

@@ -90,7 +90,7 @@ package enum StatusCommand {
             table.add([id, sites.listed], [0: isRunning ? nil : places.first.flatMap { TextStyle(state: $0.model.state) }])
         }
         return table.isEmpty
-            ? "no site offers a model just now\n" : table.text(palette) + more(byModel.count - rowsShown, "meshnode models")
+            ? "no site currently offers a model\n" : table.text(palette) + more(byModel.count - rowsShown, "meshnode models")
     }
 
     private static func more(_ count: Int, _ command: String) -> String {
@@ -167,7 +167,7 @@ struct SiteLoss: Encodable, Equatable {
                 ])
         }
         var out = "without \(site): \(counted(requests, "request")) would be interrupted or restarted elsewhere\n"
-        if !cutOff.isEmpty { out += "nobody would reach \(cutOff.listed): only \(site) relays connections there\n" }
+        if !cutOff.isEmpty { out += "no node could reach \(cutOff.listed): only \(site) relays connections there\n" }
         return out + (table.isEmpty ? "it has no models\n" : "\n" + table.text)
     }
 }

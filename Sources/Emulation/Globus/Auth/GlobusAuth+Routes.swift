@@ -96,8 +96,8 @@ extension GlobusAuth {
         guard client.secret != nil, let token = token(fields["token"], of: client.id, now: now) else {
             return .oauth(400, "invalid_grant")
         }
-        let asked = fields["scope"].map { $0.split(separator: " ").map(String.init) } ?? [Scopes.groups]
-        guard asked.allSatisfy({ $0 == Scopes.groups }) else { return .oauth(400, "invalid_scope", "not a dependency") }
+        let requested = fields["scope"].map { $0.split(separator: " ").map(String.init) } ?? [Scopes.groups]
+        guard requested.allSatisfy({ $0 == Scopes.groups }) else { return .oauth(400, "invalid_scope", "not a dependency") }
         return .ok(
             .list(
                 issue(

@@ -18,16 +18,16 @@ extension GlobusCompute {
         do throws(JSONError) { body = try WireJSON.parseStrictly(request.body) } catch {
             return .compute(400, "REQUEST_MALFORMED", error.reason)
         }
-        guard let asked = body["tasks"]?.pairs, !asked.isEmpty,
-            asked.allSatisfy({ $0.value.items?.allSatisfy { $0.text != nil } ?? false })
+        guard let requested = body["tasks"]?.pairs, !requested.isEmpty,
+            requested.allSatisfy({ $0.value.items?.allSatisfy { $0.text != nil } ?? false })
         else {
             return .compute(
                 422, "SEMANTICALLY_INVALID",
                 "Request payload failed validation: tasks: a map of function ids to lists of strings")
         }
         let owner = Self.owner(token)
-        count = asked.reduce(0) { $0 + ($1.value.items?.count ?? 0) }
-        if let refusal = refusal(of: asked, endpoint, owner) { return refusal }
+        count = requested.reduce(0) { $0 + ($1.value.items?.count ?? 0) }
+        if let refusal = refusal(of: requested, endpoint, owner) { return refusal }
         if let refusal = Self.refusal(of: body, endpoint) { return refusal }
         if tasks.count + count > Self.maximumStoredTasks { dropOldResults(time: request.time) }
         if groups.count >= Self.maximumStoredTasks, let any = groups.keys.first { groups[any] = nil }
@@ -43,14 +43,14 @@ extension GlobusCompute {
                 return .compute(403, "TASK_GROUP_ACCESS_FORBIDDEN", "Unauthorized access to task group \(group)")
             }
         }
-        let ids = accept(asked, endpoint, owner, group, body, request)
+        let ids = accept(requested, endpoint, owner, group, body, request)
         return .ok([
             "request_id": .string(names.uuid()), "task_group_id": .string(group), "endpoint_id": .string(id), "tasks": ids,
         ])
     }
 
-    private func refusal(of asked: [WirePair], _ endpoint: EmulatedEndpoint, _ owner: String) -> GlobusResponse? {
-        for member in asked {
+    private func refusal(of requested: [WirePair], _ endpoint: EmulatedEndpoint, _ owner: String) -> GlobusResponse? {
+        for member in requested {
             guard let function = functions[member.name] else { return Self.noFunction(member.name) }
             guard function.isPublic || function.owner == owner else {
                 return .compute(403, "FUNCTION_ACCESS_FORBIDDEN", "Unauthorized access to function \(member.name)")
@@ -88,13 +88,13 @@ extension GlobusCompute {
     }
 
     private func accept(
-        _ asked: [WirePair], _ endpoint: EmulatedEndpoint, _ owner: String, _ group: String, _ body: WireValue,
+        _ requested: [WirePair], _ endpoint: EmulatedEndpoint, _ owner: String, _ group: String, _ body: WireValue,
         _ request: GlobusRequest
     ) -> WireValue {
         let readyAt = process(endpoint, body["user_endpoint_config"], time: request.time)
         let serializers = body["result_serializers"]?.items?.compactMap(\.text)
         var ids: [WirePair] = []
-        for member in asked {
+        for member in requested {
             guard let function = functions[member.name] else { continue }
             let own: [WireValue] = (member.value.items ?? []).map { payload in
                 let task = EmulatedTask(

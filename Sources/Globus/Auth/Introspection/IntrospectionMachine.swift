@@ -148,8 +148,8 @@ struct IntrospectionMachine: Sendable {
         if settings.pausesInOutage,
             error.code == .unreachable || error.code == .rateLimited || failuresInARow >= Self.failuresForOutage
         {
-            let asked = UInt64(max(0, error.retryAfterSeconds ?? 0))
-            outageUntil = now + min(max(asked, Self.outageSeconds), Self.maxOutageSeconds) * 1_000_000_000
+            let requested = UInt64(max(0, error.retryAfterSeconds ?? 0))
+            outageUntil = now + min(max(requested, Self.outageSeconds), Self.maxOutageSeconds) * 1_000_000_000
             outageMessage = error.message
         }
         guard let entry = known.find(digest), entry.identity.expiresAt > wall, entry.staleUntil > now else {

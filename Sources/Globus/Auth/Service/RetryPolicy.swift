@@ -25,8 +25,8 @@ public struct RetryPolicy: Sendable {
     /// Seconds to wait before retry `number` (from 0), or nil if the error is final.
     func wait(_ number: Int, after error: GlobusError, jitter: Double) -> Double? {
         guard number < retries, error.isTransient else { return nil }
-        if let asked = error.retryAfterSeconds {
-            return Double(asked) <= patienceSeconds ? min(longestSeconds, Double(max(0, asked))) : nil
+        if let requested = error.retryAfterSeconds {
+            return Double(requested) <= patienceSeconds ? min(longestSeconds, Double(max(0, requested))) : nil
         }
         return min(longestSeconds, firstSeconds * Double(1 << min(number, 16)) * (0.5 + jitter))
     }

@@ -47,11 +47,11 @@ extension ComputeMachine {
     /// Handles the response to a poll.
     mutating func onPolled(_ request: UInt64, _ reports: [TaskReport], now: UInt64) -> [ComputeDirective] {
         begin(now)
-        guard case .poll(let asked)? = requests.removeValue(forKey: request) else { return finish() }
+        guard case .poll(let requested)? = requests.removeValue(forKey: request) else { return finish() }
         isPolling = false
         pollFailures = 0
         throttles = 0
-        if asked.count >= pollLimit { pollLimit = min(pollLimit * 2, settings.tasksPerPoll) }
+        if requested.count >= pollLimit { pollLimit = min(pollLimit * 2, settings.tasksPerPoll) }
         // 1. Results first: the service may have forgotten them already.
         var reported: Set<UInt64> = []
         var toResubmit: [(UInt64, ComputeOutcome)] = []
@@ -77,7 +77,7 @@ extension ComputeMachine {
         }
         for (number, outcome) in toResubmit { resubmit(number, or: outcome) }
         // 2. Tasks missing from the response.
-        for number in asked where !reported.contains(number) { omitted(number) }
+        for number in requested where !reported.contains(number) { omitted(number) }
         scheduleNextPoll()
         return finish()
     }
@@ -121,15 +121,15 @@ extension ComputeMachine {
         nextPoll = tasks.values.reduce(.max) { $1.id == nil ? $0 : min($0, $1.nextPollAt) }
     }
 
-    mutating func pollFailed(_ asked: [UInt64], _ failure: CallFailure) {
+    mutating func pollFailed(_ requested: [UInt64], _ failure: CallFailure) {
         isPolling = false
         pollFailures += 1
         switch failure.kind {
         case .tooLong, .status(413):
-            if asked.count > 1 {
-                pollLimit = max(1, asked.count / 2)
+            if requested.count > 1 {
+                pollLimit = max(1, requested.count / 2)
                 pollFailures = 0
-            } else if let number = asked.first, failure.kind == .tooLong {
+            } else if let number = requested.first, failure.kind == .tooLong {
                 end(
                     number,
                     .failed("MaxResultSizeExceeded(\(settings.pollAnswerBytes), \(settings.resultCharacters))", .init()))
@@ -137,9 +137,9 @@ extension ComputeMachine {
             }
         case .status(400), .status(403), .status(404):
             pollFailures = 0
-            if asked.count > 1 {
-                pollLimit = max(1, asked.count / 2)
-            } else if let number = asked.first {
+            if requested.count > 1 {
+                pollLimit = max(1, requested.count / 2)
+            } else if let number = requested.first {
                 tasks[number]?.isSuspect = true
                 omitted(number)
             }

@@ -106,16 +106,16 @@ extension ComputeMachine {
             members[function, default: []].append(number)
         }
         for function in functions {
-            let asked = members[function] ?? []
+            let requested = members[function] ?? []
             let ids = reply.tasks[function] ?? reply.tasks[function.lowercased()] ?? []
-            if ids.count == asked.count, areNew(ids) {
-                for (number, id) in zip(asked, ids) { accept(number, id, sentAt: sentAt) }
+            if ids.count == requested.count, areNew(ids) {
+                for (number, id) in zip(requested, ids) { accept(number, id, sentAt: sentAt) }
             } else {
                 let failure = ComputeFailure(
                     .protocolViolation, "Globus Compute returned task ids that do not match the submission.",
-                    detail: "endpoint \(key.endpoint), function \(function): \(ids.count) ids for \(asked.count) tasks")
+                    detail: "endpoint \(key.endpoint), function \(function): \(ids.count) ids for \(requested.count) tasks")
                 directives.append(.log("\(failure.message) (\(failure.detail ?? ""))"))
-                for number in asked { end(number, .refused(failure)) }
+                for number in requested { end(number, .refused(failure)) }
             }
         }
         return finish()

@@ -103,7 +103,7 @@ struct ComputeMachine: Sendable {
     // MARK: - Ending tasks
 
     /// Reports the outcome, unless one was already reported.
-    mutating func tell(_ number: UInt64, _ outcome: ComputeOutcome) {
+    mutating func report(_ number: UInt64, _ outcome: ComputeOutcome) {
         guard let task = tasks[number], !task.isReleased else { return }
         tasks[number]?.isReleased = true
         directives.append(.finish(task: number, outcome))
@@ -119,7 +119,7 @@ struct ComputeMachine: Sendable {
 
     /// Reports the outcome and removes the task.
     mutating func end(_ number: UInt64, _ outcome: ComputeOutcome) {
-        tell(number, outcome)
+        report(number, outcome)
         guard let task = tasks.removeValue(forKey: number) else { return }
         if task.arguments != nil { heldBytes -= task.bytes }
         if let id = task.id { numbers[id] = nil }
@@ -147,7 +147,7 @@ struct ComputeMachine: Sendable {
         for task in tasks.values.filter({ now >= $0.endsAt }).sorted(by: { $0.number < $1.number }) {
             if case .submitting = task.state {
                 // Keep the entry: ids in the submit response are matched by position.
-                tell(task.number, .deadline)
+                report(task.number, .deadline)
                 forgetArguments(task.number)
             } else {
                 end(task.number, .deadline)
@@ -264,7 +264,7 @@ extension ComputeMachine {
         switch task.state {
         case .queued, .unnamed: end(number, .released)
         case .submitting, .outstanding:
-            tell(number, .released)
+            report(number, .released)
             forgetArguments(number)
             tasks[number]?.keepUntil = min(task.keepUntil, now.adding(seconds: keepSeconds))
             tasks[number]?.nextPollAt = max(task.nextPollAt, now.adding(seconds: settings.lazyPollSeconds))

@@ -39,7 +39,7 @@ public final class ComputeService: Sendable {
     /// Starts submitting and polling. Returns immediately.
     public func run() {
         state.withLock { $0.isRunning = true }
-        tell { machine, now in machine.onTick(now: now) }
+        feed { machine, now in machine.onTick(now: now) }
     }
 
     /// Stops the service. Unfinished tasks are reported as refused; those already submitted keep running unobserved.
@@ -113,7 +113,7 @@ public final class ComputeService: Sendable {
     }
 
     /// Passes an event to the state machine and executes its directives.
-    func tell(_ event: (inout ComputeMachine, UInt64) -> [ComputeDirective]) {
+    func feed(_ event: (inout ComputeMachine, UInt64) -> [ComputeDirective]) {
         let actions: [Action] = state.withLock { state in
             guard !state.isStopped else { return [] }
             return settle(&state, event(&state.machine, now))
@@ -181,7 +181,7 @@ public final class ComputeService: Sendable {
             state.timer = nil
             state.wakesAt = .max
         }
-        tell { machine, now in machine.onTick(now: now) }
+        feed { machine, now in machine.onTick(now: now) }
     }
 
     func carryOut(_ actions: [Action]) {
@@ -225,9 +225,9 @@ extension ComputeService {
                 "POST", "/v3/endpoints/\(batch.queue.endpoint)/submit", body: try batch.body(),
                 timeoutSeconds: settings.submitTimeoutSeconds)
             guard let reply = SubmitReply(answer) else { throw CallFailure(kind: .unreadable) }
-            tell { machine, now in machine.onSubmitted(request, reply, now: now) }
+            feed { machine, now in machine.onSubmitted(request, reply, now: now) }
         } catch {
-            tell { machine, now in machine.onFailed(request, error, now: now) }
+            feed { machine, now in machine.onFailed(request, error, now: now) }
         }
     }
 
@@ -240,9 +240,9 @@ extension ComputeService {
                 "POST", "/v2/batch_status", body: body, timeoutSeconds: settings.pollTimeoutSeconds,
                 answerBytes: settings.pollAnswerBytes)
             guard let reports = TaskReport.reports(answer, settings: settings) else { throw CallFailure(kind: .unreadable) }
-            tell { machine, now in machine.onPolled(request, reports, now: now) }
+            feed { machine, now in machine.onPolled(request, reports, now: now) }
         } catch {
-            tell { machine, now in machine.onFailed(request, error, now: now) }
+            feed { machine, now in machine.onFailed(request, error, now: now) }
         }
     }
 }
@@ -358,7 +358,7 @@ extension ComputeService {
             do throws(CallFailure) { return try await calls.send(method, path, body: body) } catch {
                 if error.kind == .status(429) {
                     let seconds = error.retryAfterSeconds
-                    tell { machine, now in machine.onThrottled(seconds, now: now) }
+                    feed { machine, now in machine.onThrottled(seconds, now: now) }
                 }
                 if error.kind == .status(401), !isLast { continue }
                 throw ComputeFailure(error)

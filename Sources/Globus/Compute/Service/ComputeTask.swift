@@ -94,16 +94,16 @@ public final class ComputeTask: Sendable {
     func isRunning() { advance(to: .running) }
 
     /// Records that a callback reported the function as running, so it is never resubmitted.
-    public func started() { service.tell { machine, now in machine.onStarted(self.number, now: now) } }
+    public func started() { service.feed { machine, now in machine.onStarted(self.number, now: now) } }
 
     /// Records that the function has sent all output, so its result is fetched soon.
-    public func ending() { service.tell { machine, now in machine.onEnding(self.number, now: now) } }
+    public func ending() { service.feed { machine, now in machine.onEnding(self.number, now: now) } }
 
     /// Records that a callback delivered the complete response, so the result is not urgent. The outcome is `.released`.
-    public func settled() { service.tell { machine, now in machine.onSettled(self.number, now: now) } }
+    public func settled() { service.feed { machine, now in machine.onSettled(self.number, now: now) } }
 
     /// Abandons the task, withdrawing it if it was not yet submitted. The outcome is `.released`.
-    public func giveUp() { service.tell { machine, now in machine.onAbandoned(self.number, now: now) } }
+    public func giveUp() { service.feed { machine, now in machine.onAbandoned(self.number, now: now) } }
 
     /// Time from enqueueing to submission; nil until the service has accepted the task.
     public var waitedForSubmission: Duration? { state.withLock { $0.waited } }

@@ -48,7 +48,7 @@ enum CreateCommand {
                 + Timestamp.text(seconds: authority.root.notAfter))
         if invocation.text(.keyURI) == nil, invocation.text(.caCertificate) == nil {
             Output.note(
-                "put root.key away, off this machine: it is needed only to replace the root or the issuer")
+                "move root.key off this machine: it is needed only to replace the root or the issuer")
         }
     }
 
@@ -111,7 +111,8 @@ enum SignCommand {
         let node = invocation.text(.signedNode) ?? ""
         let domains = (invocation.list(.vouchedDomain) ?? []).map { $0.lowercased() }
         for domain in domains where domain != Admission.anyDomain && !Names.isFederation(domain) {
-            throw CommandFailure(exitCode: 2, message: "--domain: \(Quoting.excerpt(domain)) is no domain such as anl.gov")
+            throw CommandFailure(
+                exitCode: 2, message: "--domain: \(Quoting.excerpt(domain)) is not a domain such as anl.gov")
         }
         try orFail {
             let authority = try FederationAuthority.load(directory: invocation.text(.signingDirectory) ?? "")
@@ -149,7 +150,7 @@ enum SiteRootCommand {
         let site = invocation.positional(CommandSpecification.ownedSite) ?? ""
         guard Names.isLabel(site) else {
             throw CommandFailure(
-                exitCode: 2, message: "\(Quoting.excerpt(site)) cannot name a site: a-z, 0-9 and - inside, at most 63")
+                exitCode: 2, message: "\(Quoting.excerpt(site)) is not a valid site name: a-z, 0-9 and - inside, at most 63")
         }
         guard let directory = invocation.text(.directory) else {
             throw CommandFailure(
@@ -178,7 +179,7 @@ enum SiteRootCommand {
         if invocation.flag(.json) { return Output.write(#"{"site":"\#(site)","hasRoot":\#(file != nil)}"# + "\n") }
         Output.write(
             file == nil
-                ? "\(site) has no authority of its own any more: certificates by it are refused everywhere\n"
+                ? "\(site) no longer has an authority of its own: certificates by it are refused everywhere\n"
                 : "\(site) may certify its own nodes by its own authority, and no others\n")
     }
 }

@@ -31,7 +31,7 @@ enum JoinCommand {
             throw CommandFailure(
                 exitCode: 1,
                 message:
-                    "\(folder.configurationFile) is there already: start it with \(folder.startCommand). To regenerate it, "
+                    "\(folder.configurationFile) already exists: start it with \(folder.startCommand). To regenerate it, "
                     + "for example with --server, move it away and run this again")
         }
         let node = if let returning { returning } else { try NodeName.of(invocation) }
@@ -96,7 +96,7 @@ enum JoinCommand {
             }
         }
         Output.note(
-            "key made in \(folder.path); have \(file) signed: meshnode federation sign \(file) --site \(site) --node \(node) "
+            "key created in \(folder.path); have \(file) signed: meshnode federation sign \(file) --site \(site) --node \(node) "
                 + "--directory FEDERATION; then: meshnode federation join --cert-in ANSWER --directory \(folder.path)")
     }
 

@@ -94,7 +94,7 @@ enum InviteCommand {
         let domains = made.domains.isEmpty ? "no users" : "users of \(made.domains.joined(separator: ", "))"
         Output.note(
             "invites \(count) of \(Quoting.cut(made.site)), which may vouch for \(Quoting.cut(domains)), until \(Quoting.cut(made.expiresAt)); "
-                + "give it to the facility by a channel that nobody else reads; there: meshnode federation join -")
+                + "give it to the facility over a confidential channel; there: meshnode federation join -")
         Output.write(made.token + "\n")
     }
 

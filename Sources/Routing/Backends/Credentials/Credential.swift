@@ -164,7 +164,7 @@ public final class Credential: Sendable {
             defer { state.waiters = [] }
             return (state.waiters, state.token != nil)
         }
-        if case .failure(let failure) = result { warn("\(failure)\(hasToken ? "; the one held is kept" : "")") }
+        if case .failure(let failure) = result { warn("\(failure)\(hasToken ? "; the current token is kept" : "")") }
         for waiter in waiters { waiter.resume() }
     }
 

@@ -24,18 +24,18 @@ struct FirstError: Equatable {
         guard let root = try? WireJSON.parse(body) else { return }
         switch root["error"] {
         case .some(let error) where error.pairs != nil:
-            code = error["code"]?.told
-            message = error["message"]?.told ?? message
+            code = error["code"]?.scalarText
+            message = error["message"]?.scalarText ?? message
             addFields(error["info"]?["errors"], pathKey: "field", messageKey: "message")
         case .string(let text):
-            message = root["message"]?.told ?? text
-            retryAfterSeconds = root["retry_after"]?.told?.split(separator: " ").first.flatMap { Int($0) }
+            message = root["message"]?.scalarText ?? text
+            retryAfterSeconds = root["retry_after"]?.scalarText?.split(separator: " ").first.flatMap { Int($0) }
         default:
             // SGLang, and vLLM before 0.10, have the message at the top.
-            if let told = root["detail"]?.told ?? root["message"]?.told {
-                message = told
-                code = root["code"]?.told
-                parameter = root["param"]?.told
+            if let detail = root["detail"]?.scalarText ?? root["message"]?.scalarText {
+                message = detail
+                code = root["code"]?.scalarText
+                parameter = root["param"]?.scalarText
             } else if let detail = root["detail"] {
                 message = "the FIRST gateway rejected the request as invalid"
                 addFields(detail, pathKey: "loc", messageKey: "msg")
@@ -54,23 +54,23 @@ struct FirstError: Equatable {
         } else {
             return nil
         }
-        let code = error["code"]?.told
+        let code = error["code"]?.scalarText
         let status = error["code"]?.integer ?? error["status"]?.integer ?? 500
         self.init(
             status: (400..<600).contains(status) ? status : 500, code: Int(code ?? "") == nil ? code : nil,
-            message: error["message"]?.told ?? "the server reported an error")
+            message: error["message"]?.scalarText ?? "the server reported an error")
     }
 
     /// Appends the first few field errors to the message.
     private mutating func addFields(_ errors: WireValue?, pathKey: String, messageKey: String) {
         let found = (errors?.items ?? []).prefix(5).compactMap { error -> (String, String)? in
-            guard let said = error[messageKey]?.told else { return nil }
+            guard let problem = error[messageKey]?.scalarText else { return nil }
             // FastAPI's `loc` begins with where the field is, and Ninja adds the name of its own argument.
             let path =
-                error[pathKey]?.told
-                ?? (error[pathKey]?.items ?? []).compactMap(\.told)
+                error[pathKey]?.scalarText
+                ?? (error[pathKey]?.items ?? []).compactMap(\.scalarText)
                 .filter { $0 != "body" && $0 != "payload" }.joined(separator: ".")
-            return (path, said)
+            return (path, problem)
         }
         guard !found.isEmpty else { return }
         parameter = found.first?.0
@@ -80,7 +80,7 @@ struct FirstError: Equatable {
 
 extension WireValue {
     /// A string, or a number formatted as text. Codes, times and locations may come as either.
-    var told: String? { text ?? integer.map { "\($0)" } ?? number.map { "\($0)" } }
+    var scalarText: String? { text ?? integer.map { "\($0)" } ?? number.map { "\($0)" } }
 }
 
 /// Classifies a FIRST gateway's error: either the request is at fault and the client gets the error, or the site is and another site may be
@@ -100,50 +100,50 @@ enum FirstVerdict {
             self.init(upstream, site: site)
             return
         }
-        let told = "the FIRST gateway of site \(site): \(error.message)"
+        let summary = "the FIRST gateway of site \(site): \(error.message)"
         switch error.status {
         case 401, 403:
             let why = "the FIRST gateway refuses site \(site)'s own account for this model: \(error.message)"
             self = .failure(RoutingFailure(.unreachable, status: 502, why), operatorMessage: why)
         case 404, 405, 501:
-            self = .failure(RoutingFailure(.unreachable, status: 502, told), operatorMessage: told)
+            self = .failure(RoutingFailure(.unreachable, status: 502, summary), operatorMessage: summary)
         case 400 where error.code == "unsupported_framework":
-            self = .failure(RoutingFailure(.unreachable, status: 502, told), operatorMessage: told)
+            self = .failure(RoutingFailure(.unreachable, status: 502, summary), operatorMessage: summary)
         case 408:
-            self = .failure(RoutingFailure(.deadline, status: 504, told), operatorMessage: nil)
+            self = .failure(RoutingFailure(.deadline, status: 504, summary), operatorMessage: nil)
         case 429:
             let seconds = retryAfterSeconds ?? error.retryAfterSeconds ?? Self.retryAfterSeconds
-            var failure = RoutingFailure(.overloaded, status: 429, told, retryAfterSeconds: seconds)
+            var failure = RoutingFailure(.overloaded, status: 429, summary, retryAfterSeconds: seconds)
             // A failure that carries a body does not end the search for another site.
             failure.answer = (429, "application/json", Array(Self.body(error, type: "rate_limit_error").utf8))
             self = .failure(failure, operatorMessage: nil)
         case 503:
             self = .failure(
                 RoutingFailure(
-                    .noneRunning, status: 503, told, retryAfterSeconds: retryAfterSeconds ?? Self.retryAfterSeconds),
+                    .noneRunning, status: 503, summary, retryAfterSeconds: retryAfterSeconds ?? Self.retryAfterSeconds),
                 operatorMessage: nil)
         case 400..<500:
             self = .answer(status: error.status, body: Self.body(error, type: "invalid_request_error"))
         default:
             let status = (500..<600).contains(error.status) ? error.status : 502
-            self = .failure(RoutingFailure(.unreachable, status: status, told), operatorMessage: nil)
+            self = .failure(RoutingFailure(.unreachable, status: status, summary), operatorMessage: nil)
         }
     }
 
     /// Classifies an inference server's response as if no gateway were in between.
     private init(_ upstream: UpstreamRefusal, site: String) {
-        let told = "the inference server behind the FIRST gateway of site \(site) answered \(upstream.status)"
+        let summary = "the inference server behind the FIRST gateway of site \(site) answered \(upstream.status)"
         switch upstream.status {
         case 401, 403:
-            self = .failure(RoutingFailure(.unreachable, status: 502, told), operatorMessage: told)
+            self = .failure(RoutingFailure(.unreachable, status: 502, summary), operatorMessage: summary)
         case 429:
-            var failure = RoutingFailure(.overloaded, status: 429, told, retryAfterSeconds: Self.retryAfterSeconds)
+            var failure = RoutingFailure(.overloaded, status: 429, summary, retryAfterSeconds: Self.retryAfterSeconds)
             failure.answer = (429, "application/json", Array(upstream.body.utf8))
             self = .failure(failure, operatorMessage: nil)
         case 400..<500:
             self = .answer(status: upstream.status, body: upstream.body)
         default:
-            var failure = RoutingFailure(.unreachable, status: upstream.status, told)
+            var failure = RoutingFailure(.unreachable, status: upstream.status, summary)
             failure.answer = (upstream.status, "application/json", Array(upstream.body.utf8))
             self = .failure(failure, operatorMessage: nil)
         }
@@ -183,7 +183,8 @@ struct UpstreamRefusal: Equatable {
         if root["error"]?.pairs != nil { return text }
         // The error format of older vLLM versions.
         return openAIError(
-            message: root["message"]?.told ?? root["detail"]?.told ?? text, type: root["type"]?.told ?? type,
-            parameter: root["param"]?.told, code: root["code"]?.told)
+            message: root["message"]?.scalarText ?? root["detail"]?.scalarText ?? text,
+            type: root["type"]?.scalarText ?? type,
+            parameter: root["param"]?.scalarText, code: root["code"]?.scalarText)
     }
 }

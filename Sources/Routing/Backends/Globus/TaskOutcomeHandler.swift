@@ -46,7 +46,9 @@ struct TaskOutcomeHandler {
     private func settleOurs(_ value: WireValue, _ callback: Callback) {
         switch value["status"]?.text {
         case "returned":
-            if let why = value["why"]?.text { log("a function returned its answer whole: \(callback.fields) reason=\(why)") }
+            if let why = value["why"]?.text {
+                log("a function returned its response without streaming: \(callback.fields) reason=\(why)")
+            }
             let body =
                 value["body"]?.text.map { Array($0.utf8) }
                 ?? value["bodyBase64"]?.text.flatMap { try? Base64.decode($0) } ?? []
@@ -60,10 +62,10 @@ struct TaskOutcomeHandler {
             deliver(callback, head, body)
         case "streamed":
             // The last frame precedes the result, so a response that is still open was truncated in transit.
-            callback.answer.end(TransportError(.connectionLost, "the end of the answer was lost on its way"))
+            callback.answer.end(TransportError(.connectionLost, "the end of the response was lost in transit"))
         case "aborted":
             // The function was stopped by this node, or by whatever else listens at the callback address.
-            let why = value["why"]?.text ?? "the function was told to stop"
+            let why = value["why"]?.text ?? "the function was asked to stop"
             if callback.hasStarted {
                 callback.answer.end(TransportError(.cancelled, why))
             } else {
@@ -140,7 +142,7 @@ struct TaskOutcomeHandler {
             _ = callback.answer.offer(body)
             callback.answer.end()
         } else {
-            callback.answer.end(TransportError(.connectionLost, "the task ended before its answer did"))
+            callback.answer.end(TransportError(.connectionLost, "the task ended before the response was complete"))
         }
     }
 

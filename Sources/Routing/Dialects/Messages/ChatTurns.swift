@@ -200,7 +200,8 @@ struct ChatContent {
             try add(block["content"] ?? .null, "\(path).content")
         // A summary of the earlier conversation.
         case "compaction": if let text = block["content"]?.text { add(text: text) }
-        case .some(let type): throw .untranslatable(path, "the server of this model takes no \(type.prefix(100)) here")
+        case .some(let type):
+            throw .untranslatable(path, "the server of this model does not accept \(type.prefix(100)) here")
         case nil: throw .untranslatable("\(path).type", "it is missing")
         }
     }
@@ -226,7 +227,7 @@ struct ChatContent {
         case "url":
             guard let given = source?["url"]?.text else { throw .untranslatable("\(path).source.url", "it is missing") }
             url = given
-        default: throw .untranslatable("\(path).source", "an image must come as base64 or url: no files are kept here")
+        default: throw .untranslatable("\(path).source", "an image must come as base64 or url: file ids are not supported")
         }
         return .members(["type": .string("image_url"), "image_url": .members(["url": .string(url)])])
     }

@@ -16,7 +16,7 @@ final class MessageRewriter: ResponseRewriter {
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
         guard let chat = try? WireJSON.parse(body), let choice = chat["choices"]?.items?.first,
             let said = choice["message"], said.pairs != nil
-        else { return fail("the server's answer is no chat completion") }
+        else { return fail("the server's response is not a chat completion") }
         if MessageStop.isAborted(choice) { return fail("the server aborted its answer") }
         let calls = said["tool_calls"]?.items ?? []
         var content: [WireValue] = []

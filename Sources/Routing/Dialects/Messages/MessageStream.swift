@@ -66,7 +66,7 @@ struct MessageStream {
     private mutating func take(_ data: [UInt8]) {
         if data.elementsEqual("[DONE]".utf8) { return end() }
         guard let chunk = try? WireJSON.parse(data), chunk.pairs != nil else {
-            return fail(FirstError(status: 502, message: "the server sent an event that is no JSON object"))
+            return fail(FirstError(status: 502, message: "the server sent an event that is not a JSON object"))
         }
         if let error = FirstError(event: chunk) { return fail(error) }
         if let reported = MessageUsage(chunk["usage"]) { usage = reported }

@@ -64,7 +64,7 @@ struct ResponsesInput {
             if !texts.isEmpty { add(ChatMessage(role: "user", content: .string(texts.joined(separator: "\n")))) }
         case "item_reference":
             throw ResponsesTranslation.refusal(
-                path, "single items are not kept here: send the item itself, or `previous_response_id`")
+                path, "single items are not stored here: send the item itself, or `previous_response_id`")
         case "compaction", "compaction_summary", "context_compaction":
             let lost = "[Earlier messages were compacted by another service. Their summary cannot be read here.]"
             add(ChatMessage(role: "system", content: .string(lost)))

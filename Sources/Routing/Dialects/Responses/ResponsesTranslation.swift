@@ -66,7 +66,7 @@ struct ResponsesRequest {
     private mutating func translate() throws(RoutingFailure) {
         if let prompt = root["prompt"], !prompt.isNull {
             throw ResponsesTranslation.refusal(
-                "prompt", "prompts kept at OpenAI are not known here; send the text as `instructions` and `input`")
+                "prompt", "prompts stored at OpenAI are not available here; send the text as `instructions` and `input`")
         }
         put("model", root["model"])
         let input = try ResponsesInput(root, takesImages: server.takesImages)
@@ -172,7 +172,7 @@ final class ResponsesRewriter: ResponseRewriter {
         limits.bytes = body.count
         guard let answer = try? WireJSON.parse(body, limits: limits), answer["choices"]?.items?.isEmpty == false else {
             let error = WireValue.members([
-                "code": .string("server_error"), "message": .string("the server's answer is no chat completion"),
+                "code": .string("server_error"), "message": .string("the server's response is not a chat completion"),
             ])
             return frame.object(.failed, model: nil, error: error).json
         }
