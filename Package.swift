@@ -20,6 +20,9 @@ let isBuiltForTests = Context.environment["MESHNODE_BUILD_FOR_TESTS"] != nil
 let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
+/// For code that runs once, as the program starts: optimizing it took a quarter of a release build, and gains nothing that can be measured.
+let runsOnce = unoptimized
+
 func module(
     _ name: String, _ dependencies: [Target.Dependency] = [], resources: [Resource] = [],
     _ settings: [SwiftSetting] = optimized
@@ -75,10 +78,10 @@ let package = Package(
 
         module("Host", ["Routing", "Storage"], optimizedInReleases),
         module("API", ["Host"], optimizedInReleases),
-        module("Configuration", ["API"], optimizedInReleases),
+        module("Configuration", ["API"], runsOnce),
         module("NodeCore", ["Configuration"], optimizedInReleases),
-        module("Client", ["Configuration"], optimizedInReleases),
-        module("Lab", ["Client", "Emulation", "Simulation"], optimizedInReleases),
+        module("Client", ["Configuration"], runsOnce),
+        module("Lab", ["Client", "Emulation", "Simulation"], runsOnce),
 
         capability("Access"),
         capability("Backends"),
@@ -93,7 +96,7 @@ let package = Package(
             dependencies: [
                 "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage", "Lab",
             ],
-            swiftSettings: optimizedInReleases),
+            swiftSettings: runsOnce),
 
         .target(name: "CAllocations", path: "Benchmarks/CAllocations"),
         .executableTarget(

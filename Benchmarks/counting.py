@@ -268,8 +268,8 @@ class Mesh:
         ready, topology = folder / "ready.json", folder / "topology.json5"
         topology.write_text(json.dumps({
             "federation": "bench",
-            # Which requests are sampled differs from run to run.
-            "receipts": {"sampledShare": 0},
+            # Which requests are sampled differs from run to run. The warm-up fills so small a ring, as a node's first second does a large one.
+            "receipts": {"sampledShare": 0, "recentCount": 16},
             "tokens": {"user": TOKEN, "viewer": f"{TOKEN}-viewer", "operator": f"{TOKEN}-operator"},
             "sites": [{
                 "site": site, "nodes": [{"node": "n1", "apiPort": free_port(), "meshPort": free_port()}],

@@ -1,3 +1,4 @@
+import Base
 import CAllocations
 import Glibc
 import Gossip
@@ -47,7 +48,8 @@ enum ChoiceBenchmark {
             needs.affinity = random.next() | 1
             var attempts = AttemptPlan()
             trail.begin(
-                requestID: "", user: "", entry: candidates[0][0].node, needs: needs, candidates: candidates[model], at: now,
+                requestID: RequestID(""), user: "", entry: candidates[0][0].node, needs: needs,
+                candidates: candidates[model], at: now,
                 now: now)
             let step = trail.next(&attempts, Choice(), for: needs, now: now, random: &random)
             trail.clear()

@@ -1,3 +1,4 @@
+import Base
 import CAllocations
 import Glibc
 import Gossip
@@ -34,23 +35,24 @@ enum LimitsBenchmark {
     /// A request leaves its account behind; whoever writes them down does so in another thread, whose time is not the request's.
     private static func reportAccounts() {
         let ring = RecordRing(capacity: 1024)
-        let names = (0..<users).map { user in
-            (
-                request: "req_0123456789abcdef\(1_000_000_000 + user)", user: "u\(user)@lab.example",
-                subject: "00000000-0000-4000-8000-\(100_000_000_000 + user)"
-            )
-        }
+        let cache = LabelCache()
         let me = NodeID(site: "site-a", node: "a1")
-        let model = "meta-llama/Llama-3.3-70B-Instruct"
-        let variant = "revision=0123456789abcdef0123456789abcdef01234567; dtype=bfloat16"
+        var labels = (0..<users).map { user in
+            RequestLabels(
+                user: "u\(user)@lab.example", subject: "00000000-0000-4000-8000-\(100_000_000_000 + user)",
+                project: "climate",
+                model: "meta-llama/Llama-3.3-70B-Instruct",
+                variant: "revision=0123456789abcdef0123456789abcdef01234567; dtype=bfloat16",
+                route: .chat, entry: me, server: me, outcome: .answered, status: 200)
+        }
         func leave() {
-            for name in names {
+            for user in labels.indices {
                 _ = ring.put(
                     RequestRecord(
-                        requestID: name.request, at: now, user: name.user, subject: name.subject, project: "climate",
-                        model: model, variant: variant, route: .chat, entry: me, server: me,
+                        id: RequestID(RequestNumber(high: now << 16, low: UInt64(user))), at: now,
+                        labels: cache.shared(&labels[user]),
                         tokens: TokenCount(input: 500, output: 200, isEstimated: false), firstTokenMilliseconds: 40,
-                        milliseconds: 900, outcome: .answered, status: 200))
+                        milliseconds: 900))
             }
         }
         func write() {

@@ -29,13 +29,15 @@ package final class APIServer: HTTPHandler {
         api.log.info("API connection from \(address?.description ?? "unknown") \(end): \(error.message)")
     }
 
+    @inline(__always)
     package func handle(_ exchange: HTTPExchange) async { await handle(exchange, isForUsers: false) }
 
     /// - Parameter isForUsers: whether the request arrived on a port that does not serve the operator routes.
+    @inline(__always)
     fileprivate func handle(_ exchange: HTTPExchange, isForUsers: Bool) async {
         api.inFlight.add(1, ordering: .relaxed)
         if let route = exchange.withPath({ table.find($0) }), route.parameter == nil, let inference = route.kind.inference {
-            await infer(exchange, inference)
+            await infer(exchange, route, inference)
         } else {
             await dispatch(exchange, isForUsers: isForUsers)
         }
@@ -43,20 +45,22 @@ package final class APIServer: HTTPHandler {
     }
 
     /// Serves the busiest routes. Apart from `dispatch`, because a call that reaches no handler cannot escape and needs no allocation.
-    private func infer(_ exchange: HTTPExchange, _ route: InferenceRoute) async {
-        let call = HTTPCall(exchange, requestID: RequestID.make(exchange.worker), entry: api.entry)
+    @inline(never)
+    private func infer(_ exchange: HTTPExchange, _ route: Route, _ inference: InferenceRoute) async {
+        let call = HTTPCall(exchange, entry: api.entry)
         do throws(APIError) {
-            if try await admit(call, isForUsers: false) != nil { try await api.run(call, route) }
+            if try await admit(call, at: route, isForUsers: false) != nil { try await api.run(call, inference) }
         } catch {
             await error.send(call.sink, call.dialect) { call.fields($0) }
         }
         count(call)
     }
 
+    @inline(never)
     private func dispatch(_ exchange: HTTPExchange, isForUsers: Bool) async {
-        let call = HTTPCall(exchange, requestID: RequestID.make(exchange.worker), entry: api.entry)
+        let call = HTTPCall(exchange, entry: api.entry)
         do throws(APIError) {
-            let operation = try await admit(call, isForUsers: isForUsers)
+            let operation = try await admit(call, at: nil, isForUsers: isForUsers)
             if let handler = operation?.handler {
                 try await handler(call)
             } else if operation != nil, let inference = call.kind.inference {
@@ -70,33 +74,40 @@ package final class APIServer: HTTPHandler {
 
     /// Checks a request's origin, route and caller.
     ///
+    /// - Parameter known: the request's route, if it was already found.
     /// - Returns: nil for a CORS preflight, which has been answered.
-    private func admit(_ call: HTTPCall, isForUsers: Bool) async throws(APIError) -> Route.Operation? {
+    @inline(__always)
+    private func admit(_ call: HTTPCall, at known: Route?, isForUsers: Bool) async throws(APIError) -> Route.Operation? {
         let exchange = call.exchange
-        if exchange.request.head.first(.origin) != nil, let origin = exchange.text(.origin) {
-            call.allowedOrigin = api.policy.current.crossOrigin.allowed(origin)
-            if exchange.request.head.method == .options {
-                try await api.answerPreflight(call, from: origin)
-                return nil
-            }
-        }
-        let (route, operation) = try enter(call, isForUsers: isForUsers)
+        if exchange.request.head.first(.origin) != nil, try await answerIfPreflight(call) { return nil }
+        let route = if let known { known } else { try route(of: call) }
+        let operation = try enter(call, route, isForUsers: isForUsers)
         if let role = route.role { try await api.authorize(call, role, route.path) }
         if exchange.request.head.first(.contentEncoding) != nil { try refuseCompressed(exchange) }
         return operation
     }
 
+    /// Checks the origin of a browser's request.
+    @inline(never)
+    private func answerIfPreflight(_ call: HTTPCall) async throws(APIError) -> Bool {
+        guard let origin = call.exchange.text(.origin) else { return false }
+        call.allowedOrigin = api.policy.current.crossOrigin.allowed(origin)
+        guard call.exchange.request.head.method == .options else { return false }
+        try await api.answerPreflight(call, from: origin)
+        return true
+    }
+
     /// Records a request that has been answered.
+    @inline(never)
     private func count(_ call: HTTPCall) {
         let inference = call.canonicalRoute ?? call.kind.inference
         if let inference { api.ended(call, inference, isSecure: call.exchange.stream.isSecure) }
         metrics.count(inference, call.route, status: call.exchange.status)
     }
 
-    /// Finds a request's route, and checks that this port serves it and that it allows the request's method.
+    /// Checks that this port serves a route, and that the route allows the request's method.
     @inline(never)
-    private func enter(_ call: HTTPCall, isForUsers: Bool) throws(APIError) -> (Route, Route.Operation) {
-        let route = try route(of: call)
+    private func enter(_ call: HTTPCall, _ route: Route, isForUsers: Bool) throws(APIError) -> Route.Operation {
         if isForUsers, route.kind.inference == nil, route.isForOperators {
             throw APIError(404, code: "unknown_route", "\(route.path) is at this node's port for operators (`listen.admin`)")
         }
@@ -107,9 +118,10 @@ package final class APIServer: HTTPHandler {
                 allow: route.allowedMethods)
         }
         if route.kind.inference != nil { api.beginTrace(call) }
-        return (route, operation)
+        return operation
     }
 
+    @inline(never)
     private func route(of call: HTTPCall) throws(APIError) -> Route {
         let found = call.exchange.withPath { path in
             table.find(path).map {
@@ -153,6 +165,7 @@ package struct UsersPort: HTTPHandler {
         self.server = server
     }
 
+    @inline(__always)
     package func handle(_ exchange: HTTPExchange) async { await server.handle(exchange, isForUsers: true) }
 
     package func refused(_ error: TransportError, from address: SocketAddress?) { server.refused(error, from: address) }

@@ -1,7 +1,7 @@
+import Base
 import CLinux
 import Gossip
 import Routing
-import Storage
 import Synchronization
 import Transport
 
@@ -11,7 +11,7 @@ package class Call {
     let sink: any ResponseSink
     package let cancellation: RequestCancellation
     package let worker: WorkerContext
-    package let requestID: String
+    package let id: RequestID
     package let entry: String
     /// Arrival time, in monotonic nanoseconds.
     package let startedAt: UInt64
@@ -33,6 +33,7 @@ package class Call {
     package var quotas: AppliedQuotas?
     /// The retirement of the requested model, if scheduled.
     var retirement: Retirement?
+    package var requestID: String { id.description }
     /// The caller, for audit entries.
     package var actor: String { caller?.user.identity.auditName ?? "unknown" }
     /// The API whose error format the client gets. Anthropic's clients only understand their own errors, even on routes that both dialects share.
@@ -48,13 +49,13 @@ package class Call {
 
     package init(
         _ client: RequestBytes, to sink: any ResponseSink, _ cancellation: RequestCancellation, on worker: WorkerContext,
-        requestID: String, entry: String, startedAt: UInt64
+        id: RequestID, entry: String, startedAt: UInt64
     ) {
         self.client = client
         self.sink = sink
         self.cancellation = cancellation
         self.worker = worker
-        self.requestID = requestID
+        self.id = id
         self.entry = entry
         self.startedAt = startedAt
     }
@@ -62,7 +63,12 @@ package class Call {
     fileprivate func makeInFlight() -> InFlightRequest { InFlightRequest(client, to: sink, cancellation, on: worker) }
 
     /// Reads the whole body and returns its range in the client's bytes.
-    package func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
+    package func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> { try ownBody(limit: limit) }
+
+    /// Like `readBody`, but returns nil instead of waiting.
+    func bufferedBody(limit: Int) throws(HTTPSyntaxError) -> Range<Int>? { try ownBody(limit: limit) }
+
+    private func ownBody(limit: Int) throws(HTTPSyntaxError) -> Range<Int> {
         guard client.body.count <= limit else {
             throw HTTPSyntaxError(status: 413, reason: "the request body is larger than the \(limit) bytes allowed here")
         }
@@ -71,9 +77,11 @@ package class Call {
 
     /// Writes the headers common to all responses.
     package func fields(_ sink: any ResponseSink) {
-        sink.field("X-Request-Id", requestID)
-        // Where Anthropic's SDKs look for it.
-        if dialect == .anthropic { sink.field("Request-Id", requestID) }
+        id.withBytes { id in
+            sink.field("X-Request-Id", id)
+            // Where Anthropic's SDKs look for it.
+            if dialect == .anthropic { sink.field("Request-Id", id) }
+        }
         echoRequestID(sink)
         sink.field("X-Mesh-Entry", entry)
         quotas?.write(to: sink, dialect)
@@ -101,11 +109,11 @@ package final class HTTPCall: Call {
     /// The value of `Access-Control-Allow-Origin`; nil if the request has no origin, or one that is not allowed.
     var allowedOrigin: String?
 
-    init(_ exchange: HTTPExchange, requestID: String, entry: String) {
+    init(_ exchange: HTTPExchange, entry: String) {
         self.exchange = exchange
         super.init(
-            exchange.request, to: exchange, exchange.cancellation, on: exchange.worker, requestID: requestID, entry: entry,
-            startedAt: exchange.startedAt)
+            exchange.request, to: exchange, exchange.cancellation, on: exchange.worker, id: .make(exchange.worker),
+            entry: entry, startedAt: exchange.startedAt)
     }
 
     fileprivate override func makeInFlight() -> InFlightRequest { exchange.inFlight }
@@ -117,8 +125,16 @@ package final class HTTPCall: Call {
 
     /// Reads the body and drops a leading byte order mark, which no server accepts in JSON.
     package override func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
-        let body = try await exchange.readBody(limit: limit)
-        return exchange.headBytes[body].starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
+        withoutByteOrderMark(try await exchange.readBody(limit: limit))
+    }
+
+    override func bufferedBody(limit: Int) throws(HTTPSyntaxError) -> Range<Int>? {
+        // Decoding chunks can fail only once, so that is left to `readBody`.
+        client.head.isChunked ? nil : try exchange.bufferedBody(limit: limit).map(withoutByteOrderMark)
+    }
+
+    private func withoutByteOrderMark(_ body: Range<Int>) -> Range<Int> {
+        exchange.headBytes[body].starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
     }
 
     /// The whole body, as a copy.
@@ -147,16 +163,16 @@ package enum BatchAdmission {
 
 /// Generates request IDs: 32 hexadecimal digits, also used as the trace ID. The first 12 are Unix time in milliseconds, so that records written
 /// together are stored together; the other 80 bits are random.
-package enum RequestID {
+extension RequestID {
     private final class Source {
         var generator: SplitMix64
         init() { generator = SplitMix64(seed: UInt64.random(in: 0 ... .max)) }
     }
 
-    package static func make(_ worker: WorkerContext) -> String {
+    package static func make(_ worker: WorkerContext) -> RequestID {
         let source = worker.attachment(Source.self) { Source() }
         let milliseconds = mesh_realtime_ns() / 1_000_000
         let high = milliseconds << 16 | source.generator.next() >> 48
-        return RequestNumber(high: high, low: source.generator.next()).text
+        return RequestID(RequestNumber(high: high, low: source.generator.next()))
     }
 }

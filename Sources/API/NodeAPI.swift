@@ -55,6 +55,7 @@ package final class NodeAPI: Sendable {
 
     package let router: Router
     package let settings: Settings
+    let hasDataPolicy: Bool
     package let authenticator: any Authenticator
     package let keys: KeyStore?
     package let login: LoginInfo?
@@ -89,6 +90,7 @@ package final class NodeAPI: Sendable {
         (self.audit, self.log, self.onRefusal) = (audit, log, onRefusal)
         (authenticator, keys, login) = (identification.authenticator, identification.keys, identification.login)
         (issuers, isProxy) = (identification.issuers, identification.isProxy)
+        hasDataPolicy = settings.data != .none
         readiness = Readiness(router: router, expectsOthers: expectsOthers)
         entry = "\(router.me.site)/\(router.me.node)"
     }
@@ -110,8 +112,10 @@ package final class NodeAPI: Sendable {
     }
 
     /// As above, for a request that is sent on as it is.
+    @inline(__always)
     func run(_ call: HTTPCall, _ route: InferenceRoute) async throws(APIError) {
-        if try await !answerOnce(call, InferenceWork(route: route)) { try await infer(call, route) }
+        if call.client.head.first(.idempotencyKey) != nil, try await answerOnce(call, InferenceWork(route: route)) { return }
+        try await infer(call, route)
     }
 
     /// Runs an already authorized inference request that has no connection of its own, and always sends a response.
@@ -132,9 +136,11 @@ package final class NodeAPI: Sendable {
     @inline(never)
     package func ended(_ call: Call, _ route: InferenceRoute, isSecure: Bool) {
         let now = call.worker.loop.now
-        router.endTrace(
-            call.trace, status: call.sink.status, isSecure: isSecure, now: now, requestID: call.requestID, route: route,
-            user: call.caller?.name)
+        if router.isTracing {
+            router.endTrace(
+                call.trace, status: call.sink.status, isSecure: isSecure, now: now, requestID: call.id, route: route,
+                user: call.caller?.name)
+        }
         guard !call.isRouted, call.sink.status >= 400 else { return }
         onRefusal(
             RefusedRequest(
@@ -142,8 +148,11 @@ package final class NodeAPI: Sendable {
                 milliseconds: Int((now &- call.startedAt) / 1_000_000)))
     }
 
+    /// Does nothing if the call already has a trace.
+    @inline(never)
     func beginTrace(_ call: Call) {
-        call.trace = router.beginTrace(call.client, requestID: call.requestID, startedAt: call.startedAt, on: call.worker)
+        guard router.isTracing, call.trace == nil else { return }
+        call.trace = router.beginTrace(call.client, requestID: call.id, startedAt: call.startedAt, on: call.worker)
     }
 }
 
@@ -172,12 +181,13 @@ package struct Readiness: Sendable {
     /// Whether the node has just started and lacks the catalogs of other nodes; for a few seconds at most.
     var awaitsFirstView: Bool {
         guard expectsOthers, mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds else { return false }
-        return awaitsOthers || router.view.mesh.nodes.contains { $0.state == .alive && $0.catalog == nil }
+        let view = router.view
+        return view.lacksCatalogs || !view.hasCatalog(ofOtherThan: router.me)
     }
 
     /// Whether the node knows of other nodes and has heard from none since it started.
     package var awaitsOthers: Bool {
-        expectsOthers && !router.view.mesh.nodes.contains { $0.id != router.me && $0.catalog != nil }
+        expectsOthers && !router.view.hasCatalog(ofOtherThan: router.me)
     }
 }
 

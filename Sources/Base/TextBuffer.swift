@@ -161,6 +161,7 @@ public struct ShortText: Sendable, CustomStringConvertible {
     }
 
     public mutating func append(_ number: Int) {
+        if (0...9).contains(number) { return append(byte: 48 + UInt8(number)) }
         var divisor: UInt = 1
         while number.magnitude / divisor > 9 { divisor *= 10 }
         if number < 0 { append("-") }

@@ -1,17 +1,21 @@
 /// A bounded queue of records that one task writes in the background, in order. It keeps the groups that it is given, without copying them.
+///
+/// Inlinable, because unspecialized generic code would cost more than the records.
 public final class WriteQueue<Record: Sendable>: Sendable {
-    private struct State {
-        var groups: [[Record]] = []
+    @usableFromInline
+    struct State {
+        @usableFromInline init() {}
+        @usableFromInline var groups: [[Record]] = []
         /// Index of the oldest group that is not removed yet.
-        var first = 0
-        var waiting = 0
-        var hasWriter = false
-        var written: UInt64 = 0
-        var dropped: UInt64 = 0
+        @usableFromInline var first = 0
+        @usableFromInline var waiting = 0
+        @usableFromInline var hasWriter = false
+        @usableFromInline var written: UInt64 = 0
+        @usableFromInline var dropped: UInt64 = 0
     }
 
-    private let state = Locked(State())
-    private let limit: Int
+    @usableFromInline let state = Locked(State())
+    @usableFromInline let limit: Int
 
     /// - Parameter limit: maximum number of queued records.
     public init(limit: Int) { self.limit = limit }
@@ -20,6 +24,7 @@ public final class WriteQueue<Record: Sendable>: Sendable {
     ///
     /// - Parameter lost: number of records that were already dropped before this group.
     /// - Returns: true if the caller must start a writer, because none is running.
+    @inlinable
     public func put(_ records: [Record], lost: Int = 0) -> Bool {
         state.withLock { state in
             let room = min(limit - state.waiting, records.count)
@@ -33,6 +38,7 @@ public final class WriteQueue<Record: Sendable>: Sendable {
     }
 
     /// The oldest group, whether it is the only one, and the number of dropped records. The group stays queued until `wrote` is called.
+    @inlinable
     public func first() -> (records: [Record], isAll: Bool, dropped: UInt64)? {
         state.withLock { state in
             guard state.waiting > 0 else { return nil }
@@ -41,6 +47,7 @@ public final class WriteQueue<Record: Sendable>: Sendable {
     }
 
     /// The oldest groups with about `count` records together. They stay queued until `wrote` is called.
+    @inlinable
     public func first(about count: Int) -> [[Record]] {
         state.withLock { state in
             var sum = 0
@@ -53,9 +60,11 @@ public final class WriteQueue<Record: Sendable>: Sendable {
     }
 
     /// Removes the oldest groups after they were written.
+    @inlinable
     public func wrote(groups: Int = 1) { state.withLock { state in for _ in 0..<groups { Self.removeFirst(&state) } } }
 
     /// Removes and returns the oldest group.
+    @inlinable
     public func take() -> [Record]? {
         state.withLock { state in
             guard state.waiting > 0 else { return nil }
@@ -65,7 +74,8 @@ public final class WriteQueue<Record: Sendable>: Sendable {
         }
     }
 
-    private static func removeFirst(_ state: inout State) {
+    @inlinable
+    static func removeFirst(_ state: inout State) {
         let count = state.groups[state.first].count
         state.groups[state.first] = []
         state.first += 1
@@ -77,6 +87,7 @@ public final class WriteQueue<Record: Sendable>: Sendable {
     }
 
     /// Whether the queue is empty, so that its writer can stop. After it returns true, the next `put` asks for a new writer.
+    @inlinable
     public func stopIfEmpty() -> Bool {
         state.withLock { state in
             if state.waiting == 0 { state.hasWriter = false }
@@ -85,6 +96,7 @@ public final class WriteQueue<Record: Sendable>: Sendable {
     }
 
     /// Returns the number of dropped records and resets it.
+    @inlinable
     public func takeDropped() -> UInt64 {
         state.withLock { state in
             defer { state.dropped = 0 }
@@ -92,6 +104,7 @@ public final class WriteQueue<Record: Sendable>: Sendable {
         }
     }
 
+    @inlinable
     public var counts: (held: Int, written: UInt64, dropped: UInt64) {
         state.withLock { ($0.waiting, $0.written, $0.dropped) }
     }

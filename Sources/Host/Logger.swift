@@ -190,6 +190,14 @@ package struct LogLine: Sendable {
         }
     }
 
+    package func add(_ name: StaticString, _ id: RequestID, _ line: inout TextBuffer) {
+        guard id.number != nil else { return add(name, id.description, &line) }
+        begin(name, &line)
+        if json { line.append(byte: UInt8(ascii: "\"")) }
+        id.withBytes { line.append($0.assumingMemoryBound(to: UInt8.self)) }
+        if json { line.append(byte: UInt8(ascii: "\"")) }
+    }
+
     package func add(_ name: StaticString, _ number: Int, _ line: inout TextBuffer) {
         begin(name, &line)
         line.append(number)

@@ -1,3 +1,4 @@
+import Base
 import CSQLite
 import Glibc
 
@@ -170,6 +171,16 @@ public struct Statement: ~Copyable {
         try check(sqlite3_bind_text(handle, Int32(index), text, Int32(text.utf8.count), mesh_sqlite_transient()))
     }
 
+    public mutating func bind(_ index: Int, _ id: RequestID) throws(StorageError) {
+        guard id.number != nil else { return try bind(index, id.description) }
+        let result = id.withBytes {
+            sqlite3_bind_text(
+                handle, Int32(index), $0.baseAddress?.assumingMemoryBound(to: CChar.self), Int32($0.count),
+                mesh_sqlite_transient())
+        }
+        try check(result)
+    }
+
     /// Binds an integer; nil binds NULL.
     public mutating func bind(_ index: Int, _ integer: Int64?) throws(StorageError) {
         guard let integer else { return try check(sqlite3_bind_null(handle, Int32(index))) }
@@ -184,14 +195,6 @@ public struct Statement: ~Copyable {
             sqlite3_bind_blob(handle, Int32(index), $0.baseAddress, Int32($0.count), mesh_sqlite_transient())
         }
         try check(result)
-    }
-
-    /// Binds a string without copying it. The memory must stay valid until the statement has run.
-    mutating func bind(_ index: Int, staying text: UnsafeRawBufferPointer) throws(StorageError) {
-        // Without a pointer SQLite would bind NULL.
-        guard let start = text.baseAddress, !text.isEmpty else { return try bind(index, "") }
-        let bytes = start.assumingMemoryBound(to: CChar.self)
-        try check(sqlite3_bind_text(handle, Int32(index), bytes, Int32(text.count), nil))
     }
 
     // MARK: Execution
@@ -249,69 +252,22 @@ final class StatementCache {
 
     /// Removes and returns the cached statement for `sql`, if any.
     func take(_ sql: String) -> OpaquePointer? {
-        guard let index = waiting.lastIndex(where: { $0.sql == sql }) else { return nil }
+        guard
+            let index = waiting.indices.last(where: {
+                waiting[$0].sql.utf8.count == sql.utf8.count && waiting[$0].sql == sql
+            })
+        else { return nil }
         return waiting.remove(at: index).handle
     }
 
     func put(_ handle: OpaquePointer, _ sql: String) {
         sqlite3_reset(handle)
-        // Bindings may point to memory that has been freed.
+        // Bindings hold users' names.
         sqlite3_clear_bindings(handle)
         guard waiting.count < Self.limit else {
             sqlite3_finalize(handle)
             return
         }
         waiting.append((sql, handle))
-    }
-}
-
-/// Inserts many rows with one statement. A row's strings share a buffer that is reused for the next row, so neither Swift nor SQLite allocates
-/// for them.
-public struct RowWriter: ~Copyable {
-    private var statement: Statement
-    private var texts = UnsafeMutableRawBufferPointer.allocate(byteCount: 4096, alignment: 1)
-    private var used = 0
-    /// The parameter index and end offset of each string.
-    private var bindings: [(index: Int, end: Int)] = []
-
-    public init(_ statement: consuming Statement) { self.statement = statement }
-
-    deinit { texts.deallocate() }
-
-    public mutating func bind(_ index: Int, _ text: String) {
-        var text = text
-        text.withUTF8 { add(UnsafeRawBufferPointer($0)) }
-        bindings.append((index, used))
-    }
-
-    private mutating func add(_ bytes: UnsafeRawBufferPointer) {
-        if texts.count - used < bytes.count {
-            let larger = UnsafeMutableRawBufferPointer.allocate(
-                byteCount: max(texts.count * 2, used + bytes.count), alignment: 1)
-            larger.copyMemory(from: UnsafeRawBufferPointer(rebasing: texts[..<used]))
-            texts.deallocate()
-            texts = larger
-        }
-        UnsafeMutableRawBufferPointer(rebasing: texts[used...]).copyMemory(from: bytes)
-        used += bytes.count
-    }
-
-    mutating func bind(_ index: Int, _ text: String?) throws(StorageError) {
-        if let text { bind(index, text) } else { try statement.bind(index, text) }
-    }
-
-    public mutating func bind(_ index: Int, _ integer: Int64?) throws(StorageError) { try statement.bind(index, integer) }
-
-    /// Writes the row and resets for the next one.
-    public mutating func run() throws(StorageError) {
-        var start = 0
-        for binding in bindings {
-            try statement.bind(binding.index, staying: UnsafeRawBufferPointer(rebasing: texts[start..<binding.end]))
-            start = binding.end
-        }
-        used = 0
-        bindings.removeAll(keepingCapacity: true)
-        try statement.run()
-        statement.reset()
     }
 }

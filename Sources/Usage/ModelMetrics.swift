@@ -37,27 +37,20 @@ final class ModelMetrics: Sendable {
 
     /// Counts finished requests.
     func take(_ records: [RequestRecord]) {
-        var (lastEntered, lastServed) = (LastMeter(), LastMeter())
+        var meters = LabelMemo<(entered: Meter?, served: Meter?)>()
         for record in records {
-            if record.entry == me {
-                let site = record.server?.siteName ?? record.failedSite ?? "none"
-                lastEntered.meter(entered, Name(model: record.model, site: site)).add(record)
-            }
-            if record.server == me { lastServed.meter(served, Name(model: record.model, site: me.site)).add(record) }
+            let (entered, served) = meters.value(for: record.labels, self.meters)
+            entered?.add(record)
+            served?.add(record)
         }
     }
 
-    /// Neighbouring requests mostly have the same name, and comparing it is cheaper than hashing it.
-    private struct LastMeter {
-        private var name = Name.other
-        private var last: Meter?
-
-        mutating func meter(_ table: borrowing Locked<[Name: Meter]>, _ name: Name) -> Meter {
-            if let last, name == self.name { return last }
-            let meter = ModelMetrics.meter(table, name)
-            (self.name, last) = (name, meter)
-            return meter
-        }
+    private func meters(of labels: borrowing RequestLabels) -> (entered: Meter?, served: Meter?) {
+        let site = labels.server?.siteName ?? labels.failedSite ?? "none"
+        return (
+            labels.entry == me ? Self.meter(entered, Name(model: labels.model, site: site)) : nil,
+            labels.server == me ? Self.meter(served, Name(model: labels.model, site: me.site)) : nil
+        )
     }
 
     private static func meter(_ table: borrowing Locked<[Name: Meter]>, _ name: Name) -> Meter {
@@ -84,15 +77,15 @@ extension ModelMetrics.Meter {
     fileprivate func add(_ account: RequestRecord) {
         let tokens = account.tokens
         // A site that only resumed a response did not get the user's prompt, and its first token was not the response's first.
-        if !account.isContinuation {
+        if !account.labels.values.isContinuation {
             inputTokens.add(tokens.input)
             if let first = account.firstTokenMilliseconds { firstToken.add(first) }
         }
         outputTokens.add(tokens.output)
         cachedTokens.add(tokens.cached)
-        guard !account.wasContinued else { return }
-        outcomes[RequestRecord.Outcome.allCases.firstIndex(of: account.outcome) ?? 0].add()
-        guard account.server != nil else { return }
+        guard !account.labels.values.wasContinued else { return }
+        outcomes[RequestRecord.Outcome.allCases.firstIndex(of: account.labels.values.outcome) ?? 0].add()
+        guard account.labels.values.server != nil else { return }
         duration.add(account.milliseconds)
         if let first = account.firstTokenMilliseconds, tokens.output > 1 {
             tokenTime.add((account.milliseconds - first) * 1000 / (tokens.output - 1))

@@ -90,10 +90,10 @@ package final class RequestLog: Sendable {
         let users = configuration.users
         log.info("request", refusals) { write($0, users, $1, &$2) }
         let lost = dropped + Int(records.takeDropped())
-        var nodes = NodeNames()
         while let group = records.take() {
-            let lines = configuration.requests == .all ? group : group.filter(\.hasFailed)
-            log.info("request", lines) { write($0, users, &nodes, $1, &$2) }
+            var fields = LabelMemo<String>()
+            let lines = configuration.requests == .all ? group : group.filter(\.labels.values.hasFailed)
+            log.info("request", lines) { write($0, users, &fields, $1, &$2) }
         }
         if lost > 0 { log.warning("the log is written too slowly: the lines of \(lost) requests are lost") }
     }
@@ -110,22 +110,29 @@ package final class RequestLog: Sendable {
         line.add("milliseconds", refusal.milliseconds, &text)
     }
 
+    /// - Parameter fields: the formatted fields of labels.
     private func write(
-        _ record: RequestRecord, _ users: LogConfiguration.Users, _ nodes: inout NodeNames, _ line: LogLine,
+        _ record: RequestRecord, _ users: LogConfiguration.Users, _ fields: inout LabelMemo<String>, _ line: LogLine,
         _ text: inout TextBuffer
     ) {
-        line.add("requestId", record.requestID, &text)
-        if let user = name(record.user, users) { line.add("user", user, &text) }
-        line.add("route", record.route.name, &text)
-        line.add("model", record.model, &text)
-        if record.entry != me { line.add("entry", nodes.text(record.entry), &text) }
-        if let server = record.server { line.add("server", nodes.text(server), &text) }
-        line.add("status", record.status, &text)
-        line.add("outcome", record.outcome.rawValue, &text)
+        line.add("requestId", record.id, &text)
+        text.append(fields.value(for: record.labels) { self.fields(of: $0, users, line) })
         if let first = record.firstTokenMilliseconds { line.add("firstTokenMilliseconds", first, &text) }
         line.add("milliseconds", record.milliseconds, &text)
         line.add("inputTokens", record.tokens.input, &text)
         line.add("outputTokens", record.tokens.output, &text)
+    }
+
+    private func fields(of labels: borrowing RequestLabels, _ users: LogConfiguration.Users, _ line: LogLine) -> String {
+        var text = TextBuffer()
+        if let user = name(labels.user, users) { line.add("user", user, &text) }
+        line.add("route", labels.route.name, &text)
+        line.add("model", labels.model, &text)
+        if labels.entry != me { line.add("entry", labels.entry.description, &text) }
+        if let server = labels.server { line.add("server", server.description, &text) }
+        line.add("status", labels.status, &text)
+        line.add("outcome", labels.outcome.rawValue, &text)
+        return text.text
     }
 
     private func name(_ user: String?, _ users: LogConfiguration.Users) -> String? {
@@ -148,8 +155,4 @@ package final class RequestLog: Sendable {
     private static func digest(of user: String) -> String {
         String(Digest.hex(Digest.sha256(Array(user.utf8))).prefix(12))
     }
-}
-
-extension RequestRecord {
-    fileprivate var hasFailed: Bool { outcome == .failed || outcome == .interrupted }
 }

@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Testing
 import Transport
@@ -10,7 +11,7 @@ struct RequestIDTests {
         let worker = try Worker(index: 0)
         worker.start()
         let before = mesh_realtime_ns() / 1_000_000
-        let ids = await worker.run { context in (0..<1000).map { _ in RequestID.make(context) } }
+        let ids = await worker.run { context in (0..<1000).map { _ in RequestID.make(context).description } }
         let after = mesh_realtime_ns() / 1_000_000
         #expect(Set(ids).count == 1000)
         for id in ids {

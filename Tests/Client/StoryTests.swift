@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Testing
 
@@ -17,7 +18,7 @@ import Testing
         }
         var trail = ReceiptTrail()
         trail.begin(
-            requestID: "req_7", user: "alice@example.org", entry: NodeID(site: "home", node: "h1"),
+            requestID: RequestID("req_7"), user: "alice@example.org", entry: NodeID(site: "home", node: "h1"),
             needs: RequestNeeds(model: "m"), candidates: candidates, at: 1_764_083_176_123_000_000, now: 3_000_000_000)
         var journey = AttemptPlan()
         var random = SplitMix64(seed: 3)

@@ -35,17 +35,16 @@ import Testing
         var variant = Variant(id: "org/llama", state: .running, backend: "openai")
         variant.revision = .declared("abc")
         variant.engine = .observed("vLLM")
-        let request = RequestRecord(
-            requestID: "req_7", at: UInt64(seconds ?? now) * 1000, user: "alice@anl.gov", subject: "static:alice",
-            model: "org/llama", variant: "", route: .chat, entry: NodeID(site: "alpha", node: "a1"), server: nil,
-            tokens: TokenCount(), milliseconds: 5, outcome: .answered, status: 200)
+        let labels = RequestLabels(
+            user: "alice@anl.gov", subject: "static:alice", model: "org/llama", route: .chat,
+            entry: NodeID(site: "alpha", node: "a1"), server: nil, outcome: .answered, status: 200)
         let run = RequestRun(
             variant: ServedVariant(variant), parameters: ParameterText(json: Array(#"{"temperature":0.5,"seed":7}"#.utf8)),
-            inputTokens: 31, finish: "stop")
-        var text = RecordText(federation: federation, node: NodeID(site: site, node: "b1"))
+            finish: "stop")
+        let text = RecordText(federation: federation, node: NodeID(site: site, node: "b1"))
         return RecordText.whole(
-            requestID: request.requestID, at: request.at, sharedMembers: text.sharedMembers(of: request, run),
-            inputTokens: run.inputTokens, outputTokens: run.outputTokens)
+            requestID: "req_7", at: UInt64(seconds ?? now) * 1000, sharedMembers: text.sharedMembers(of: labels, run),
+            inputTokens: 31, outputTokens: nil)
     }
 
     private func check(_ text: String, at seconds: Int64? = nil) throws(RecordFault) -> [VerifiedRecord] {

@@ -1,3 +1,4 @@
+import Base
 import Foundation
 import TestSupport
 import Testing
@@ -59,8 +60,8 @@ extension AccountStore {
         let rows = [full, row(2, server: nil), large, row(4, at: noon + 5), full]
         var group = AccountGroup()
         for row in rows {
-            #expect(AccountGroup.takes(row, me: "a/a1"))
-            group.append(row)
+            #expect(AccountGroup.takes(AccountEntry(row), me: "a/a1"))
+            group.append(AccountEntry(row))
         }
         #expect((group.since, group.until) == (noon - 700, noon + 5))
         var reader = AccountGroup.Reader(group.bytes, node: "a/a1")
@@ -75,12 +76,14 @@ extension AccountStore {
         direct.isDirect = true
         named.requestID = "sitebatch_1"
         late.at += 1001
-        for row in [foreign, direct, named, late, row(1, server: "b/b1")] { #expect(!AccountGroup.takes(row, me: "a/a1")) }
+        for row in [foreign, direct, named, late, row(1, server: "b/b1")] {
+            #expect(!AccountGroup.takes(AccountEntry(row), me: "a/a1"))
+        }
     }
 
     @Test func damagedBytesAreNoAccounts() {
         var group = AccountGroup()
-        for id in 0..<3 { group.append(row(id)) }
+        for id in 0..<3 { group.append(AccountEntry(row(id))) }
         for count in 1..<group.bytes.count {
             for damaged in [Array(group.bytes.prefix(count)), Array(group.bytes.dropFirst(count))] {
                 var reader = AccountGroup.Reader(damaged, node: "a/a1")

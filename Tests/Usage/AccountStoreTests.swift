@@ -1,3 +1,4 @@
+import Base
 import Foundation
 import TestSupport
 import Testing
@@ -219,5 +220,11 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
 extension AccountStore {
     fileprivate func count(_ table: String) throws(StorageError) -> Int64? {
         try database.integer("SELECT count(*) FROM \(table)")
+    }
+}
+
+extension AccountStore {
+    func keep(_ rows: [AccountRow], now: UInt64, _ change: AccountSpan.Change = .extend) throws(StorageError) {
+        try keep(entries: rows.map { AccountEntry($0) }, now: now, change)
     }
 }

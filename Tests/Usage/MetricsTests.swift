@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Testing
 
@@ -9,11 +10,17 @@ struct MetricsTests {
     private static let me = NodeID(site: "a", node: "a1")
     private static let other = NodeID(site: "b", node: "b1")
 
-    private func account(_ model: String, entry: NodeID = Self.me, server: NodeID? = Self.me) -> RequestRecord {
-        RequestRecord(
-            requestID: "r", at: 0, user: "u", subject: "u", model: model, variant: "", route: .chat, entry: entry,
-            server: server, tokens: TokenCount(input: 10, output: 5, cached: 4), firstTokenMilliseconds: 20,
-            milliseconds: 100, outcome: .answered, status: 200)
+    private func account(
+        _ model: String, entry: NodeID = Self.me, server: NodeID? = Self.me,
+        _ change: (inout RequestLabels) -> Void = { _ in }
+    ) -> RequestRecord {
+        var labels = RequestLabels(
+            user: "u", subject: "u", model: model, route: .chat, entry: entry, server: server, outcome: .answered,
+            status: 200)
+        change(&labels)
+        return RequestRecord(
+            id: RequestID("r"), at: 0, labels: SharedLabels(labels), tokens: TokenCount(input: 10, output: 5, cached: 4),
+            firstTokenMilliseconds: 20, milliseconds: 100)
     }
 
     private func lines(_ metrics: ModelMetrics) -> [Substring] {
@@ -44,11 +51,8 @@ struct MetricsTests {
     @Test("An answer that two sites gave is one request, with the tokens of both")
     func parts() {
         let metrics = ModelMetrics(me: Self.me)
-        var first = account("m")
-        first.wasContinued = true
-        first.outcome = .interrupted
-        var second = account("m", server: Self.other)
-        second.isContinuation = true
+        let first = account("m") { ($0.wasContinued, $0.outcome) = (true, .interrupted) }
+        let second = account("m", server: Self.other) { $0.isContinuation = true }
         metrics.take([first])
         metrics.take([second])
         let requests = lines(metrics).filter { $0.hasPrefix("meshnode_inference_requests_total{") }

@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 import TestSupport
 import Testing
@@ -7,7 +8,7 @@ import Testing
 
 private func row(_ id: Int, at: UInt64 = 1_000_000, entry: String = "a/a1", user: String = "alice") -> ProvenanceStore.Row {
     ProvenanceStore.Row(
-        requestID: "req_\(id)", entry: entry, at: at, user: user, subject: "static:\(user)",
+        id: RequestID("req_\(id)"), entry: entry, at: at, user: user, subject: "static:\(user)",
         record: .whole(#"{"id":\#(id)}"#))
 }
 
@@ -124,7 +125,7 @@ extension String {
                 {
                     (0..<7).map { index in
                         var one = row(group * 7 + index)
-                        one.requestID = id(group * 7 + index)
+                        one.id = RequestID(id(group * 7 + index))
                         return one
                     }
                 }, now: 1_000_000)

@@ -44,7 +44,7 @@ import Testing
         var trail = ReceiptTrail()
         let needs = RequestNeeds(model: "m")
         trail.begin(
-            requestID: "req_\(number)", user: "alice", entry: NodeID(site: "a", node: "a1"), needs: needs,
+            requestID: RequestID("req_\(number)"), user: "alice", entry: NodeID(site: "a", node: "a1"), needs: needs,
             candidates: candidates, at: mesh_realtime_ns() + number * 1_000_000, now: 60_000_000_000)
         var journey = AttemptPlan()
         while let step = trail.next(&journey, choice, for: needs, now: 60_000_000_000, random: &random) {
@@ -73,8 +73,7 @@ import Testing
         do {
             let (ring, keeper) = open()
             for number in UInt64(0)..<300 {
-                var trail = trail(number)
-                ring.add(&trail)
+                _ = ring.add(TrailSlot(trail(number)))
             }
             for trail in ring.latest(1000).trails { given[trail.id] = trail.receipt(choice) }
             await keeper?.flush(seconds: 120)
@@ -106,8 +105,7 @@ import Testing
         let shelf = try #require(keeper?.shelf)
         let one = trail(5)
         for _ in 0..<5000 {
-            var trail = one
-            ring.add(&trail)
+            _ = ring.add(TrailSlot(one))
         }
         await keeper?.flush(seconds: 120)
         let kept = try await shelf.list(ReceiptStore.Filter(), limit: 10_000).count
@@ -117,8 +115,7 @@ import Testing
         // As time goes by there is room for more.
         said.now.add(2_000_000_000, ordering: .relaxed)
         for _ in 0..<300 {
-            var trail = one
-            ring.add(&trail)
+            _ = ring.add(TrailSlot(one))
         }
         await keeper?.flush(seconds: 120)
         let later = try await shelf.list(ReceiptStore.Filter(), limit: 10_000).count
@@ -133,8 +130,7 @@ import Testing
             ReceiptConfiguration(), directory: directory.path, choice: choice, thread: StorageThread(), tell: tell)
         let one = trail(5)
         for _ in 0..<3000 {
-            var trail = one
-            ring.add(&trail)
+            _ = ring.add(TrailSlot(one))
         }
         #expect(ring.size.count == ReceiptConfiguration().recentCount)
         #expect(try #require(keeper).waiting <= ReceiptWriter.queueLimit)
@@ -147,8 +143,7 @@ import Testing
             clock: { [said] in said.now.load(ordering: .relaxed) })
         let shelf = try #require(keeper?.shelf)
         func add(_ number: UInt64) async {
-            var trail = trail(number)
-            ring.add(&trail)
+            _ = ring.add(TrailSlot(trail(number)))
             await keeper?.flush(seconds: 120)
         }
         await add(1)
@@ -178,8 +173,7 @@ import Testing
         let (ring, keeper) = ReceiptWriter.open(
             configuration, directory: directory.path, choice: choice, thread: try thread(), tell: tell)
         #expect(keeper == nil)
-        var trail = trail(1)
-        ring.add(&trail)
+        _ = ring.add(TrailSlot(trail(1)))
         #expect(ring.latest(10).trails.count == 1)
     }
 
@@ -188,8 +182,7 @@ import Testing
         let (ring, keeper) = ReceiptWriter.open(
             ReceiptConfiguration(), directory: "/nonexistent", choice: choice, thread: try thread(), tell: tell)
         #expect(keeper == nil)
-        var trail = trail(1)
-        ring.add(&trail)
+        _ = ring.add(TrailSlot(trail(1)))
         #expect(ring.latest(10).trails.count == 1)
     }
 }

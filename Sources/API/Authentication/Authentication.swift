@@ -78,13 +78,26 @@ package struct AuthenticationRefusal: Error, Sendable, Equatable {
 
 /// Identifies the caller behind a token.
 package protocol Authenticator: Sendable {
+    /// Looks the token up among those that this node stores.
+    ///
     /// - Parameters:
-    ///   - token: as sent, without `Bearer `; valid until the call first suspends.
+    ///   - token: as sent, without `Bearer `.
     ///   - nowSeconds: Unix time.
+    func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication
+
+    /// Asks the identity providers about a token that `identify` does not know.
+    ///
+    /// - Parameters:
+    ///   - token: valid until the call first suspends.
     ///   - client: returns the client's network address; called only when needed.
-    func identify(
-        _ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?
-    ) async -> Authentication
+    func introspect(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?) async
+        -> Authentication
+}
+
+extension Authenticator {
+    package func introspect(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?) async
+        -> Authentication
+    { .unknown }
 }
 
 /// Authenticates a token against, in order, the static tokens, the API keys and the identity providers.
@@ -102,14 +115,14 @@ package final class AuthenticationChain: Authenticator {
     /// Replaces the static tokens, for a configuration reload.
     package func replaceTokens(with tokens: StaticTokens) { self.tokens.replace(with: tokens) }
 
-    package func identify(
-        _ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?
-    ) async -> Authentication {
+    package func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication {
         if let caller = tokens.current.caller(token) { return .caller(caller) }
-        if let keys {
-            let found = keys.identify(token, nowSeconds: nowSeconds)
-            guard case .unknown = found else { return found }
-        }
+        return keys?.identify(token, nowSeconds: nowSeconds) ?? .unknown
+    }
+
+    package func introspect(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?) async
+        -> Authentication
+    {
         guard let users else { return .unknown }
         // Copy the token before suspending: the connection's buffer may move meanwhile.
         return await users.identify(Array(token), from: client()?.clientName, nowSeconds: nowSeconds, keys: keys)
@@ -144,9 +157,7 @@ package struct StaticTokens: Authenticator {
         .first { constantTimeEqual(Array($0.question.utf8), Array(question.utf8.prefix(97))) }?.proof
     }
 
-    package func identify(
-        _ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?
-    ) async -> Authentication {
+    package func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication {
         caller(token).map { .caller($0) } ?? .unknown
     }
 }

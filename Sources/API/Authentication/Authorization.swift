@@ -9,10 +9,35 @@ import Transport
 
 extension NodeAPI {
     /// Authenticates and authorizes the caller, and records them in the call.
-    @inline(never)
+    @inline(__always)
     package func authorize(_ call: HTTPCall, _ role: Role, _ path: @autoclosure () -> String) async throws(APIError) {
+        if try !authorizeStoredToken(call, role, path) { try await authorizeProviderToken(call, role, path) }
+    }
+
+    /// Returns false if the token is not one that this node stores.
+    @inline(never)
+    private func authorizeStoredToken(_ call: HTTPCall, _ role: Role, _ path: () -> String) throws(APIError) -> Bool {
+        guard let token = token(of: call) else { throw missingToken() }
+        let found = authenticator.identify(token, nowSeconds: wallSeconds())
+        if case .unknown = found { return false }
+        try accept(found, for: call, role, path)
+        return true
+    }
+
+    @inline(never)
+    private func authorizeProviderToken(_ call: HTTPCall, _ role: Role, _ path: () -> String) async throws(APIError) {
+        guard let token = token(of: call) else { throw missingToken() }
+        let found = await authenticator.introspect(token, nowSeconds: wallSeconds()) { clientAddress(call.exchange) }
+        try accept(found, for: call, role, path)
+    }
+
+    private func token(of call: HTTPCall) -> UnsafeRawBufferPointer? {
+        bearerToken(call.client).map { UnsafeRawBufferPointer(rebasing: call.exchange.headBytes[$0]) }
+    }
+
+    private func accept(_ found: Authentication, for call: HTTPCall, _ role: Role, _ path: () -> String) throws(APIError) {
         let caller: Caller
-        do throws(APIError) { caller = try await identify(call) } catch {
+        do throws(APIError) { caller = try self.caller(of: call.exchange, found) } catch {
             auditRefusal(of: call, error)
             throw error
         }
@@ -23,7 +48,6 @@ extension NodeAPI {
 
     @inline(never)
     private func auditRefusal(of call: HTTPCall, _ error: APIError) {
-        // A request without a token is not an access attempt.
         guard error.status == 403 || error.code == "invalid_token" else { return }
         audit?.record(
             .refusal, actor: clientAddress(call.exchange)?.host ?? "unknown", subject: "API: \(error.code ?? "refused")",
@@ -55,15 +79,6 @@ extension NodeAPI {
             detail: "\(block.kind.rawValue) \(block.subject) is blocked")
         throw APIError(
             403, type: "permission_error", code: block.kind.failure.rawValue, block.message(at: router.me))
-    }
-
-    /// Authenticates the request.
-    package func identify(_ call: HTTPCall) async throws(APIError) -> Caller {
-        let exchange = call.exchange
-        guard let range = bearerToken(exchange.request) else { throw missingToken() }
-        let token = UnsafeRawBufferPointer(rebasing: exchange.headBytes[range])
-        let found = await authenticator.identify(token, nowSeconds: wallSeconds()) { clientAddress(exchange) }
-        return try caller(of: exchange, found)
     }
 
     @inline(never)
@@ -166,9 +181,8 @@ extension NodeAPI {
         needs.user = caller?.user
         needs.nowSeconds = wallSeconds()
         needs.blocks = router.blocks.current
-        needs.data = try demands(of: caller?.user.identity, dataClasses)
-        guard !rules.isEmpty,
-            let refusal = self.rules.refusal(of: caller?.user.identity, nowSeconds: needs.nowSeconds)
+        if !dataClasses.isEmpty || hasDataPolicy { needs.data = try demands(of: caller?.user.identity, dataClasses) }
+        guard !rules.isEmpty, let refusal = self.rules.refusal(of: caller?.user.identity, nowSeconds: needs.nowSeconds)
         else { return }
         router.counters.forbidden.add(1, ordering: .relaxed)
         var error = APIError(403, type: "permission_error", code: "access_denied", "\(refusal)")

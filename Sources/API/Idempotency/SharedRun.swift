@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Routing
 import Synchronization
@@ -39,7 +40,7 @@ extension NodeAPI {
         case .first(let answer, let reader):
             let run = IdempotentRequests.Run(name: name, answer: answer)
             let shared = SharedRun(
-                caller: caller, requestID: call.requestID, kind: call.kind, canonicalRoute: call.canonicalRoute, work: work)
+                caller: caller, requestID: call.id, kind: call.kind, canonicalRoute: call.canonicalRoute, work: work)
             let isStarted = requests.start(run, exchange.request.copy(body: body), on: exchange.worker.index) {
                 await self.answer(shared, $0, to: $1, $2, on: $3)
             }
@@ -88,7 +89,7 @@ extension NodeAPI {
 /// The one run of a request that several clients may wait for.
 private struct SharedRun: Sendable {
     let caller: Caller
-    let requestID: String
+    let requestID: RequestID
     let kind: RouteKind
     let canonicalRoute: InferenceRoute?
     let work: InferenceWork
@@ -100,7 +101,7 @@ extension NodeAPI {
         on worker: WorkerContext
     ) async {
         let call = Call(
-            client, to: sink, cancellation, on: worker, requestID: run.requestID, entry: entry, startedAt: worker.loop.now)
+            client, to: sink, cancellation, on: worker, id: run.requestID, entry: entry, startedAt: worker.loop.now)
         call.caller = run.caller
         call.kind = run.kind
         call.canonicalRoute = run.canonicalRoute

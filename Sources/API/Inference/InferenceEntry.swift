@@ -5,14 +5,47 @@ import Transport
 
 extension NodeAPI {
     /// Handles one inference request: reads it, determines its needs and routes it to the best site.
+    @inline(__always)
+    package func infer(_ call: Call, _ route: InferenceRoute) async throws(APIError) {
+        guard let prepared = try prepareNow(call, route) else { return try await infer(call, route) { _, _ in } }
+        try await run(prepared, call)
+    }
+
+    /// As above, for a request that may have to be modified, or wait, before it is routed.
     ///
     /// - Parameter prepare: modifies the request before it is parsed. Receives the client's body, which is valid until it first suspends.
+    @inline(never)
     package func infer(
         _ call: Call, _ route: InferenceRoute,
-        prepare: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void = { _, _ in }
+        prepare: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void
     ) async throws(APIError) {
-        // Routes that only sometimes run inference have not started a trace yet.
-        if call.trace == nil { beginTrace(call) }
+        try await run(try await self.prepare(call, route, prepare), call)
+    }
+
+    /// A request that is ready to be routed.
+    private struct Prepared {
+        let request: InferenceRequest
+        let routes: ModelRoutes
+        /// The estimated token usage.
+        let tokens: TokenEstimate
+    }
+
+    /// Returns nil if preparing the request would have to wait. Most requests arrive whole and need not.
+    @inline(never)
+    private func prepareNow(_ call: Call, _ route: InferenceRoute) throws(APIError) -> Prepared? {
+        guard route != .responses, !readiness.awaitsFirstView,
+            let body = try? call.bufferedBody(limit: settings.bodyLimit), !body.isEmpty
+        else { return nil }
+        beginTrace(call)
+        return try request(call, route, body, try draft(of: call))
+    }
+
+    @inline(never)
+    private func prepare(
+        _ call: Call, _ route: InferenceRoute,
+        _ modify: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void
+    ) async throws(APIError) -> Prepared {
+        beginTrace(call)
         var draft = try draft(of: call)
         let body: Range<Int>
         do throws(HTTPSyntaxError) {
@@ -22,22 +55,32 @@ extension NodeAPI {
             throw APIError(400, code: "empty_body", "the request has no body; it takes a JSON object with a \"model\"")
         }
         if readiness.awaitsFirstView { await awaitFirstView(call, route, body, sites: draft.needs.sites) }
-        try await prepare(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
+        try await modify(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
         // Applies whichever path the request came in on.
         if route == .responses { try await prepareResponse(call, &draft, body) }
-        let (request, routes, tokens) = try request(call, route, body, draft)
+        return try request(call, route, body, draft)
+    }
+
+    @inline(never)
+    private func run(_ prepared: Prepared, _ call: Call) async throws(APIError) {
+        let request = prepared.request
         let prompt = request.needs.promptTokens
         // Take quotas last: they must be settled once taken, and the body may move while another node is queried.
-        let quotas = try await takeQuotas(call, model: routes.id, project: request.project, tokens)
+        let quotas =
+            hasQuotas(call)
+            ? try await takeQuotas(call, model: prepared.routes.id, project: request.project, prepared.tokens) : nil
         call.isRouted = true
-        let failure = await router.run(request, at: routes) { sink, origin in
+        let failure = await router.run(request, at: prepared.routes) { sink, origin in
             call.fields(sink)
             origin?.write(to: sink)
         }
-        quotas?.settle(call.inFlight.tokensUsed(prompt: prompt))
-        guard let failure else { return }
-        if let answer = failure.answer { return await pass(answer, failure, call) }
-        throw APIError(failure)
+        if let quotas { settle(quotas, call, promptTokens: prompt) }
+        if let failure { try await report(failure, call) }
+    }
+
+    @inline(never)
+    private func settle(_ quotas: QuotaReservation, _ call: Call, promptTokens: Int) {
+        quotas.settle(call.inFlight.tokensUsed(prompt: promptTokens))
     }
 
     /// Validates the request's headers before its body is read.
@@ -62,12 +105,10 @@ extension NodeAPI {
     }
 
     /// Scans the body to determine the request's needs and the candidates for its model.
-    ///
-    /// - Returns: also the estimated token usage.
     @inline(never)
     private func request(
         _ call: Call, _ route: InferenceRoute, _ body: Range<Int>, _ draft: InferenceDraft
-    ) throws(APIError) -> (InferenceRequest, ModelRoutes, TokenEstimate) {
+    ) throws(APIError) -> Prepared {
         let client = call.client
         var needs = draft.needs
         let made = draft.body.map { GeneratedBody($0) }
@@ -110,14 +151,15 @@ extension NodeAPI {
         needs.servedBy = router.affinities.place(of: needs.affinity)
         try checkKey(call.caller, model: routes.id)
         let request = InferenceRequest(
-            call.inFlight, route: route, body: body, modelRange: modelRange, needs: needs, requestID: call.requestID,
+            call.inFlight, route: route, body: body, modelRange: modelRange, needs: needs, id: call.id,
             user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: draft.deadline)
         request.isStream = scan.stream
         request.patience = draft.patience
         request.maxOutputTokens = min(scan.maxTokens ?? Self.longAnswerTokens, Self.longAnswerTokens)
-        request.trace = call.trace
+        if router.isTracing { request.trace = call.trace }
         if made != nil || !draft.rewriters.isEmpty { request.replace(body: made, rewriters: draft.rewriters) }
         request.promptRange = scan.prompt
+        request.parameterRanges = scan.parameters
         request.dialect = call.dialect
         if let dialect = draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id
@@ -131,7 +173,8 @@ extension NodeAPI {
         request.isShared = call.isShared
         request.lengths = lengths
         if router.recordsUsage || router.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
-        return (request, routes, TokenEstimate(scan, route, typicalAnswerTokens: typicalTokens))
+        return Prepared(
+            request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalAnswerTokens: typicalTokens))
     }
 
     /// Delays a request for an unknown model until the other nodes' catalogs have arrived.
@@ -159,11 +202,10 @@ extension NodeAPI {
     static let defaultAnswerTokens = 512
     static let longAnswerTokens = 4096
 
-    /// Passes a backend's final error response on to the client.
+    /// Passes a backend's final error response on to the client, or throws the mesh's own error.
     @inline(never)
-    private func pass(_ answer: (status: Int, contentType: String, body: [UInt8]), _ failure: RoutingFailure, _ call: Call)
-        async
-    {
+    private func report(_ failure: RoutingFailure, _ call: Call) async throws(APIError) {
+        guard let answer = failure.answer else { throw APIError(failure) }
         await call.sink.respond(
             status: answer.status, contentType: "application/json",
             body: call.dialect.reshaped(answer.body, status: answer.status)

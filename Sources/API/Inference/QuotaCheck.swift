@@ -8,6 +8,10 @@ extension NodeAPI {
     /// The minimum output tokens assumed for a request that sets no limit.
     static let assumedAnswerTokens = 1024
 
+    /// Whether any quota may apply to the call.
+    @inline(never)
+    func hasQuotas(_ call: Call) -> Bool { router.quotas?.isEmpty == false || call.caller?.key?.limits.tokensPerDay != nil }
+
     /// Reserves room in every quota that applies to a request, before it is routed.
     ///
     /// - Returns: a hold to settle when the request ends; nil if no quota applies.
@@ -16,7 +20,7 @@ extension NodeAPI {
     package func takeQuotas(
         _ call: Call, model: String, project: String?, _ tokens: TokenEstimate
     ) async throws(APIError) -> QuotaReservation? {
-        guard let quotas = router.quotas, !quotas.isEmpty || call.caller?.key?.limits.tokensPerDay != nil else { return nil }
+        guard let quotas = router.quotas, hasQuotas(call) else { return nil }
         let request = QuotaRequest(
             user: call.caller?.user, key: call.caller?.key?.id, keyTokensPerDay: call.caller?.key?.limits.tokensPerDay,
             project: project, model: model)

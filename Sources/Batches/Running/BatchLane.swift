@@ -1,4 +1,5 @@
 import API
+import Base
 import Gossip
 import Host
 import Routing
@@ -129,7 +130,7 @@ final class BatchCaller: Sendable {
         let cancellation = RequestCancellation(loop: worker.loop)
         let sink = LineSink(cancellation)
         let call = Call(
-            try client(line, text), to: sink, cancellation, on: worker, requestID: RequestID.make(worker), entry: api.entry,
+            try client(line, text), to: sink, cancellation, on: worker, id: .make(worker), entry: api.entry,
             startedAt: worker.loop.now)
         call.kind = RouteKind(line.route)
         call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull

@@ -158,12 +158,13 @@ extension Router {
     /// Records a batch that another node runs. Its token usage comes from that node when the accounts are reconciled.
     fileprivate func recordRemote(batch id: String, of caller: Caller?, project: String?, model: String, at keeper: NodeID) {
         guard let caller else { return }
+        let labels = RequestLabels(
+            user: caller.name, subject: caller.user.identity.subject, key: caller.key?.id, project: project, model: model,
+            route: .chat, entry: me, server: keeper, outcome: .answered, status: 200)
         take(
             RequestRecord(
-                requestID: id, at: mesh_realtime_ns() / 1_000_000, user: caller.name,
-                subject: caller.user.identity.subject, key: caller.key?.id, project: project, model: model, variant: "",
-                route: .chat, entry: me, server: keeper, tokens: TokenCount(), milliseconds: 0, outcome: .answered,
-                status: 200))
+                id: RequestID(id), at: mesh_realtime_ns() / 1_000_000, labels: SharedLabels(labels), tokens: TokenCount(),
+                milliseconds: 0))
     }
 }
 

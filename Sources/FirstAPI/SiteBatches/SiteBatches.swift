@@ -374,13 +374,15 @@ extension SiteBatches {
                 tokens.input + tokens.output, for: id, otherwise: Self.request(batch, from: entry, at: keeper),
                 now: wallSeconds() * 1000)
         }
+        let labels = RequestLabels(
+            user: batch.owner.username, subject: batch.owner.subject, project: batch.project, model: batch.model,
+            route: .chat,
+            entry: entry, server: keeper, outcome: batch.state == .failed ? .failed : .answered,
+            status: batch.state == .failed ? 502 : 200)
         takesRecord?(
             RequestRecord(
-                requestID: id, at: batch.createdAt * 1000, user: batch.owner.username, subject: batch.owner.subject,
-                project: batch.project, model: batch.model, variant: "", route: .chat, entry: entry, server: keeper,
-                tokens: tokens,
-                milliseconds: Int(clamping: endedAt - min(endedAt, batch.startedAt ?? endedAt)) * 1000,
-                outcome: batch.state == .failed ? .failed : .answered, status: batch.state == .failed ? 502 : 200))
+                id: RequestID(id), at: batch.createdAt * 1000, labels: SharedLabels(labels), tokens: tokens,
+                milliseconds: Int(clamping: endedAt - min(endedAt, batch.startedAt ?? endedAt)) * 1000))
     }
 }
 

@@ -46,7 +46,9 @@ public struct MeshView: Sendable, Equatable {
     public subscript(id: NodeID) -> NodeView? { index(of: id).map { nodes[$0] } }
 
     /// Copies less than the subscript, for use on the request path.
-    public func isDraining(_ id: NodeID) -> Bool { index(of: id).flatMap { nodes[$0].identity?.draining } ?? false }
+    public func isDraining(_ id: NodeID) -> Bool {
+        index(of: id).flatMap { nodes[$0].identityRecord?.record.identity?.draining } ?? false
+    }
 
     private func index(of id: NodeID) -> Int? {
         var low = 0

@@ -1,37 +1,3 @@
-/// A node's name: the site it belongs to and its own name there. Both match `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`.
-public struct NodeID: Hashable, Comparable, Codable, Sendable, CustomStringConvertible {
-    /// The node's federation; nil for our own. Other federations are identified only by a link's certificates, so this is never decoded.
-    public private(set) var federation: String?
-    public var site: String
-    public var node: String
-
-    private enum CodingKeys: String, CodingKey {
-        case site, node
-    }
-
-    public init(federation: String? = nil, site: String, node: String) {
-        self.federation = federation
-        self.site = site
-        self.node = node
-    }
-
-    /// Parses `site/node` as a node of this federation.
-    public init?(_ text: String) {
-        let parts = text.split(separator: "/", omittingEmptySubsequences: false)
-        guard parts.count == 2, !parts.contains(where: \.isEmpty), !text.contains(":") else { return nil }
-        self.init(site: String(parts[0]), node: String(parts[1]))
-    }
-
-    /// The site's name as used by people and requests: `FEDERATION:SITE` for a site of another federation.
-    public var siteName: String { federation.map { "\($0):\(site)" } ?? site }
-
-    public var description: String { "\(siteName)/\(node)" }
-
-    public static func < (a: NodeID, b: NodeID) -> Bool {
-        (a.federation ?? "", a.site, a.node) < (b.federation ?? "", b.site, b.node)
-    }
-}
-
 /// A record's version. The generation increases with each start of the node, and the sequence with each change within a generation.
 public struct Version: Hashable, Comparable, Codable, Sendable, CustomStringConvertible {
     public var generation: UInt64

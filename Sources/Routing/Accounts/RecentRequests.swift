@@ -85,16 +85,17 @@ public final class RecentRequests: Sendable {
 
     /// Counts the answered requests among `records` whose entry node is `entry`.
     public func take(_ records: [RequestRecord], at entry: NodeID, now: UInt64) {
-        var run: (model: String, server: NodeID?, count: Int) = ("", nil, 0)
-        func flush() { if run.count > 0 { answered(run.model, at: run.server?.siteName, count: run.count, now: now) } }
-        for index in records.indices where records[index].outcome == .answered && records[index].entry == entry {
-            if records[index].model != run.model || records[index].server != run.server {
-                flush()
-                run = (records[index].model, records[index].server, 0)
+        var counts: [(model: String, site: String?, count: Int)] = []
+        var indices = LabelMemo<Int?>()
+        for record in records {
+            let index = indices.value(for: record.labels) { labels in
+                guard labels.outcome == .answered, labels.entry == entry else { return nil }
+                counts.append((labels.model, labels.server?.siteName, 0))
+                return counts.count - 1
             }
-            run.count += 1
+            if let index { counts[index].count += 1 }
         }
-        flush()
+        for (model, site, count) in counts { answered(model, at: site, count: count, now: now) }
     }
 
     func answered(_ model: String, at site: String?, count: Int = 1, now: UInt64) {

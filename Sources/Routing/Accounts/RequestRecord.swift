@@ -1,10 +1,13 @@
 import Base
+import Glibc
 import Gossip
 import Transport
 
 /// The facts about one finished request: who sent it, what ran it, its tokens, duration and outcome. Accounts, signed records, log lines and
 /// metrics are derived from it. It contains no prompt and no response. The entry node has a record, and so has each node that ran the request for
 /// it.
+///
+/// A record is numbers and one reference: all its names are in `labels`, which it shares with the records of similar requests.
 ///
 /// If an interrupted request was continued at another site, the entry node has one record per site, and only the last counts as a request. Sums
 /// are therefore correct under any grouping.
@@ -17,72 +20,35 @@ public struct RequestRecord: Sendable {
     }
 
     /// The `X-Request-Id` assigned by the mesh. Unique at the entry node.
-    public var requestID: String
+    public var id: RequestID
     /// Arrival time, in milliseconds since 1970.
     public var at: UInt64
-    /// The user's readable name, and the identity provider's subject ID.
-    public var user: String
-    public var subject: String
-    /// ID of the request's API key, or nil for another kind of token or another node's user.
-    public var key: String?
-    /// The project that the request is charged to, if any.
-    public var project: String?
-    /// The model's id in the catalog.
-    public var model: String
-    /// `revision=…; dtype=…`, as in the `X-Mesh-Variant` response header. Empty if nothing ran the request.
-    public var variant: String
-    public var route: InferenceRoute
-    /// The node that received the request from the client.
-    public var entry: NodeID
-    /// The node that ran the request, if any.
-    public var server: NodeID?
+    public var labels: SharedLabels
     public var tokens: TokenCount
+    /// The counts as this node's own server reported them, for the signed record.
+    public var reported = ReportedTokens()
     /// Time from arrival to the first response chunk, or nil if there was none.
     public var firstTokenMilliseconds: Int?
     /// Time from arrival to completion.
     public var milliseconds: Int
-    public var outcome: Outcome
-    /// The HTTP status that the client received.
-    public var status: Int
-    /// Whether another site continued the response. That site's record then counts as the request.
-    public var wasContinued: Bool
-    /// Whether this part continued another site's response. Its input is not charged to the user, because the first part counts the prompt.
-    public var isContinuation: Bool
-    /// Whether the request ran directly at the endpoint of a site whose nodes were down. None of those nodes has a record of it.
-    public var isDirect: Bool
-    /// The nodes that produced the earlier parts of the response, in order.
-    public var earlierServers: [NodeID] = []
-    /// Execution details, or nil if the request did not run at this node.
-    public var run: RequestRun?
-    /// The site that failed the request before any response, or nil if no site is at fault.
-    public var failedSite: String?
 
     public init(
-        requestID: String, at: UInt64, user: String, subject: String, key: String? = nil, project: String? = nil,
-        model: String, variant: String, route: InferenceRoute, entry: NodeID, server: NodeID?, tokens: TokenCount,
-        firstTokenMilliseconds: Int? = nil, milliseconds: Int, outcome: Outcome, status: Int, wasContinued: Bool = false,
-        isContinuation: Bool = false, isDirect: Bool = false
+        id: RequestID, at: UInt64, labels: SharedLabels, tokens: TokenCount, firstTokenMilliseconds: Int? = nil,
+        milliseconds: Int
     ) {
-        self.requestID = requestID
+        self.id = id
         self.at = at
-        self.user = user
-        self.subject = subject
-        self.key = key
-        self.project = project
-        self.model = model
-        self.variant = variant
-        self.route = route
-        self.entry = entry
-        self.server = server
+        self.labels = labels
         self.tokens = tokens
         self.firstTokenMilliseconds = firstTokenMilliseconds
         self.milliseconds = milliseconds
-        self.outcome = outcome
-        self.status = status
-        self.wasContinued = wasContinued
-        self.isContinuation = isContinuation
-        self.isDirect = isDirect
     }
+}
+
+/// Input and output tokens as a server reported them; nil where it did not.
+public struct ReportedTokens: Sendable {
+    public var input: Int?
+    public var output: Int?
 }
 
 /// Tokens of one request.
@@ -110,27 +76,26 @@ public struct TokenCount: Sendable, Equatable {
 }
 
 /// Execution details of a request for its signed record, known to the node that ran it. Contains no prompt or response text.
-public struct RequestRun: Sendable {
+public struct RequestRun: Sendable, Equatable {
     public var variant: ServedVariant
     /// The site whose endpoint ran the request while that site's nodes were down, or nil if it ran at this node's site.
     public var endpointSite: String?
     /// The request's parameters, or nil if they cannot be recorded.
     public var parameters: ParameterText?
     /// As reported by the server, or nil if not reported.
-    public var inputTokens: Int?
-    public var outputTokens: Int?
     public var finish: String?
 
-    public init(
-        variant: ServedVariant, endpointSite: String? = nil, parameters: ParameterText? = nil, inputTokens: Int? = nil,
-        outputTokens: Int? = nil, finish: String? = nil
-    ) {
+    public init(variant: ServedVariant, endpointSite: String? = nil, parameters: ParameterText? = nil, finish: String? = nil)
+    {
         self.variant = variant
         self.endpointSite = endpointSite
         self.parameters = parameters
-        self.inputTokens = inputTokens
-        self.outputTokens = outputTokens
         self.finish = finish
+    }
+
+    /// Variants and parameters are shared, so their identities are compared.
+    public static func == (a: RequestRun, b: RequestRun) -> Bool {
+        a.variant === b.variant && a.parameters === b.parameters && a.finish == b.finish && a.endpointSite == b.endpointSite
     }
 }
 
@@ -192,16 +157,19 @@ final class ParameterCache {
     private static let limit = 16
     private var known: [ParameterText] = []
     private var next = 0
-    private var scratch: [UInt8] = []
+    private var scratch = ByteBuffer()
 
     /// - Returns: nil if the parameters are too long for a record or cannot be extracted.
-    func text(of body: UnsafeRawBufferPointer, prompt: Range<Int>?) -> ParameterText? {
-        scratch.removeAll(keepingCapacity: true)
-        guard InferenceBody.appendParameters(of: body, prompt: prompt, to: &scratch) else { return nil }
-        if let found = known.first(where: { $0.json == scratch }) { return found }
-        let made = ParameterText(json: Array(scratch))
-        if known.count < Self.limit { known.append(made) } else { known[next] = made }
+    func text(of body: UnsafeRawBufferPointer, _ ranges: borrowing ParameterRanges, prompt: Range<Int>?) -> ParameterText? {
+        scratch.removeAll()
+        guard ranges.append(from: body, prompt: prompt, to: &scratch), let start = scratch.readable.baseAddress else {
+            return nil
+        }
+        let count = scratch.count
+        for text in known where text.json.count == count && memcmp(text.json, start, count) == 0 { return text }
+        let text = ParameterText(json: Array(scratch.readable))
+        if known.count < Self.limit { known.append(text) } else { known[next] = text }
         next = (next + 1) % Self.limit
-        return made
+        return text
     }
 }

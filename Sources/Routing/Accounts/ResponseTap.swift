@@ -39,12 +39,16 @@ final class ResponseTap {
     /// Maximum number of bytes of the `usage` object that are parsed.
     private static let usageBytes = 512
 
-    /// Cached parse result, or nil if it was not requested since the last chunk.
-    private var found: Told?
-    /// The first `headBytes` of the response, followed by at least its last `tailBytes`. Allocated on first use.
+    /// What the response reports, if `isRead`. Not an optional, which would be copied by generic code.
+    private var found = Told()
+    private var isRead = false
+    /// The end of a response that arrives in parts: at least its last `tailBytes`, or all from its last event with text on.
     private var memory: UnsafeMutableRawPointer?
+    private var capacity = 0
     private var tailCount = 0
-    /// Size of the tail buffer. The slack avoids moving the tail for every chunk of a stream.
+    /// What the first `headBytes` report, once they have left `memory`.
+    private var ofHead: Told?
+    /// Maximum size of the tail buffer. The slack avoids moving the tail for every chunk of a stream.
     private static let tailRoom = tailBytes + 512
     /// Size of the response so far, in bytes.
     private(set) var bytes = 0
@@ -55,34 +59,31 @@ final class ResponseTap {
 
     deinit { memory?.deallocate() }
 
-    private var head: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: memory, count: min(bytes, Self.headBytes)) }
-
-    private var tail: UnsafeRawBufferPointer {
-        let count = min(tailCount, Self.tailBytes)
-        return UnsafeRawBufferPointer(start: memory.map { $0 + Self.headBytes + tailCount - count }, count: count)
-    }
-
     /// Resets the state for a new response.
     func begin() {
         tailCount = 0
         bytes = 0
         firstAt = 0
         pieces = 0
-        found = nil
+        isRead = false
+        ofHead = nil
     }
 
     /// Whether any part of a response has arrived.
     var hasAnswer: Bool { firstAt != 0 }
 
+    /// Reads a response that arrived in one piece, without copying it.
+    func saw(whole body: UnsafeRawBufferPointer, now: UInt64) {
+        (firstAt, bytes) = (max(now, 1), body.count)
+        (found, isRead) = (Self.read(body, ofHead: nil), true)
+    }
+
     func saw(_ part: UnsafeRawBufferPointer, now: UInt64) {
         guard let source = part.baseAddress, !part.isEmpty else { return }
         if firstAt == 0 { firstAt = max(now, 1) }
-        let head = memory ?? .allocate(byteCount: Self.headBytes + Self.tailRoom, alignment: 16)
-        memory = head
-        if bytes < Self.headBytes {
-            (head + bytes).copyMemory(from: source, byteCount: min(part.count, Self.headBytes - bytes))
-        }
-        let (tail, added) = (head + Self.headBytes, min(part.count, Self.tailBytes))
+        let added = min(part.count, Self.tailBytes)
+        let tail = reserve(Self.tailRoom)
+        if ofHead == nil, added < part.count || tailCount + added > Self.tailRoom { readHead(tail, continuedBy: part) }
         if tailCount + added > Self.tailRoom {
             let kept = Self.tailBytes - added
             tail.copyMemory(from: tail + tailCount - kept, byteCount: kept)
@@ -91,21 +92,73 @@ final class ResponseTap {
         (tail + tailCount).copyMemory(from: source + part.count - added, byteCount: added)
         tailCount += added
         bytes &+= part.count
-        found = nil
+        isRead = false
+    }
+
+    /// Like `saw`, for events that all carry generated text. Servers report the counts and the finish reason in the last such event or after it, so
+    /// once the head is read, nothing before them is kept. A long stream then holds one event instead of `tailRoom`.
+    func saw(text events: UnsafeRawBufferPointer, now: UInt64) {
+        guard bytes >= Self.headBytes, events.count <= Self.tailBytes, let source = events.baseAddress else {
+            return saw(events, now: now)
+        }
+        if ofHead == nil, let memory { readHead(memory, continuedBy: events) }
+        tailCount = 0
+        if capacity > 2 * events.count + 128 { capacity = 0 }
+        reserve(events.count).copyMemory(from: source, byteCount: events.count)
+        tailCount = events.count
+        bytes &+= events.count
+        isRead = false
+    }
+
+    @inline(__always)
+    private func reserve(_ count: Int) -> UnsafeMutableRawPointer {
+        if let memory, capacity >= count { return memory }
+        return reallocate(min(count + 64, Self.tailRoom))
+    }
+
+    @inline(never)
+    private func reallocate(_ count: Int) -> UnsafeMutableRawPointer {
+        let new = UnsafeMutableRawPointer.allocate(byteCount: count, alignment: 16)
+        if let memory {
+            new.copyMemory(from: memory, byteCount: tailCount)
+            memory.deallocate()
+        }
+        (memory, capacity) = (new, count)
+        return new
+    }
+
+    /// Reads the head before it is overwritten.
+    @inline(never)
+    private func readHead(_ memory: UnsafeMutableRawPointer, continuedBy part: UnsafeRawBufferPointer) {
+        if tailCount < Self.headBytes, let source = part.baseAddress {
+            (memory + tailCount).copyMemory(from: source, byteCount: Self.headBytes - tailCount)
+        }
+        let head = UnsafeRawBufferPointer(start: memory, count: Self.headBytes)
+        var told = Self.counts(head)
+        told.finish = Self.finish(head)
+        ofHead = told
     }
 
     var told: Told {
-        if let found { return found }
-        var told = Self.counts(tail)
+        if !isRead {
+            (found, isRead) = (Self.read(UnsafeRawBufferPointer(start: memory, count: tailCount), ofHead: ofHead), true)
+        }
+        return found
+    }
+
+    /// - Parameter ofHead: nil if `bytes` begin with the head.
+    private static func read(_ bytes: UnsafeRawBufferPointer, ofHead: Told?) -> Told {
+        let head = UnsafeRawBufferPointer(rebasing: bytes.prefix(headBytes))
+        let tail = UnsafeRawBufferPointer(rebasing: bytes.suffix(tailBytes))
+        var told = counts(tail)
         // Anthropic streams report the prompt tokens at the start.
         if told.inputTokens == nil || told.outputTokens == nil {
-            let first = Self.counts(head)
+            let first = ofHead ?? counts(head)
             told.inputTokens = told.inputTokens ?? first.inputTokens
             told.outputTokens = told.outputTokens ?? first.outputTokens
             told.cachedTokens = told.cachedTokens ?? first.cachedTokens
         }
-        told.finish = Self.finish(tail) ?? Self.finish(head)
-        found = told
+        told.finish = finish(tail) ?? (ofHead == nil ? finish(head) : ofHead?.finish)
         return told
     }
 
@@ -176,7 +229,7 @@ enum JSONMemberSearch {
 
 /// The counts in a response's `usage` object, parsed in one pass. The input may be truncated or malformed.
 struct UsageCounts {
-    enum Count: Int, CaseIterable {
+    enum Count: Int {
         case promptTokens, completionTokens, cachedTokens, inputTokens, outputTokens, cacheReadInputTokens
         case cacheCreationInputTokens
 
@@ -244,9 +297,23 @@ struct UsageCounts {
         }
         // A number at the very end may be truncated.
         guard at > start, at < bytes.count, !(48...57).contains(bytes[at]), let base = bytes.baseAddress else { return }
-        for count in Count.allCases where count.name.utf8CodeUnitCount == name.count {
-            guard memcmp(base + name.lowerBound, count.name.utf8Start, name.count) == 0 else { continue }
-            counts[count.rawValue] = value
+        func note(_ count: Count) {
+            if count.name.utf8CodeUnitCount == name.count,
+                memcmp(base + name.lowerBound, count.name.utf8Start, name.count) == 0
+            {
+                counts[count.rawValue] = value
+            }
+        }
+        switch bytes[name.lowerBound] {
+        case UInt8(ascii: "p"): note(.promptTokens)
+        case UInt8(ascii: "i"): note(.inputTokens)
+        case UInt8(ascii: "o"): note(.outputTokens)
+        case UInt8(ascii: "c"):
+            note(.completionTokens)
+            note(.cachedTokens)
+            note(.cacheReadInputTokens)
+            note(.cacheCreationInputTokens)
+        default: break
         }
     }
 }
@@ -255,7 +322,7 @@ extension TokenCount {
     /// Reads the usage from a complete response. Missing counts are zero.
     public init(reportedBy answer: [UInt8]) {
         let notes = ResponseTap()
-        answer.withUnsafeBytes { notes.saw($0, now: 1) }
+        answer.withUnsafeBytes { notes.saw(whole: $0, now: 1) }
         let told = notes.told
         self.init(
             input: told.inputTokens ?? 0, output: told.outputTokens ?? 0, cached: told.cachedTokens ?? 0,

@@ -13,6 +13,9 @@ struct AnswerPart {
     let isContinuation: Bool
     /// Set if this node produced the part.
     var run: RequestRun?
+    var reported = ReportedTokens()
+
+    var hasRun: Bool { if case .some = run { true } else { false } }
 }
 
 extension Router {
@@ -26,7 +29,7 @@ extension Router {
     func parameters(of request: InferenceRequest) -> ParameterText? {
         guard signsRecords, journal != nil, !request.route.isForm else { return nil }
         return request.worker.attachment(ParameterCache.self) { ParameterCache() }
-            .text(of: request.bodyBytes, prompt: request.promptRange)
+            .text(of: request.bodyBytes, request.parameterRanges, prompt: request.promptRange)
     }
 
     /// Attaches the details of a local run to the last part of the response, if there is one.
@@ -37,7 +40,7 @@ extension Router {
         request.inFlight.attachRun(
             RequestRun(
                 variant: model.served, endpointSite: request.endpointSite, parameters: request.parameters,
-                inputTokens: told.inputTokens, outputTokens: told.outputTokens, finish: told.finish))
+                finish: told.finish), ReportedTokens(input: told.inputTokens, output: told.outputTokens))
     }
 
     /// Records that a node produced all or part of the response.
@@ -59,7 +62,7 @@ extension Router {
     /// The token counts that the server reported. Missing ones are estimated from the response.
     private func tokens(of request: InferenceRequest, _ notes: ResponseTap, from server: NodeID) -> TokenCount {
         var told = notes.told
-        if server.siteName != me.siteName {
+        if server != me, server.siteName != me.siteName {
             told = told.within(
                 promptBytes: request.wording.made?.bytes.count ?? request.body.count, answerBytes: notes.bytes)
         }
@@ -74,34 +77,37 @@ extension Router {
     }
 
     /// Records a finished request for which this node is the entry node.
-    func account(
-        for request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?,
-        _ receipt: borrowing ReceiptTrail
-    ) {
+    @inline(never)
+    func account(for request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ slot: TrailSlot) {
         guard let journal else { return }
         let status = failure?.status ?? request.sink.status
         let outcome: RequestRecord.Outcome =
             failure?.kind == .clientGone
-            ? .clientGone
-            : failure != nil || status >= 400 ? .failed : receipt.outcome.hasPrefix("interrupted") ? .interrupted : .answered
-        var record = RequestRecord(
-            requestID: request.requestID, at: receipt.at / 1_000_000, user: request.user,
-            subject: request.needs.user?.identity.subject ?? request.user, key: request.key, project: request.project,
-            model: routes.id, variant: "", route: request.route, entry: me, server: nil,
-            tokens: TokenCount(isEstimated: false),
-            milliseconds: milliseconds(request, request.loop.now), outcome: outcome, status: status)
-        if let failure { record.failedSite = receipt.failedSite(failure) }
+            ? .clientGone : failure != nil || status >= 400 ? .failed : slot.trail.wasInterrupted ? .interrupted : .answered
+        var labels = RequestLabels(
+            user: request.user, subject: request.needs.user?.identity.subject ?? request.user, key: request.key,
+            project: request.project, model: routes.id, route: request.route, entry: me, server: nil, outcome: outcome,
+            status: status)
+        if let failure { labels.failedSite = slot.trail.failedSite(failure) }
+        let at = slot.trail.at / 1_000_000
         let parts = request.inFlight.parts
-        for index in parts.indices {
-            record.take(parts[index], variant: variantText(parts[index].server, routes))
-            record.firstTokenMilliseconds = milliseconds(request, parts[index].firstAt)
-            guard index < parts.count - 1 else { break }
-            var interrupted = record
-            (interrupted.wasContinued, interrupted.outcome) = (true, .interrupted)
-            journal.put(interrupted, from: request.worker)
-            record.earlierServers.append(parts[index].isDirect ? me : parts[index].server)
+        guard !parts.isEmpty else {
+            return journal.put(record(of: request, at: at, share(&labels, request)), from: request.worker)
         }
-        journal.put(record, from: request.worker)
+        for index in parts.indices {
+            labels.server = parts[index].server
+            labels.variant = variantText(parts[index].server, routes)
+            labels.isDirect = parts[index].isDirect
+            labels.isContinuation = parts[index].isContinuation
+            labels.run = parts[index].run
+            labels.wasContinued = index < parts.count - 1
+            labels.outcome = labels.wasContinued ? .interrupted : outcome
+            var record = record(of: request, at: at, share(&labels, request), parts[index])
+            // The input of a continuation is not the user's prompt.
+            if labels.isContinuation { record.tokens.input = 0 }
+            journal.put(record, from: request.worker)
+            if labels.wasContinued { labels.earlierServers.append(labels.isDirect ? me : parts[index].server) }
+        }
     }
 
     /// Records a request that ran here for another node.
@@ -114,16 +120,36 @@ extension Router {
             case .clientGone: .clientGone
             case .interrupted, .broken, .refused, .failed: .interrupted
             }
-        var record = RequestRecord(
-            requestID: request.requestID, at: began(request), user: request.user,
-            subject: request.inFlight.user?.identity.subject ?? request.user, project: request.project, model: model.id,
-            variant: model.served.text, route: request.route,
-            entry: peer, server: me, tokens: part.tokens,
-            firstTokenMilliseconds: milliseconds(request, part.firstAt),
-            milliseconds: milliseconds(request, request.loop.now), outcome: outcome, status: request.sink.status,
-            isContinuation: request.isContinuation)
-        record.run = part.run
-        journal.put(record, from: request.worker)
+        var labels = RequestLabels(
+            user: request.user, subject: request.inFlight.user?.identity.subject ?? request.user, project: request.project,
+            model: model.id,
+            variant: model.served.text, route: request.route, entry: peer, server: me, outcome: outcome,
+            status: request.sink.status)
+        labels.isContinuation = request.isContinuation
+        labels.run = part.run
+        journal.put(record(of: request, at: began(request), share(&labels, request), part), from: request.worker)
+    }
+
+    private func share(_ labels: inout RequestLabels, _ request: InferenceRequest) -> SharedLabels {
+        request.worker.attachment(LabelCache.self) { LabelCache() }.shared(&labels)
+    }
+
+    /// The record of a request that nothing ran.
+    private func record(of request: InferenceRequest, at: UInt64, _ labels: SharedLabels) -> RequestRecord {
+        RequestRecord(
+            id: request.id, at: at, labels: labels,
+            tokens: TokenCount(isEstimated: false), milliseconds: milliseconds(request, request.loop.now))
+    }
+
+    /// The record of one node's part of a response.
+    private func record(
+        of request: InferenceRequest, at: UInt64, _ labels: SharedLabels, _ part: borrowing AnswerPart
+    ) -> RequestRecord {
+        var record = record(of: request, at: at, labels)
+        record.tokens = part.tokens
+        record.reported = part.reported
+        record.firstTokenMilliseconds = milliseconds(request, part.firstAt)
+        return record
     }
 
     /// Arrival time of a request, in milliseconds since 1970.
@@ -145,20 +171,6 @@ extension Router {
     /// Milliseconds from the arrival of the request to `until`.
     private func milliseconds(_ request: InferenceRequest, _ until: UInt64) -> Int {
         Int((until &- min(request.inFlight.startedAt, until)) / 1_000_000)
-    }
-}
-
-extension RequestRecord {
-    /// Turns the record into that of one node's part of the response.
-    fileprivate mutating func take(_ part: AnswerPart, variant: String) {
-        server = part.server
-        self.variant = variant
-        tokens = part.tokens
-        isDirect = part.isDirect
-        isContinuation = part.isContinuation
-        run = part.run
-        // The input of a continuation is not the user's prompt.
-        if part.isContinuation { tokens.input = 0 }
     }
 }
 

@@ -3,12 +3,12 @@ import Transport
 /// Wraps a response to measure the time to first token and the generation speed of a local server.
 struct TimedResponse<Source: ResponseSource>: ResponseSource {
     let source: Source
-    let loop: Loop
     /// Nil if nothing is measured.
     let clock: FirstTokenClock?
     /// Holds a slot if the response comes from a local server.
     let inFlight: InFlightRequest
 
+    private var loop: Loop { inFlight.worker.loop }
     var status: Int { source.status }
     var isEventStream: Bool { source.isEventStream }
     var announcedLength: Int? { source.announcedLength }
@@ -21,6 +21,15 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
         if let clock, part != nil, source.status < 300 { clock.firstToken(now: loop.now) }
         if let part, source.status < 300 { inFlight.notes.saw(part, now: loop.now) }
         return part
+    }
+
+    func takeWholeBody(limit: Int) -> UnsafeRawBufferPointer? {
+        guard let body = source.takeWholeBody(limit: limit) else { return nil }
+        if source.status < 300 {
+            clock?.firstToken(now: loop.now)
+            inFlight.notes.saw(whole: body, now: loop.now)
+        }
+        return body
     }
 
     func forward(to forwarder: any BodyForwarder) async { await source.forward(to: forwarder) }

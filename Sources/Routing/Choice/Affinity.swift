@@ -12,8 +12,7 @@ public enum AffinityKey {
     static let plainBytes = 1_024
 
     public static func of(_ scan: InferenceBody, _ body: UnsafeRawBufferPointer, model: String) -> UInt64 {
-        var model = model
-        let seed = model.withUTF8 { hash(UnsafeRawBufferPointer($0), 0x6d6f_6465_6c) }
+        let seed = hash(model, 0x6d6f_6465_6c)
         if let range = scan.promptCacheKey, !range.isEmpty {
             return nonzero(hash(UnsafeRawBufferPointer(rebasing: body[range]), seed ^ 1))
         }
@@ -27,8 +26,13 @@ public enum AffinityKey {
 
     /// Hashes a node name to a nonzero 24-bit `Candidate.tag`.
     static func tag(_ name: String) -> UInt32 {
-        var name = name
-        return name.withUTF8 { UInt32(truncatingIfNeeded: hash(UnsafeRawBufferPointer($0), 0x706c_6163_65) >> 40) } | 1
+        UInt32(truncatingIfNeeded: hash(name, 0x706c_6163_65) >> 40) | 1
+    }
+
+    /// A fast hash, for tables in which a collision does no harm.
+    static func hash(_ text: String, _ seed: UInt64) -> UInt64 {
+        var text = text
+        return text.withUTF8 { hash(UnsafeRawBufferPointer($0), seed) }
     }
 
     /// The end of what later turns of the same conversation repeat.

@@ -223,7 +223,7 @@ extension MeshPort {
         let inFlight = exchange.inFlight
         inFlight.begin(user: user, model: model.id, from: peer, startedAt: exchange.startedAt)
         defer { inFlight.end() }
-        if let block = checkBlocks(inFlight) { return await refuse(exchange, block, model) }
+        if isBlocked(inFlight), let block = inFlight.ending { return await refuse(exchange, block, model) }
         if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
         let site = peer.site == router.me.site ? nil : peer.site
         switch model.start(for: site, user?.identity, log: router.tells) {

@@ -31,7 +31,7 @@ extension Router {
             progress.lastFailure = nil
             progress.unreached = 0
             progress.receipt.begin(
-                requestID: request.requestID, user: request.user, entry: me, needs: request.needs,
+                requestID: request.id, user: request.user, entry: me, needs: request.needs,
                 candidates: routes.candidates, at: mesh_realtime_ns(), now: request.loop.now)
             guard let next = await tryCandidates(request, routes, &progress, fields) else { return nil }
             guard next.isStale else { return next }

@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Gossip
 import Transport
@@ -30,8 +31,17 @@ public final class InFlightRequest {
     private(set) var target: NodeID?
 
     /// The block that ended the whole request, and the one that ended only the current attempt.
-    private(set) var ending: Block?
-    private(set) var attemptEnding: Block?
+    private var endedBy: Interruption?
+    private var attemptEndedBy: Interruption?
+
+    /// Holds a block out of line, since few requests meet one.
+    private final class Interruption {
+        let block: Block
+        init(_ block: Block) { self.block = block }
+    }
+
+    /// Storage for the next request's receipt.
+    var spareTrail: TrailSlot?
 
     /// Captures token counts and the finish reason from the response.
     let notes = ResponseTap()
@@ -63,7 +73,7 @@ public final class InFlightRequest {
         self.model = model
         self.peer = peer
         self.startedAt = startedAt
-        parts.removeAll(keepingCapacity: true)
+        parts.removeFew()
         serial &+= 1
         registry.add(self)
     }
@@ -75,8 +85,8 @@ public final class InFlightRequest {
         key = nil
         peer = nil
         target = nil
-        ending = nil
-        attemptEnding = nil
+        endedBy = nil
+        attemptEndedBy = nil
     }
 
     /// Sets the user once it is known.
@@ -92,37 +102,43 @@ public final class InFlightRequest {
     func took(_ part: AnswerPart) { parts.append(part) }
 
     /// Attaches the details of a local run to the last part of the response.
-    func attachRun(_ run: RequestRun) {
-        guard let last = parts.indices.last, parts[last].run == nil else { return }
+    func attachRun(_ run: RequestRun, _ reported: ReportedTokens) {
+        guard let last = parts.indices.last, !parts[last].hasRun else { return }
         parts[last].run = run
+        parts[last].reported = reported
     }
 
     /// Sets the node of the next attempt, or clears it.
     func goes(to node: NodeID?) {
         target = node
-        guard case .some = attemptEnding, case .none = ending else { return }
-        attemptEnding = nil
+        guard attemptEndedBy != nil, endedBy == nil else { return }
+        attemptEndedBy = nil
         cancellation.clearInterruption()
     }
 
+    /// The block that ended the whole request.
+    var ending: Block? { endedBy?.block }
+    var isEndedByBlock: Bool { endedBy != nil }
+
     /// The block that ended the request or its current attempt.
-    var block: Block? { ending ?? attemptEnding }
+    var block: Block? { (endedBy ?? attemptEndedBy)?.block }
+    var isBlocked: Bool { endedBy != nil || attemptEndedBy != nil }
 
     /// Interrupts the request if a block applies to it.
     ///
     /// - Returns: whether one applies.
     @discardableResult
     func meet(_ blocks: BlockSet, me: NodeID, nowSeconds: UInt64) -> Bool {
-        if ending == nil,
+        if endedBy == nil,
             let block = blocks.against(user: user?.identity, key: key, model: model, from: peer, nowSeconds: nowSeconds)
         {
-            ending = block
+            endedBy = Interruption(block)
             cancellation.interrupt(TransportError(.revoked, block.message(at: me)))
-        } else if block == nil, let target, let block = blocks.against(sendingTo: target, nowSeconds: nowSeconds) {
-            attemptEnding = block
+        } else if !isBlocked, let target, let block = blocks.against(sendingTo: target, nowSeconds: nowSeconds) {
+            attemptEndedBy = Interruption(block)
             cancellation.interrupt(TransportError(.revoked, block.message(at: me)))
         }
-        return block != nil
+        return isBlocked
     }
 
     // MARK: Token usage

@@ -1,4 +1,5 @@
 import Base
+import Gossip
 import Transport
 
 /// One inference request as it is routed: its content, user, deadline and client. Confined to its worker.
@@ -18,7 +19,7 @@ public final class InferenceRequest {
     }
 
     public let inFlight: InFlightRequest
-    public let requestID: String
+    public let id: RequestID
     public let user: String
     /// When the client stops waiting for a response, in monotonic nanoseconds.
     public let deadline: UInt64
@@ -36,6 +37,8 @@ public final class InferenceRequest {
     var original: OriginalRequest?
     /// The range of the JSON value that holds the prompt, relative to the start of the body. Nil if unknown.
     public var promptRange: Range<Int>?
+    /// Where the body has its generation parameters.
+    public var parameterRanges = ParameterRanges.unknown
     /// ID of the request's API key, or nil for another kind of token.
     public var key: String?
     /// The project that the request is charged to, if any.
@@ -85,7 +88,7 @@ public final class InferenceRequest {
 
     public init(
         _ inFlight: InFlightRequest, route: InferenceRoute, body: Range<Int>, modelRange: Range<Int>, needs: RequestNeeds,
-        requestID: String, user: String, startedAt: UInt64, deadline: UInt64
+        id: RequestID, user: String, startedAt: UInt64, deadline: UInt64
     ) {
         self.startedAt = startedAt
         self.inFlight = inFlight
@@ -93,12 +96,13 @@ public final class InferenceRequest {
         self.body = body
         wording = UpstreamForm(route: route, modelRange: modelRange)
         self.needs = needs
-        self.requestID = requestID
+        self.id = id
         self.user = user
         self.deadline = deadline
         patience = deadline
     }
 
+    var requestID: String { id.description }
     var route: InferenceRoute { wording.route }
     var worker: WorkerContext { inFlight.worker }
     var loop: Loop { inFlight.worker.loop }
@@ -157,14 +161,16 @@ struct StreamBreak: Sendable {
 
 /// Where a response comes from and how the site was selected, as reported in the `X-Mesh-…` headers.
 public struct ResponseOrigin: Sendable {
-    public let site: String
-    /// `revision=…; dtype=…`.
-    public let variant: String
+    let candidate: Candidate
     public let reason: RouteReason
     public let tries: Int
     public let candidates: Int
     /// Age of the load report that was used, or nil if there was none.
     public let ageSeconds: Double?
+
+    public var site: String { candidate.node.siteName }
+    /// `revision=…; dtype=…`.
+    public var variant: String { candidate.variantText }
 
     /// The value of the `X-Mesh-Route` header.
     public var route: ShortText {

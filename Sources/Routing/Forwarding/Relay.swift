@@ -5,7 +5,9 @@ import Gossip
 import Transport
 
 /// Relays one upstream response to the client.
-struct Relay<Source: ResponseSource> {
+///
+/// Noncopyable, because the compiler would keep a copy for each call in the frame of a waiting stream.
+struct Relay<Source: ResponseSource>: ~Copyable {
     let request: InferenceRequest
     let source: Source
     /// Site that runs the request, for the error event.
@@ -29,21 +31,44 @@ struct Relay<Source: ResponseSource> {
     /// Relays an answer whose head has been read.
     ///
     /// - Parameter decorate: writes our own fields into the head.
+    @inline(never)
     func run(decorate: (any ResponseSink) -> Void) async -> Attempt {
         let isStream = source.status == 200 && source.isEventStream
         if let answer = request.answer, answer.hasBegun { return await relayRest(of: answer, isStream: isStream) }
         if request.sink.isHeadCommitted {
             guard isStream else { return await relayErrorAsEvent() }
         } else {
-            request.sink.startResponse(source.status)
-            source.copyFields(to: request.sink, from: server?.party ?? .otherSite)
-            decorate(request.sink)
-            guard isStream else { return await relayBody() }
-            request.sink.field("Cache-Control", "no-cache")
-            request.sink.field("X-Accel-Buffering", "no")
+            startResponse(isStream: isStream, decorate)
+            guard isStream else {
+                guard let body = source.takeWholeBody(limit: RelayLimits.heldAnswerBytes) else { return await relayBody() }
+                if let failure = endHead(before: body) { return failure }
+                let progress = request.sink.finishNow(body: body)
+                return progress == .done ? .answered : await finish(after: progress == .declined ? body : nil)
+            }
         }
         if let answer = request.answer { return await relayEvents(of: answer, decorate) }
         return await relayEvents(decorate)
+    }
+
+    /// Relays an error, or a response that the client gets in another dialect.
+    @inline(never)
+    func runRewritten(decorate: (any ResponseSink) -> Void) async -> Attempt {
+        let rewriters = source.status >= 400 ? [ErrorRewriter(request.dialect)] : request.wording.rewriters
+        return await Relay<RewrittenResponse<Source>>(
+            request: request, source: RewrittenResponse(source, rewriters), site: site, router: router, server: server,
+            wait: wait
+        ).run(decorate: decorate)
+    }
+
+    @inline(never)
+    private func startResponse(isStream: Bool, _ decorate: (any ResponseSink) -> Void) {
+        let sink = request.sink
+        sink.startResponse(source.status)
+        source.copyFields(to: sink, from: server?.party ?? .otherSite)
+        decorate(sink)
+        guard isStream else { return }
+        sink.field("Cache-Control", "no-cache")
+        sink.field("X-Accel-Buffering", "no")
     }
 
     // MARK: Non-streamed responses
@@ -73,21 +98,10 @@ struct Relay<Source: ResponseSource> {
                 request.sink.retractResponse()
                 return failed(TransportError(.endOfStream, "the response was truncated"))
             }
-            source.didReceiveLastChunk()
-            if request.canRetryWithLongerContext,
-                ContextLengthError.isOne(status: source.status, request.inFlight.scratch.readable)
-            {
-                let failure = ContextLengthError.failure(
-                    status: source.status, request.inFlight.scratch.readable, site: site)
+            if let failure = endHead(before: request.inFlight.scratch.readable) {
                 request.inFlight.scratch.removeAll()
-                request.sink.retractResponse()
-                return .failed(failure)
+                return failure
             }
-            if request.lengths != 0, source.status == 200, let tokens = request.inFlight.notes.told.outputTokens {
-                router.lengths.add(
-                    min(tokens, ResponseTap.mostTokens(in: request.inFlight.scratch.count)), to: request.lengths)
-            }
-            request.sink.endFields(.length(request.inFlight.scratch.count))
         } else {
             request.sink.endFields(announced.map { .length($0) } ?? .streamed)
         }
@@ -97,6 +111,21 @@ struct Relay<Source: ResponseSource> {
             request.inFlight.scratch.releaseBlock()
         } catch { return .clientGone }
         return isWhole ? await finish() : await relayRest()
+    }
+
+    /// Ends the head of a response whose whole body has arrived, or retracts it and returns why another site should be tried.
+    @inline(never)
+    private func endHead(before body: UnsafeRawBufferPointer) -> Attempt? {
+        source.didReceiveLastChunk()
+        if request.canRetryWithLongerContext, ContextLengthError.isOne(status: source.status, body) {
+            request.sink.retractResponse()
+            return .failed(ContextLengthError.failure(status: source.status, body, site: site))
+        }
+        if request.lengths != 0, source.status == 200, let tokens = request.inFlight.notes.told.outputTokens {
+            router.lengths.add(min(tokens, ResponseTap.mostTokens(in: body.count)), to: request.lengths)
+        }
+        request.sink.endFields(.length(body.count))
+        return nil
     }
 
     /// False if the body is empty or an incomplete JSON object.
@@ -131,8 +160,13 @@ struct Relay<Source: ResponseSource> {
         if request.lengths != 0, tokens > 0 { router.lengths.add(tokens, to: request.lengths) }
     }
 
-    func finish() async -> Attempt {
-        do throws(TransportError) { try await request.sink.finishResponse() } catch { return .clientGone }
+    /// - Parameter body: bytes to send first.
+    @inline(never)
+    func finish(after body: UnsafeRawBufferPointer? = nil) async -> Attempt {
+        do throws(TransportError) {
+            if let body { try await request.sink.write(body) }
+            try await request.sink.finishResponse()
+        } catch { return .clientGone }
         return .answered
     }
 
@@ -151,9 +185,9 @@ struct Relay<Source: ResponseSource> {
     @inline(never)
     private func relayEvents(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
         request.inFlight.scratch.removeAll()
-        var watch = StreamValidator(server?.rules ?? .openAI)
-        if let first = watch {
-            if let early = await holdFirstEvent(first, decorate) { return early }
+        let watch = StreamValidator(server?.rules ?? .openAI)
+        if let watch {
+            if let early = await holdFirstEvent(watch, decorate) { return early }
         } else if let early = await holdFirstPart() {
             return early
         }
@@ -175,29 +209,8 @@ struct Relay<Source: ResponseSource> {
                 part =
                     isHeld
                     ? UnsafeRawBufferPointer(start: nil, count: 0) : try await source.nextBodyPart(deadline: nextDeadline)
-            } catch {
-                if request.isAbandoned { return .clientGone }
-                if let failure = ended(error) {
-                    return await interrupt(failure.message, code: failure.kind.rawValue, observer)
-                }
-                return await interrupt(error.message, code: code(of: error), observer)
-            }
-            guard let part else {
-                // The server or another node may already have reported an error in the stream.
-                let saidError =
-                    switch dialect {
-                    case .anthropic: observer.hadErrorEvent
-                    // Clients wait for `response.failed`.
-                    case .responses: false
-                    case .openAI, .first: observer.hadErrorObject
-                    }
-                if observer.finished || saidError {
-                    if !saidError { wrote(observer.tokens) }
-                    return await finish()
-                }
-                let code = watch == nil ? "upstream_incomplete" : "upstream_truncated"
-                return await interrupt("the stream ended without its last event", code: code, observer)
-            }
+            } catch { return await interrupt(after: error, observer) }
+            guard let part else { return await endEvents(observer, isValidated: watch != nil) }
             do throws(TransportError) {
                 if !isHeld, request.inFlight.scratch.isEmpty, boundaries.wholeEvents(part) == part.count {
                     boundaries.consumed(part.count)
@@ -206,7 +219,7 @@ struct Relay<Source: ResponseSource> {
                     observer.observe(good)
                     if observer.finished { source.didReceiveLastChunk() }
                     try await write(events: good, haveText: observer.otherData == others)
-                    if let fault = watch?.fault { return await interrupt(fault.message, code: fault.code, observer) }
+                    if let watch, watch.hasFault { return await interrupt(after: watch, observer) }
                     sentAny = true
                     continue
                 }
@@ -222,7 +235,7 @@ struct Relay<Source: ResponseSource> {
                 observer.observe(events)
                 if observer.finished { source.didReceiveLastChunk() }
                 do throws(TransportError) { try await write(events: events) } catch { return .clientGone }
-                if let fault = watch?.fault { return await interrupt(fault.message, code: fault.code, observer) }
+                if let watch, watch.hasFault { return await interrupt(after: watch, observer) }
                 request.inFlight.scratch.consume(whole)
                 if request.inFlight.scratch.isEmpty { request.inFlight.scratch.release() }
                 boundaries.consumed(whole)
@@ -231,13 +244,45 @@ struct Relay<Source: ResponseSource> {
                 // Flush the head, so that the client sees that the response has started.
                 do throws(TransportError) { try await request.sink.flush() } catch { return .clientGone }
             }
-            let mostBytes = request.route.eventBytes
-            if request.inFlight.scratch.count > mostBytes {
-                return await interrupt(
-                    "an event is larger than \(mostBytes) bytes", code: "upstream_event_too_large", observer
-                )
-            }
+            if request.inFlight.scratch.count > request.route.eventBytes { return await interruptAtLargeEvent(observer) }
         }
+    }
+
+    /// Ends a stream whose upstream has ended it.
+    @inline(never)
+    private func endEvents(_ observer: StreamObserver, isValidated: Bool) async -> Attempt {
+        // The server or another node may already have reported an error in the stream.
+        let saidError =
+            switch dialect {
+            case .anthropic: observer.hadErrorEvent
+            // Clients wait for `response.failed`.
+            case .responses: false
+            case .openAI, .first: observer.hadErrorObject
+            }
+        guard observer.finished || saidError else {
+            let code = isValidated ? "upstream_truncated" : "upstream_incomplete"
+            return await interrupt("the stream ended without its last event", code: code, observer)
+        }
+        if !saidError { wrote(observer.tokens) }
+        return await finish()
+    }
+
+    @inline(never)
+    private func interrupt(after error: TransportError, _ observer: StreamObserver) async -> Attempt {
+        if request.isAbandoned { return .clientGone }
+        if let failure = ended(error) { return await interrupt(failure.message, code: failure.kind.rawValue, observer) }
+        return await interrupt(error.message, code: code(of: error), observer)
+    }
+
+    @inline(never)
+    private func interrupt(after watch: StreamValidator, _ observer: StreamObserver) async -> Attempt {
+        await interrupt(watch.fault?.message ?? "", code: watch.fault?.code ?? "", observer)
+    }
+
+    @inline(never)
+    private func interruptAtLargeEvent(_ observer: StreamObserver) async -> Attempt {
+        await interrupt(
+            "an event is larger than \(request.route.eventBytes) bytes", code: "upstream_event_too_large", observer)
     }
 
     /// Returns nil unless the client has its own connection and receives the events unchanged.
@@ -355,7 +400,7 @@ extension Relay {
             }
             let whole = boundaries.wholeEvents(request.inFlight.scratch.readable)
             if whole == 0, request.inFlight.scratch.count <= RelayLimits.heldEventBytes { continue }
-            var first = watch
+            guard let first = StreamValidator(watch.rules) else { return nil }
             _ = first.look(UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole]))
             // Events without data, such as comments, are no reason to keep the client waiting.
             guard !first.sawData, let fault = first.fault else { return nil }

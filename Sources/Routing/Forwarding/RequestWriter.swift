@@ -7,83 +7,84 @@ enum RequestWriter {
     /// Larger bodies are sent to a peer only after its `100 Continue`.
     static let expectAbove = 65_536
 
-    enum Destination {
-        /// An inference server and its name for the model.
-        case server(InferenceServer, model: String)
-        /// A node's mesh port. `isOwnSite`: the node is at this site. `queues`: the request may queue there. `identity`: our signed assertion of
-        /// the user's identity.
-        case peer(model: String, isOwnSite: Bool, queues: Bool, identity: [UInt8]?)
-
-        /// Sets the identity assertion if the destination is a peer.
-        mutating func say(_ word: [UInt8]?) {
-            if case .peer(let model, let isOwnSite, let queues, _) = self {
-                self = .peer(model: model, isOwnSite: isOwnSite, queues: queues, identity: word)
-            }
-        }
-
-        /// The kind of upstream that receives the client's headers.
-        var receiver: HeaderForwarding.Party {
-            switch self {
-            case .server(let server, _): server.party
-            case .peer(_, let isOwnSite, _, _): isOwnSite ? .ownServer : .otherSite
-            }
-        }
+    /// What is left to send after the output buffer.
+    enum Remainder {
+        case nothing, body
+        /// The body, once the peer has answered `100 Continue`.
+        case bodyAfterContinue
     }
 
-    /// Sends the head and body, or only the head if it asks for `100 Continue`.
+    /// Begins the head of a request to an inference server.
+    static func start(
+        _ request: InferenceRequest, to server: InferenceServer, authorization: String?, _ connection: HTTPClientConnection
+    ) {
+        if server.basePath.isEmpty {
+            connection.startRequest("POST", request.route.path)
+        } else {
+            connection.startRequest("POST", server.basePath + request.route.path.description)
+        }
+        if let authorization { connection.field("Authorization", authorization) }
+        request.id.withBytes { connection.field("X-Request-Id", $0) }
+    }
+
+    /// Begins the head of a request to a node's mesh port.
     ///
-    /// - Returns: true if the body is still waiting for `100 Continue`.
-    @inline(never)
-    static func send(
-        _ request: InferenceRequest, to connection: HTTPClientConnection,
-        _ destination: Destination, _ headers: HeaderForwarding
-    ) async throws(TransportError) -> Bool {
-        let model: String
-        switch destination {
-        case .server(_, let name): model = name
-        case .peer(let name, _, _, _): model = name
-        }
-        let length = request.changes.reduce(request.bodyBytes.count - request.wording.modelRange.count + model.utf8.count) {
-            $0 + $1.growth
-        }
-        start(request, connection, destination)
-        copyFields(of: request.inFlight.client, to: connection, request.trace, headers, destination.receiver)
-        connection.field("Content-Length", length)
-        var waits = false
-        if case .peer = destination, length > expectAbove {
-            connection.field("Expect", "100-continue")
-            waits = true
-        }
-        connection.endFields()
-        if waits {
-            try await connection.stream.flush()
-        } else {
-            try await sendBody(request, to: connection, model: model)
-        }
-        return waits
+    /// - Parameter identity: our signed assertion of the user's identity.
+    static func start(
+        _ request: InferenceRequest, to peer: Candidate, queues: Bool, identity: [UInt8]?, _ connection: HTTPClientConnection
+    ) {
+        connection.startRequest("POST", request.route.path)
+        request.id.withBytes { connection.field("Meshnode-Request-Id", $0) }
+        connection.field("Meshnode-Model", peer.variant.id)
+        connection.field("Meshnode-User", request.user)
+        PeerFields.write(request, queues: queues, to: connection)
+        identity?.withUnsafeBytes { connection.field("Meshnode-Identity", $0) }
+        let classes = request.needs.data.classes
+        if !classes.isEmpty { connection.field("Meshnode-Data-Class", classes.joined(separator: ", ")) }
     }
 
-    static func sendBody(
-        _ request: InferenceRequest, to connection: HTTPClientConnection, model: String
-    ) async throws(TransportError) {
-        let body = request.bodyBytes
-        let changes = request.changes
-        guard changes.isEmpty else {
-            let splices = changes.with(BodySplice(request.wording.modelRange, Array(model.utf8)))
-            return try await send(body, with: splices, to: connection)
+    /// Ends the head, and copies a small body behind it.
+    static func finish(
+        _ request: InferenceRequest, to connection: HTTPClientConnection, _ destination: Leg.Destination,
+        _ receiver: HeaderForwarding.Party,
+        _ headers: HeaderForwarding
+    ) -> Remainder {
+        let (body, name, changes) = (request.bodyBytes, request.wording.modelRange, request.changes)
+        let model = destination.model
+        let length = changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
+        copyFields(of: request.inFlight.client, to: connection, request.trace, headers, receiver)
+        connection.field("Content-Length", length)
+        let waits = destination.server == nil && length > expectAbove
+        if waits { connection.field("Expect", "100-continue") }
+        connection.endFields()
+        guard !waits else { return .bodyAfterContinue }
+        guard body.count <= expectAbove else { return .body }
+        var at = 0
+        func copy(before range: Range<Int>) {
+            connection.stream.output.append(UnsafeRawBufferPointer(rebasing: body[at..<range.lowerBound]))
+            at = range.upperBound
         }
-        let before = UnsafeRawBufferPointer(rebasing: body[..<request.wording.modelRange.lowerBound])
-        let after = UnsafeRawBufferPointer(rebasing: body[request.wording.modelRange.upperBound...])
-        if body.count <= expectAbove {
-            connection.stream.output.append(before)
+        if changes.isEmpty {
+            copy(before: name)
             connection.stream.output.append(model)
-            connection.stream.output.append(after)
-            try await connection.stream.flush()
         } else {
-            try await connection.stream.flush(then: before)
-            connection.stream.output.append(model)
-            try await connection.stream.flush(then: after)
+            for splice in changes.with(BodySplice(name, Array(model.utf8))) {
+                copy(before: splice.range)
+                connection.stream.output.append(splice.bytes)
+            }
         }
+        copy(before: body.count..<body.count)
+        return .nothing
+    }
+
+    /// Sends the output buffer and, unless it must wait for `100 Continue`, a body that is not in it.
+    static func send(
+        _ remainder: Remainder, of request: InferenceRequest, to connection: HTTPClientConnection,
+        _ destination: Leg.Destination
+    ) async throws(TransportError) {
+        guard remainder == .body else { return try await connection.stream.flush() }
+        let splices = request.changes.with(BodySplice(request.wording.modelRange, Array(destination.model.utf8)))
+        try await send(request.bodyBytes, with: splices, to: connection)
     }
 
     private static func send(
@@ -105,33 +106,6 @@ enum RequestWriter {
             connection.stream.output.append(slice)
         } else {
             try await connection.stream.flush(then: slice)
-        }
-    }
-
-    @inline(never)
-    private static func start(
-        _ request: InferenceRequest, _ connection: HTTPClientConnection, _ destination: Destination
-    ) {
-        let path = UnsafeRawBufferPointer(
-            start: request.route.path.utf8Start, count: request.route.path.utf8CodeUnitCount)
-        switch destination {
-        case .server(let server, _):
-            if server.basePath.isEmpty {
-                connection.startRequest("POST", path)
-            } else {
-                connection.startRequest("POST", server.basePath + request.route.path.description)
-            }
-            if let authorization = server.authorization { connection.field("Authorization", authorization) }
-            connection.field("X-Request-Id", request.requestID)
-        case .peer(let model, _, let queues, let identity):
-            connection.startRequest("POST", path)
-            connection.field("Meshnode-Request-Id", request.requestID)
-            connection.field("Meshnode-Model", model)
-            connection.field("Meshnode-User", request.user)
-            PeerFields.write(request, queues: queues, to: connection)
-            identity?.withUnsafeBytes { connection.field("Meshnode-Identity", $0) }
-            let classes = request.needs.data.classes
-            if !classes.isEmpty { connection.field("Meshnode-Data-Class", classes.joined(separator: ", ")) }
         }
     }
 
@@ -268,5 +242,9 @@ extension ResponseSink {
 }
 
 extension HTTPClientConnection {
+    fileprivate func startRequest(_ method: StaticString, _ path: StaticString) {
+        startRequest(method, UnsafeRawBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount))
+    }
+
     func field(_ name: StaticString, _ value: ShortText) { value.withBytes { field(name, $0) } }
 }

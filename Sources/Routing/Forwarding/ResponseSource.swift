@@ -15,6 +15,8 @@ protocol ResponseSource {
     ///
     /// - Parameter deadline: the deadline for this chunk, in monotonic nanoseconds.
     func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer?
+    /// The whole body, if it has arrived and has at most `limit` bytes. Otherwise nil, and `nextBodyPart` delivers it.
+    func takeWholeBody(limit: Int) -> UnsafeRawBufferPointer?
     /// Passes body chunks, possibly none, to `forwarder` for as long as it accepts them. `nextBodyPart` continues from there.
     func forward(to forwarder: any BodyForwarder) async
     /// Called when the last event of a stream, or a whole non-streamed response, has arrived and is about to be sent to the client.
@@ -24,6 +26,7 @@ protocol ResponseSource {
 }
 
 extension ResponseSource {
+    func takeWholeBody(limit: Int) -> UnsafeRawBufferPointer? { nil }
     func forward(to forwarder: any BodyForwarder) async {}
     func didReceiveLastChunk() {}
     func ended(tokens: Int) {}
@@ -92,12 +95,13 @@ struct StreamFault: Equatable {
 }
 
 /// Checks a stream for the faults that its kind of server can produce.
-struct StreamValidator {
-    private let rules: ResponseRules
+final class StreamValidator {
+    let rules: ResponseRules
     private var sawFinishReason = false
     /// Whether any response data has arrived.
     private(set) var sawData = false
     private(set) var fault: StreamFault?
+    var hasFault: Bool { fault != nil }
 
     /// Returns nil if there is nothing to check.
     init?(_ rules: ResponseRules) {
@@ -108,7 +112,7 @@ struct StreamValidator {
     /// Checks complete events.
     ///
     /// - Returns: the number of valid bytes. If that is less than all, `fault` has the reason.
-    mutating func look(_ events: UnsafeRawBufferPointer) -> Int {
+    func look(_ events: UnsafeRawBufferPointer) -> Int {
         var eventStart = 0
         var lineStart = 0
         while lineStart < events.count {
@@ -126,7 +130,7 @@ struct StreamValidator {
         return events.count
     }
 
-    private mutating func find(_ line: UnsafeRawBufferPointer) -> StreamFault? {
+    private func find(_ line: UnsafeRawBufferPointer) -> StreamFault? {
         guard line.starts(with: "data:".utf8) else { return nil }
         let data = UnsafeRawBufferPointer(rebasing: line.dropFirst(line.count > 5 && line[5] == 32 ? 6 : 5))
         if data.elementsEqual("[DONE]".utf8) {
@@ -204,9 +208,10 @@ final class EventForwarder: BodyForwarder {
         guard boundaries.wholeEvents(part) == part.count else { return .declined }
         var after = observer
         after.observe(part)
+        let isText = after.otherData == observer.otherData && after.tokens > observer.tokens
         guard !after.finished, !dropsUsage || after.otherData == observer.otherData else { return .declined }
         observer = after
-        notes.saw(part, now: client.stream.now)
+        if isText { notes.saw(text: part, now: client.stream.now) } else { notes.saw(part, now: client.stream.now) }
         return client.writeNow(part) ? .done : .blocked
     }
 }

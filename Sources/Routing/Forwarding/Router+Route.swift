@@ -21,22 +21,26 @@ extension Router {
         if let none = failure, none.kind == .noneRunning {
             failure = await tryOnceStarted(request, routes.id, none, &progress, fields)
         }
-        let site = progress.receipt.tries > 0 ? progress.receipt.site : nil
+        let site = failure != nil && progress.receipt.tries > 0 ? progress.receipt.site : nil
         record(request, routes, failure, &progress)
-        trails(request.worker).put(&progress.receipt)
         guard let failure, failure.kind != .clientGone else { return nil }
         guard request.sink.isHeadCommitted else { return failure }
-        do throws(TransportError) { try await request.sink.say(LateFailure(failure, site: site), request.dialect) } catch {}
+        await sendAsEvent(failure, at: site, request)
         return nil
+    }
+
+    @inline(never)
+    private func sendAsEvent(_ failure: RoutingFailure, at site: String?, _ request: InferenceRequest) async {
+        do throws(TransportError) { try await request.sink.say(LateFailure(failure, site: site), request.dialect) } catch {}
     }
 
     @inline(never)
     private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> Progress {
         policies.apply(to: &request.needs, model: routes.id)
         if !request.mayWait, request.needs.policy == .best { request.needs.policy = .spread }
-        var progress = Progress(trails(request.worker).take())
+        var progress = Progress(request.inFlight.spareTrail.take() ?? TrailSlot())
         progress.receipt.begin(
-            requestID: request.requestID, user: request.user, entry: me, needs: request.needs, candidates: routes.candidates,
+            requestID: request.id, user: request.user, entry: me, needs: request.needs, candidates: routes.candidates,
             at: mesh_realtime_ns(), now: request.loop.now)
         progress.receipt.isShared = request.isShared
         request.inFlight.begin(user: request.needs.user, key: request.key, model: routes.id, startedAt: request.startedAt)
@@ -45,11 +49,9 @@ extension Router {
         return progress
     }
 
-    private func trails(_ worker: WorkerContext) -> TrailPool { worker.attachment(TrailPool.self) { TrailPool() } }
-
     /// The state of one request across its attempts.
     struct Progress {
-        var receipt: ReceiptTrail
+        let slot: TrailSlot
         var journey = AttemptPlan()
         /// Bit i is set if candidate i was unreachable.
         var unreached: UInt64 = 0
@@ -66,11 +68,16 @@ extension Router {
         /// Whether the client disconnected from a task that cannot be cancelled.
         var runsOn = false
 
-        init(_ receipt: ReceiptTrail) { self.receipt = receipt }
+        init(_ slot: TrailSlot) { self.slot = slot }
+
+        var receipt: ReceiptTrail {
+            @inline(__always) _read { yield slot.trail }
+            @inline(__always) _modify { yield &slot.trail }
+        }
     }
 
     /// The candidate and options of one attempt.
-    private struct Plan {
+    private struct Plan: ~Copyable {
         let index: Int
         /// Whether route selection wants the request to queue there.
         let choiceQueues: Bool
@@ -81,6 +88,7 @@ extension Router {
         /// Start of the attempt, in monotonic nanoseconds.
         let began: UInt64
 
+        @inline(never)
         func origin(now: UInt64) -> ResponseOrigin { hedge?.origin(origin, now: now) ?? origin }
     }
 
@@ -99,27 +107,23 @@ extension Router {
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         var routes = routes
-        let loop = request.loop
         while true {
             if let failure = reasonToStop(to: request, progress) { return failure }
             guard let plan = plan(request, routes, &progress) else {
-                if let now = refreshedRoutes(after: routes, request, &progress, now: loop.now) {
+                if let now = refreshedRoutes(after: routes, request, &progress, now: request.loop.now) {
                     routes = now
                     continue
                 }
                 if case .ended(let failure) = await tryDirectly(request, routes, &progress, fields) { return failure }
                 return progress.lastFailure ?? explainNone(routes, request)
             }
-            let attempt: Attempt
-            switch routes.targets[plan.index] {
-            case .local(let model):
-                attempt = await runLocally(request, model, queues: plan.queues) { fields($0, plan.origin(now: loop.now)) }
-            case .peer(let upstream):
-                let candidate = routes.candidates[plan.index]
-                attempt = await send(request, model: routes.id, to: upstream, candidate, queues: plan.queues) {
-                    fields($0, plan.origin(now: loop.now))
+            func withOrigin(_ sink: any ResponseSink) { fields(sink, plan.origin(now: request.loop.now)) }
+            let attempt =
+                switch routes.targets[plan.index] {
+                case .local(let model): await runLocally(request, model, queues: plan.queues, fields: withOrigin)
+                case .peer(let upstream):
+                    await send(request, to: upstream, routes.candidates[plan.index], queues: plan.queues, fields: withOrigin)
                 }
-            }
             switch next(after: attempt, plan, request, routes, &progress) {
             case .end(let failure): return failure
             case .tryAnother: continue
@@ -141,9 +145,10 @@ extension Router {
     @inline(never)
     private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress) -> Plan? {
         let (now, random) = (request.loop.now, random(request.worker))
-        let step = progress.receipt.next(&progress.journey, choice, for: request.needs, now: now, random: &random.generator)
+        let step = progress.slot.trail.next(
+            &progress.journey, choice, for: request.needs, now: now, random: &random.generator)
         guard let step else { return nil }
-        request.trace?.tries(progress.receipt)
+        if isTracing { request.trace?.tries(progress.receipt) }
         let candidates = routes.candidates
         let candidate = candidates[step.index]
         if request.mayWait {
@@ -155,7 +160,7 @@ extension Router {
         progress.receipt.site = site
         progress.receipt.reason = step.reason
         let origin = ResponseOrigin(
-            site: site, variant: candidate.variantText, reason: step.reason, tries: progress.receipt.tries,
+            candidate: candidate, reason: step.reason, tries: progress.receipt.tries,
             candidates: candidates.count, ageSeconds: candidate.load.sample().ageSeconds(now: now))
         request.hasAlternative = hasAlternative(request, than: step.index, candidates, progress.journey, now: now)
         request.canRetryWithLongerContext =
@@ -173,7 +178,8 @@ extension Router {
     /// Records how an attempt ended, and decides what follows.
     @inline(never)
     private func next(
-        after attempt: Attempt, _ plan: Plan, _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress
+        after attempt: Attempt, _ plan: borrowing Plan, _ request: InferenceRequest, _ routes: ModelRoutes,
+        _ progress: inout Progress
     ) -> Next {
         var attempt = attempt
         let now = request.loop.now
@@ -191,11 +197,11 @@ extension Router {
         case .interrupted(let why):
             progress.receipt.outcome = "interrupted: \(why)"
             // A block by our own operator is not the candidate's fault.
-            if request.inFlight.block == nil { blame(candidate, why, now: now, began: plan.began) }
+            if !request.inFlight.isBlocked { blame(candidate, why, now: now, began: plan.began) }
             counters.interrupted.increment()
             return .end(nil)
         case .broken(let broken):
-            if request.inFlight.block == nil { blame(candidate, broken.message, now: now, began: plan.began) }
+            if !request.inFlight.isBlocked { blame(candidate, broken.message, now: now, began: plan.began) }
             return .resume(candidate, broken)
         case .clientGone:
             if case .local(let model) = routes.targets[index] { progress.runsOn = model.outlivesClients }
@@ -222,8 +228,10 @@ extension Router {
     }
 
     /// Decides what follows a failure before any response reached the client.
+    @inline(never)
     private func next(
-        after failure: RoutingFailure, at index: Int, _ candidate: Candidate, _ plan: Plan, _ request: InferenceRequest,
+        after failure: RoutingFailure, at index: Int, _ candidate: Candidate, _ plan: borrowing Plan,
+        _ request: InferenceRequest,
         _ progress: inout Progress
     ) -> Next {
         let now = request.loop.now
@@ -261,7 +269,7 @@ extension Router {
         }
         // A site that rejects one user still serves others, and a block by our own operator is not its fault.
         if failure.kind.isPolicy || failure.kind == .userBlocked || failure.kind == .unsupported || failure.kind.isQuota
-            || request.inFlight.block != nil
+            || request.inFlight.isBlocked
         {
             progress.rejectedBy.append(candidate.node)
             return .tryAnother
@@ -311,7 +319,7 @@ extension Router {
         progress.receipt.recordDirectAttempt(to: direct.node)
         request.trace?.tries(progress.receipt)
         let origin = ResponseOrigin(
-            site: direct.node.site, variant: direct.candidate.variantText, reason: .direct, tries: progress.receipt.tries,
+            candidate: direct.candidate, reason: .direct, tries: progress.receipt.tries,
             candidates: routes.candidates.count, ageSeconds: now > direct.heardAt ? Double(now - direct.heardAt) / 1e9 : 0)
         if request.sink.isHeadCommitted { request.place = origin.comment }
         let attempt = await runDirect(request, direct, fields: { fields($0, origin) })
@@ -437,7 +445,7 @@ extension Router.Progress {
 }
 
 extension Router {
-    /// Records the outcome of a request in counters, accounts, trace and receipt.
+    /// Records the outcome of a request in counters, accounts, trace and receipt. `progress` gives up its trail.
     @inline(never)
     func record(_ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ progress: inout Progress) {
         let isRetried = failure.map { request.isRetried?($0) == true } ?? false
@@ -455,13 +463,18 @@ extension Router {
                     recordFailure(request, routes, at: progress.receipt.failedSite(failure), failure.message)
                 }
             }
-        } else if request.inFlight.block == nil, progress.receipt.outcome.hasPrefix("interrupted") {
+        } else if !request.inFlight.isBlocked, progress.receipt.wasInterrupted {
             recordFailure(request, routes, at: progress.receipt.site, progress.receipt.outcome)
         }
-        if !isRetried || !request.inFlight.parts.isEmpty { account(for: request, routes, failure, progress.receipt) }
-        if let recorder = request.trace?.recorder { progress.receipt.addSpans(to: recorder) }
+        if !isRetried || !request.inFlight.parts.isEmpty { account(for: request, routes, failure, progress.slot) }
+        if isTracing, let recorder = request.trace?.recorder { progress.receipt.addSpans(to: recorder) }
         // Batch lines are rejected by the thousand, and their receipts would displace useful ones.
-        if !isRetried || failure?.kind == .unreachable { receipts.add(&progress.receipt) }
+        if !isRetried || failure?.kind == .unreachable {
+            request.inFlight.spareTrail = receipts.add(progress.slot)
+        } else {
+            progress.receipt.clear()
+            request.inFlight.spareTrail = progress.slot
+        }
     }
 
     private func recordFailure(_ request: InferenceRequest, _ routes: ModelRoutes, at site: String?, _ reason: String) {

@@ -123,7 +123,7 @@ extension Router {
             return .failed(await failure(head, source, now: request.loop.now))
         }
         return await self.relay(
-            TimedResponse(source: source, loop: request.loop, clock: nil, inFlight: request.inFlight), request,
+            TimedResponse(source: source, clock: nil, inFlight: request.inFlight), request,
             site: me.site, own: nil, wait: wait, fields: fields)
     }
 

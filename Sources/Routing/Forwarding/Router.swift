@@ -91,7 +91,7 @@ public final class Router: Sendable {
         policies.apply(to: &needs, model: routes.id)
         var trail = ReceiptTrail()
         trail.begin(
-            requestID: "", user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)
+            requestID: .empty, user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)
         var journey = AttemptPlan()
         // Use a new random draw for each call, as for each request.
         var random = SplitMix64(seed: seed ^ now)

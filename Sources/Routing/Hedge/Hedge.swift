@@ -119,7 +119,7 @@ final class Hedge {
         guard let taken else { return first }
         let candidate = routes.candidates[taken]
         return ResponseOrigin(
-            site: candidate.node.siteName, variant: candidate.variantText, reason: .hedged, tries: receipt.tries,
+            candidate: candidate, reason: .hedged, tries: receipt.tries,
             candidates: first.candidates, ageSeconds: candidate.load.sample().ageSeconds(now: now))
     }
 }

@@ -36,16 +36,15 @@ extension Router {
         case second(Hedge.Flight)
     }
 
-    /// Sends a request and waits for the first byte from it or, if it is late, from a second attempt.
+    /// Waits for the first byte from a request that was sent or, if it is late, from a second attempt.
     ///
     /// One task waits on both connections. The loser is closed, which frees its slot because its server sees the client disconnect.
     @inline(never)
     func race(
         _ request: InferenceRequest, _ connection: HTTPClientConnection,
-        _ destination: RequestWriter.Destination, _ wait: FirstByteWait, _ hedge: Hedge
+        _ wait: FirstByteWait, _ hedge: Hedge
     ) async throws(TransportError) -> Race {
         let loop = request.loop
-        _ = try await RequestWriter.send(request, to: connection, destination, policies.headers)
         let due = wait.began &+ hedge.after
         var limit = wait.deadline
         var second: Hedge.Flight?
@@ -123,13 +122,11 @@ extension Router {
             let connection = try await worker.pool.acquire(
                 upstream, for: request.cancellation, deadline: min(now &+ Self.connectTimeout, request.deadline))
             opened = connection
-            try checkPeer(connection.stream, is: candidate.node)
-            var destination = RequestWriter.Destination.peer(
-                model: hedge.routes.id, isOwnSite: isOwnSite(candidate), queues: false, identity: nil)
-            destination.say(assertion(of: request, for: candidate, over: connection.stream))
+            var leg = Leg(to: upstream, .peer(candidate, queues: false))
+            let remainder = try write(request, to: connection, &leg)
             var wait = firstByteWait(request, candidate.load.firstByte, queues: false, now: worker.loop.now)
             wait.extendToFinalDeadline()
-            _ = try await RequestWriter.send(request, to: connection, destination, policies.headers)
+            try await RequestWriter.send(remainder, of: request, to: connection, leg.destination)
             return Hedge.Flight(connection: connection, candidate: candidate, index: index, wait: wait)
         } catch {
             opened?.stream.close()
@@ -150,14 +147,13 @@ extension Router {
         request.inFlight.goes(to: flight.candidate.node)
         // A block that was set while this was the second attempt has not been applied to it yet.
         if let current = blocks.current { request.inFlight.meet(current, me: me, nowSeconds: Self.nowSeconds) }
-        var reported = false
-        defer { flight.candidate.load.ended(reported: reported) }
+        var leg = Leg(to: flight.connection.upstream, .peer(flight.candidate, queues: false))
+        defer { flight.candidate.load.ended(reported: leg.isLoadReported) }
         let site = flight.candidate.node.siteName
         do throws(TransportError) {
             let status = try await readHead(flight.connection, stopAtContinue: false, flight.wait)
             let attempt = await take(
-                status, flight.connection, request, site: site, own: nil, load: flight.candidate.load,
-                reported: &reported, clock: nil, wait: flight.wait, fields: fields)
+                status, flight.connection, request, &leg, flight.wait, fields: fields)
             if case .answered = attempt { hedges.won.increment() }
             return attempt
         } catch {
@@ -181,7 +177,7 @@ extension Router {
         wait.givenUp(now: now)
         if case .failed(let why) = end {
             counters.failovers.increment()
-            if request.inFlight.block == nil { blame(first, why, now: now, began: wait.began) }
+            if !request.inFlight.isBlocked { blame(first, why, now: now, began: wait.began) }
         }
         hedge.takesOver(flight.index, end, now: now)
         connection.stream.close()

@@ -27,12 +27,22 @@ public final class IdentityAsserter: Sendable {
         let groups: [String]?
         let project: String?
         let keyID: String
+
+        /// The other fields seldom differ for one user and site.
+        func hash(into hasher: inout Hasher) {
+            hasher.combine(subject)
+            hasher.combine(site)
+        }
     }
 
-    private struct CachedAssertion {
+    private final class CachedAssertion: Sendable {
         let identity: UserIdentity
         let token: [UInt8]
         let issuedAt: UInt64
+
+        init(identity: UserIdentity, token: [UInt8], issuedAt: UInt64) {
+            (self.identity, self.token, self.issuedAt) = (identity, token, issuedAt)
+        }
     }
 
     /// An assertion is renewed when it has less than this lifetime left.

@@ -5,7 +5,7 @@ import Trust
 /// Verifies other nodes' identity assertions. Each signature is checked once, and the result is cached by the token's SHA-256. Whether the node
 /// may vouch for the user is checked every time.
 public final class IdentityVerifier: Sendable {
-    private struct VerifiedAssertion {
+    private final class VerifiedAssertion: Sendable {
         let peer: NodeID
         let issuedAt: UInt64
         let expiresAt: UInt64
@@ -13,8 +13,15 @@ public final class IdentityVerifier: Sendable {
         let asserted: UserIdentity
         let project: String?
         /// The peer's vouching rights at the last evaluation, and its result.
-        var vouching: Vouching
-        var judgement: Result<RequestUser, VouchingRefusal>
+        let vouching: Vouching
+        let judgement: Result<RequestUser, VouchingRefusal>
+
+        init(peer: NodeID, issuedAt: UInt64, expiresAt: UInt64, asserted: UserIdentity, project: String?, vouching: Vouching)
+        {
+            (self.peer, self.issuedAt, self.expiresAt) = (peer, issuedAt, expiresAt)
+            (self.asserted, self.project, self.vouching) = (asserted, project, vouching)
+            judgement = IdentityVerifier.judge(asserted, project, vouching)
+        }
     }
 
     /// Maximum number of cached assertions.
@@ -64,12 +71,11 @@ public final class IdentityVerifier: Sendable {
             try Self.checkTime(issuedAt: known.issuedAt, expiresAt: known.expiresAt, nowSeconds)
             if known.vouching == vouching { return try Self.user(known.judgement) }
             // The site's vouching rights have changed since the last evaluation.
-            let judgement = Self.judge(known.asserted, known.project, vouching)
-            cache.withLock {
-                $0[digest]?.vouching = vouching
-                $0[digest]?.judgement = judgement
-            }
-            return try Self.user(judgement)
+            let judged = VerifiedAssertion(
+                peer: peer, issuedAt: known.issuedAt, expiresAt: known.expiresAt, asserted: known.asserted,
+                project: known.project, vouching: vouching)
+            cache.withLock { if $0[digest] != nil { $0[digest] = judged } }
+            return try Self.user(judged.judgement)
         }
         let claims = try open(Array(token), from: peer)
         // An assertion for a site with our name in another federation is not for us.
@@ -79,17 +85,17 @@ public final class IdentityVerifier: Sendable {
             IdentityLimits.hold(claims.user), claims.project.map(Project.isName) ?? true
         else { throw .malformed }
         try Self.checkTime(issuedAt: claims.iat, expiresAt: claims.exp, nowSeconds)
-        let judgement = Self.judge(claims.user, claims.project, vouching)
+        let verified = VerifiedAssertion(
+            peer: peer, issuedAt: claims.iat, expiresAt: claims.exp, asserted: claims.user, project: claims.project,
+            vouching: vouching)
         cache.withLock {
             if $0.count >= Self.kept {
                 $0 = $0.filter { nowSeconds <= $0.value.expiresAt + IdentityLimits.leewaySeconds }
                 if $0.count >= Self.kept { $0.removeAll() }
             }
-            $0[digest] = VerifiedAssertion(
-                peer: peer, issuedAt: claims.iat, expiresAt: claims.exp, asserted: claims.user, project: claims.project,
-                vouching: vouching, judgement: judgement)
+            $0[digest] = verified
         }
-        return try Self.user(judgement)
+        return try Self.user(verified.judgement)
     }
 
     private static func judge(

@@ -17,11 +17,11 @@ extension MeshPort {
     func admit(
         _ exchange: HTTPExchange, to model: LocalModel, from peer: NodeID, link: LinkedFederation? = nil
     ) async -> Admission {
-        let variant = model.variant
+        let served = model.served
         let nowSeconds = mesh_realtime_ns() / 1_000_000_000
         let user: RequestUser?
         do throws(IdentityRefusal) {
-            if variant.highAssurance {
+            if served.variant.highAssurance {
                 throw IdentityRefusal.highAssurance(api: router.view.mesh[router.me]?.identity?.api)
             }
             user = try identify(exchange, peer, nowSeconds)
@@ -31,13 +31,13 @@ extension MeshPort {
             await forbid(exchange, error.status, type: error.type, code: error.code, "\(model.id): \(error.message)")
             return .answered
         }
-        let rules = link?.rule.map { variant.access + [$0] } ?? variant.access
-        if let refusal = rules.refusal(of: user?.identity, nowSeconds: nowSeconds) {
+        let rules = link?.rule.map { served.variant.access + [$0] } ?? served.variant.access
+        if !rules.isEmpty, let refusal = rules.refusal(of: user?.identity, nowSeconds: nowSeconds) {
             refusals(peer, "a user of the model \(model.id): \(refusal)")
             await forbid(exchange, .forbidden, "\(model.id) is not for you: \(refusal)")
             return .answered
         }
-        if let refusal = dataRefusal(exchange, variant, from: peer) {
+        if let refusal = dataRefusal(exchange, served, from: peer) {
             refusals(peer, "data for the model \(model.id): \(refusal)")
             await forbid(exchange, .dataPolicy, "\(model.id) at site \(router.me.site): \(refusal)")
             return .answered
@@ -75,12 +75,12 @@ extension MeshPort {
     }
 
     /// Applies this site's policy to the data classes that the entry node reports.
-    private func dataRefusal(_ exchange: HTTPExchange, _ variant: Variant, from peer: NodeID) -> DataRefusal? {
+    private func dataRefusal(_ exchange: HTTPExchange, _ served: ServedVariant, from peer: NodeID) -> DataRefusal? {
         guard exchange.request.head.first(named: "meshnode-data-class", in: exchange.headBytes) != nil else { return nil }
         // Read all headers with this name, so that none is overlooked.
         let classes = exchange.texts(named: "meshnode-data-class").flatMap(dataClassNames)
         return data.demands(told: Array(classes.prefix(DataClass.allowed + 1))).refusal(
-            by: variant, at: router.me.site, isAway: peer.siteName != router.me.site)
+            by: served.variant, at: router.me.site, isAway: peer.siteName != router.me.site)
     }
 
     private func forbid(_ exchange: HTTPExchange, _ kind: RoutingFailure.Kind, _ message: String) async {
@@ -102,11 +102,12 @@ public func dataClassNames(_ text: String) -> [String] {
 }
 
 extension MeshPort {
-    /// The block that applies to a peer's request, if any. Call this after registering the request, so that later blocks find it.
-    func checkBlocks(_ inFlight: InFlightRequest) -> Block? {
-        guard let blocks = router.blocks.current else { return nil }
+
+    /// Whether a block applies to a peer's request. Call this after registering the request, so that later blocks find it.
+    func isBlocked(_ inFlight: InFlightRequest) -> Bool {
+        guard let blocks = router.blocks.current else { return false }
         inFlight.meet(blocks, me: router.me, nowSeconds: Router.nowSeconds)
-        return inFlight.ending
+        return inFlight.isEndedByBlock
     }
 
     /// Refuses with the block's own code, which the entry node understands.

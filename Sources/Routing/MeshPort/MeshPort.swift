@@ -11,14 +11,14 @@ public final class MeshPort: HTTPHandler {
     /// This node's relay state, or nil if it is not a relay.
     let carrier: RelayBroker?
     /// Keep-alive interval while a response is pending, in nanoseconds.
-    private let keepAlive: UInt64
+    let keepAlive: UInt64
     /// This site's data policy.
     let data: DataPolicy
     /// This node's own federation, and those that it is linked with.
     let federation: String
     let linked: [LinkedFederation]
     let models: Snapshot<[String: LocalModel]>
-    private let bodyLimit: Int
+    let bodyLimit: Int
     let gossip: @Sendable (NodeID, [UInt8], _ isShort: Bool) async -> GossipResponse
     private let log: @Sendable (TransportError, SocketAddress?) -> Void
     private let audit: @Sendable (NodeID, DirectUse) -> Void
@@ -106,11 +106,7 @@ public final class MeshPort: HTTPHandler {
             exchange.closesAfter = true
             return await answer(exchange, 403, "unknown_peer", "this port is for nodes of the federation")
         }
-        if let block = router.blocks.current?.peer(peer, nowSeconds: Router.nowSeconds) {
-            exchange.closesAfter = true
-            refusals(peer, "a request: \(block.subject) is blocked")
-            return await refuse(exchange, block, nil)
-        }
+        if let blocks = router.blocks.current, await refuse(exchange, peer, ifAmong: blocks) { return }
         // A connection can outlive the trust that its handshake was checked against. The peer may have been revoked since, or its root removed.
         guard exchange.stream.isStillTrusted(asOf: trustRound()) else {
             exchange.closesAfter = true
@@ -123,6 +119,16 @@ public final class MeshPort: HTTPHandler {
         if let other = peer.federation { return await handleLinked(exchange, peer, of: other) }
         if let route = exchange.withPath(Self.inferenceRoute) { return await serve(exchange, route, peer) }
         await serveNodeRoute(exchange, peer)
+    }
+
+    /// Returns whether the peer is blocked and was refused.
+    @inline(never)
+    private func refuse(_ exchange: HTTPExchange, _ peer: NodeID, ifAmong blocks: BlockSet) async -> Bool {
+        guard let block = blocks.peer(peer, nowSeconds: Router.nowSeconds) else { return false }
+        exchange.closesAfter = true
+        refusals(peer, "a request: \(block.subject) is blocked")
+        await refuse(exchange, block, nil)
+        return true
     }
 
     private static func inferenceRoute(_ path: UnsafeRawBufferPointer) -> InferenceRoute? {
@@ -184,145 +190,6 @@ public final class MeshPort: HTTPHandler {
                     user: user))
             await exchange.respond(status: answered.status, contentType: answered.contentType, body: answered.body)
         } catch { await answer(exchange, error.status, "bad_body", error.reason) }
-    }
-
-    // MARK: Inference
-
-    /// Decides admission from the head alone, and reads the body only afterwards.
-    ///
-    /// - Parameter link: the link with the peer's federation, if that is another one.
-    @inline(never)
-    func serve(
-        _ exchange: HTTPExchange, _ route: InferenceRoute, _ peer: NodeID, link: LinkedFederation? = nil
-    ) async {
-        // Queueing or reasoning may take minutes, during which proxies between the sites must not drop the connection.
-        exchange.startKeepAlives(every: keepAlive)
-        let told: PeerFields
-        do throws(PeerFieldError) {
-            told = try PeerFields(exchange.request.head, in: exchange.headBytes)
-        } catch {
-            refusals(peer, "a request: \(error.reason)")
-            return await answer(exchange, 400, "bad_mesh_field", error.reason)
-        }
-        let inFlight = exchange.inFlight
-        let worker = exchange.worker
-        let trace = router.beginTrace(
-            exchange.request, requestID: told.requestID, startedAt: exchange.startedAt, on: worker)
-        defer {
-            router.endTrace(
-                trace, status: exchange.status, isSecure: exchange.stream.isSecure, now: worker.loop.now,
-                requestID: told.requestID, route: route, user: told.user)
-        }
-        guard let name = told.model, let model = models.current[name], !model.isRetired else {
-            return await refuse(exchange, nil, "no_such_model")
-        }
-        // A model that is not offered is reported as nonexistent.
-        guard link?.offers(model.served.variant) ?? true else { return await refuse(exchange, nil, "no_such_model") }
-        inFlight.begin(user: nil, model: model.id, from: peer, startedAt: exchange.startedAt)
-        router.counters.runningForOthers.add(1, ordering: .relaxed)
-        defer {
-            inFlight.end()
-            router.counters.runningForOthers.subtract(1, ordering: .relaxed)
-        }
-        guard case .admitted(let user) = await admit(exchange, to: model, from: peer, link: link) else { return }
-        inFlight.isOf(user)
-        if let block = checkBlocks(inFlight) { return await refuse(exchange, block, model) }
-        if let reason = reasonToRefuse(model) { return await refuse(exchange, model, reason) }
-        let request = told.request(
-            inFlight, route, model: model.id, user: user, from: peer, startedAt: exchange.startedAt, now: worker.loop.now)
-        request.trace = trace
-        let quotas: QuotaReservation?
-        do throws(QuotaRefusal) {
-            quotas = try await takeQuotas(request, of: user, from: peer, exchange)
-        } catch { return await refuse(exchange, model, error) }
-        var ran = false
-        defer { quotas?.settle(ran ? inFlight.tokensUsed(prompt: request.needs.promptTokens) : nil) }
-        let since = worker.loop.now
-        let refused =
-            router.enterNow(model, request, queues: told.mayQueue)
-            ? nil : await router.queue(request, at: model, told.mayQueue, from: peer.siteName)
-        trace?.queued(since: since, now: worker.loop.now)
-        if let refused {
-            switch refused {
-            case .clientGone: return
-            case .failed(let failure):
-                if let block = inFlight.ending { return await refuse(exchange, block, model) }
-                if failure.isStale { return await refuse(exchange, model, "not_running") }
-                return await answer(
-                    exchange, failure.status, failure.kind.rawValue, failure.message, model,
-                    retryAfterSeconds: failure.retryAfterSeconds)
-            case .refused(let seconds): return await refuse(exchange, model, "full", retryAfterSeconds: seconds)
-            default: return await refuse(exchange, model, "full")
-            }
-        }
-        let slot = Slot(of: request.hasSlot ? model.gate : nil)
-        do throws(RoutingFailure) {
-            try await read(exchange, model, into: request)
-        } catch {
-            return await answer(exchange, error.status, error.kind.rawValue, error.message, model)
-        }
-        // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
-        request.isContinuation = told.continues && ResumePlan.isContinuation(request.bodyBytes)
-        if let block = inFlight.ending { return await refuse(exchange, block, model) }
-        ran = true
-        let attempt = await router.run(request, model, slot, queues: told.mayQueue) {
-            $0.field("Meshnode-Load", Self.report(model).text)
-        }
-        if case .refused(let seconds) = attempt {
-            // The request was preempted and will be retried, so it does not count against quotas.
-            ran = false
-            return await refuse(exchange, model, "full", retryAfterSeconds: seconds)
-        }
-        if case .failed(let failure) = attempt, failure.isStale {
-            ran = false
-            return await refuse(exchange, model, "not_running")
-        }
-        router.counters.ranForOthers.increment()
-        router.account(for: request, by: model, attempt)
-        guard case .failed(let failure) = attempt else { return }
-        if let block = inFlight.ending { return await refuse(exchange, block, model) }
-        if let theirs = failure.answer {
-            await exchange.respond(status: theirs.status, contentType: "application/json", body: theirs.body) {
-                if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
-                $0.field("Meshnode-Load", Self.report(model).text)
-            }
-        } else {
-            await answer(exchange, failure.status, failure.kind.rawValue, failure.message, model)
-        }
-    }
-
-    /// Why a model is currently unavailable to other nodes, or nil if it is available.
-    @inline(never)
-    private func reasonToRefuse(_ model: LocalModel) -> String? {
-        let served = model.served
-        if served.variant.state != .running { return "not_running" }
-        if served.variant.policy == "local" { return "local_only" }
-        return router.view.mesh.isDraining(router.me) ? "draining" : nil
-    }
-
-    /// Reads the body of a request that holds its slot.
-    @inline(never)
-    private func read(
-        _ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest
-    ) async throws(RoutingFailure) {
-        let range: Range<Int>
-        do throws(HTTPSyntaxError) {
-            range = try await exchange.readBody(limit: bodyLimit)
-        } catch { throw RoutingFailure(.unsupported, status: error.status, error.reason) }
-        let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[range])
-        let scan: InferenceBody
-        do throws(JSONSyntaxError) {
-            scan = try request.route.scan(bytes, contentTypes: exchange.texts(.contentType))
-        } catch { throw RoutingFailure(.unsupported, status: 400, error.reason) }
-        // The body must name the model that was admitted.
-        guard let named = scan.model, String(decoding: bytes[named], as: UTF8.self) == model.id else {
-            throw RoutingFailure(.unsupported, status: 400, "the body names another model than Meshnode-Model")
-        }
-        request.body = range
-        request.wording.modelRange = named
-        request.promptRange = scan.prompt
-        request.isStream = scan.stream
-        request.needs.promptTokens = scan.estimatedPromptTokens
     }
 
     @inline(never)

@@ -17,7 +17,7 @@ struct PeerFields: Equatable {
     static let longestText = 1024
 
     var model: String?
-    var requestID = ""
+    var requestID = RequestID.empty
     var user = ""
     var mayQueue = false
     var priority = Priority.interactive
@@ -31,8 +31,26 @@ struct PeerFields: Equatable {
 
     init() {}
 
-    private enum Name: UInt8, CaseIterable {
+    private enum Name: UInt8 {
         case model, requestID, user, admission, priority, tokens, deadline, identity, continues
+
+        init?(_ text: UnsafeRawBufferPointer) {
+            guard text.count > 9 else { return nil }
+            // The names differ in their tenth letter.
+            switch text[9] | 0x20 {
+            case UInt8(ascii: "m"): self = .model
+            case UInt8(ascii: "r"): self = .requestID
+            case UInt8(ascii: "u"): self = .user
+            case UInt8(ascii: "a"): self = .admission
+            case UInt8(ascii: "p"): self = .priority
+            case UInt8(ascii: "t"): self = .tokens
+            case UInt8(ascii: "d"): self = .deadline
+            case UInt8(ascii: "i"): self = .identity
+            case UInt8(ascii: "c"): self = .continues
+            default: return nil
+            }
+            guard equalsFolded(text, self.text) else { return nil }
+        }
 
         var text: StaticString {
             switch self {
@@ -54,7 +72,7 @@ struct PeerFields: Equatable {
         var seen: UInt16 = 0
         for field in head.fields where field.name == .meshnode {
             let text = UnsafeRawBufferPointer(rebasing: bytes[field.nameRange])
-            guard let name = Name.allCases.first(where: { equalsFolded(text, $0.text) }) else { continue }
+            guard let name = Name(text) else { continue }
             let bit: UInt16 = 1 << name.rawValue
             guard seen & bit == 0 else { throw PeerFieldError(reason: "\(name.text) appears twice") }
             seen |= bit
@@ -66,12 +84,12 @@ struct PeerFields: Equatable {
         switch name {
         case .identity: break
         case .model: model = try text(value, name)
-        case .requestID: requestID = try text(value, name)
+        case .requestID: requestID = RequestID(utf8: try bounded(value, name))
         case .user: user = try text(value, name)
         case .admission:
-            if value.elementsEqual("queue".utf8) {
+            if MeshPort.equal(value, "queue") {
                 mayQueue = true
-            } else if !value.elementsEqual("refuse".utf8) {
+            } else if !MeshPort.equal(value, "refuse") {
                 throw wrong(name, "queue or refuse")
             }
         case .priority:
@@ -105,8 +123,12 @@ struct PeerFields: Equatable {
     }
 
     private func text(_ value: UnsafeRawBufferPointer, _ name: Name) throws(PeerFieldError) -> String {
+        String(decoding: try bounded(value, name), as: UTF8.self)
+    }
+
+    private func bounded(_ value: UnsafeRawBufferPointer, _ name: Name) throws(PeerFieldError) -> UnsafeRawBufferPointer {
         guard value.count <= Self.longestText else { throw wrong(name, "at most \(Self.longestText) bytes") }
-        return String(decoding: value, as: UTF8.self)
+        return value
     }
 
     private func wrong(_ name: Name, _ allowed: String) -> PeerFieldError {
@@ -125,13 +147,14 @@ struct PeerFields: Equatable {
         startedAt: UInt64, now: UInt64
     ) -> InferenceRequest {
         let request = InferenceRequest(
-            inFlight, route: route, body: 0..<0, modelRange: 0..<0, needs: RequestNeeds(model: model), requestID: requestID,
+            inFlight, route: route, body: 0..<0, modelRange: 0..<0, needs: RequestNeeds(model: model), id: requestID,
             user: user?.identity.username ?? (self.user.isEmpty ? "\(peer)" : self.user), startedAt: startedAt,
             deadline: nanosecondsLeft.map { now &+ $0 } ?? .max)
         request.needs.promptTokens = promptTokens
         request.needs.answerTokens = answerTokens
         request.priority = priority
         request.project = user?.project
+        request.isContinuation = continues
         return request
     }
 
@@ -197,5 +220,52 @@ private struct Digits {
             position += 1
         }
         return position > start ? value : nil
+    }
+}
+
+/// A model's load at the time of a response (`slots=4; running=3; waiting=0`), sent over the authenticated link.
+struct LoadReport: Equatable {
+    var slots: Int
+    var running: Int
+    var waiting: Int
+
+    init(slots: Int, running: Int, waiting: Int) {
+        self.slots = slots
+        self.running = running
+        self.waiting = waiting
+    }
+
+    /// Returns nil unless the text has exactly this format, with numbers below one million.
+    init?(_ bytes: UnsafeRawBufferPointer) {
+        var values = (0, 0, 0)
+        var position = 0
+        func number(after name: StaticString) -> Int? {
+            guard bytes.count - position > name.utf8CodeUnitCount else { return nil }
+            for index in 0..<name.utf8CodeUnitCount where bytes[position + index] != name.utf8Start[index] { return nil }
+            position += name.utf8CodeUnitCount
+            var value = 0
+            let start = position
+            while position < bytes.count, bytes[position] >= 48, bytes[position] <= 57, position - start < 6 {
+                value = value * 10 + Int(bytes[position] - 48)
+                position += 1
+            }
+            return position > start ? value : nil
+        }
+        guard let slots = number(after: "slots="), let running = number(after: "; running="),
+            let waiting = number(after: "; waiting="), position == bytes.count
+        else { return nil }
+        values = (slots, running, waiting)
+        self.init(slots: values.0, running: values.1, waiting: values.2)
+    }
+
+    var text: ShortText {
+        var text = ShortText()
+        text.append("slots=")
+        text.append(slots)
+        text.append("; running=")
+        text.append(running)
+        text.append("; waiting=")
+        text.append(waiting)
+        return text
     }
 }

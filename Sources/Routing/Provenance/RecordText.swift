@@ -9,22 +9,9 @@ import Trust
 public struct RecordText {
     /// The format version. Older versions ignore members that newer ones add.
     static let version = 1
-    private static let knownLimit = 16
-
-    private struct Shared: Equatable {
-        let variant: ObjectIdentifier
-        let parameters: ObjectIdentifier?
-        let route: InferenceRoute
-        let outcome: RequestRecord.Outcome
-        let entry: NodeID
-        let endpointSite: String?
-        let finish: String?
-    }
 
     private let federation: String
     private let node: NodeID
-    /// `run` keeps alive the objects whose identities are in `facts`.
-    private var known: [(facts: Shared, run: RequestRun, members: String)] = []
 
     /// - Parameter node: this node.
     public init(federation: String, node: NodeID) {
@@ -33,29 +20,21 @@ public struct RecordText {
     }
 
     /// All members but the request's id, time and tokens.
-    public mutating func sharedMembers(of record: RequestRecord, _ run: RequestRun) -> String {
-        let facts = Shared(
-            variant: ObjectIdentifier(run.variant), parameters: run.parameters.map { ObjectIdentifier($0) },
-            route: record.route, outcome: record.outcomeHere, entry: record.entry, endpointSite: run.endpointSite,
-            finish: run.finish)
-        for index in known.indices where known[index].facts == facts { return known[index].members }
+    public func sharedMembers(of labels: RequestLabels, _ run: RequestRun) -> String {
         var text = TextBuffer(capacity: 1024)
         text.member(#""federation":"#, federation)
         text.member(#","site":"#, node.site)
         text.member(#","node":"#, node.node)
-        text.member(#","entry":"#, "\(facts.entry)")
-        if let site = facts.endpointSite { text.member(#","endpointSite":"#, site) }
-        text.member(#","route":"#, facts.route.path.description)
+        text.member(#","entry":"#, "\(labels.entry)")
+        if let site = run.endpointSite { text.member(#","endpointSite":"#, site) }
+        text.member(#","route":"#, labels.route.path.description)
         text.append(",")
         text.append(run.variant.recordText)
         text.append(#","parameters":"#)
         text.append(run.parameters?.recordText ?? "null")
-        text.member(#","finish":"#, facts.finish)
-        text.member(#","outcome":"#, facts.outcome.rawValue)
-        let members = text.text
-        if known.count == Self.knownLimit { known.removeFirst() }
-        known.append((facts, run, members))
-        return members
+        text.member(#","finish":"#, run.finish)
+        text.member(#","outcome":"#, labels.outcomeHere.rawValue)
+        return text.text
     }
 
     /// The record, complete but for the time of the signature.
@@ -78,9 +57,9 @@ extension TextBuffer {
     }
 }
 
-extension RequestRecord {
+extension RequestLabels {
     /// The outcome of this node's part of the response. A part that another site continued counts as interrupted.
-    fileprivate var outcomeHere: Outcome { outcome == .failed ? .answered : outcome }
+    fileprivate var outcomeHere: RequestRecord.Outcome { outcome == .failed ? .answered : outcome }
 
     /// The nodes that produced the response or parts of it, in order.
     ///

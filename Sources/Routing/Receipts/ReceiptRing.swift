@@ -14,12 +14,27 @@ public final class ReceiptRing: Sendable {
 
     private struct State {
         /// The trail with ID n is at index n modulo the limit. `oldest` is the lowest ID present.
-        var trails: ContiguousArray<ReceiptTrail>
+        var slots: ContiguousArray<TrailSlot?>
         var oldest: UInt64
         var next: UInt64
         var bytes = 0
 
-        func trail(_ id: UInt64) -> Int { Int(id % UInt64(trails.count)) }
+        func index(_ id: UInt64) -> Int { Int(id % UInt64(slots.count)) }
+
+        /// A copy of a trail; nil if it was purged.
+        func trail(_ id: UInt64) -> ReceiptTrail? { slots[index(id)]?.trail }
+
+        /// Empties a slot and returns what it held.
+        mutating func remove(_ id: UInt64) -> TrailSlot? {
+            let slot = slots[index(id)].take()
+            bytes -= slot?.trail.bytes ?? 0
+            return slot
+        }
+
+        mutating func removeOldest() -> TrailSlot? {
+            oldest += 1
+            return remove(oldest - 1)
+        }
     }
 
     public let limits: Limits
@@ -38,43 +53,39 @@ public final class ReceiptRing: Sendable {
         self.kept = kept
         state = Locked(
             State(
-                trails: ContiguousArray(repeating: ReceiptTrail(), count: limits.count), oldest: firstID, next: firstID))
+                slots: ContiguousArray(repeating: nil, count: limits.count), oldest: firstID, next: firstID))
     }
 
-    /// Stores a trail and replaces it with an empty one that reuses evicted storage.
-    func add(_ trail: inout ReceiptTrail) {
-        let isNoteworthy = trail.isNoteworthy
-        var toKeep: ReceiptTrail?
-        state.withLock { state in
-            trail.id = state.next
-            if kept != nil, isNoteworthy || isSampled(trail.id) { toKeep = trail }
-            let index = state.trail(trail.id)
-            let newest = state.next > state.oldest ? state.trail(state.next - 1) : nil
-            if state.next - state.oldest == UInt64(state.trails.count) { Self.drop(oldest: &state, at: index) }
-            trail.bytes = trail.size
+    /// Takes over a finished trail. The caller must not use the slot afterwards.
+    ///
+    /// - Returns: the cleared slot of an evicted trail, for reuse.
+    func add(_ slot: TrailSlot) -> TrailSlot? {
+        let isNoteworthy = slot.trail.finish()
+        let (evicted, toKeep) = state.withLock { state -> (TrailSlot?, TrailSlot?) in
+            let id = state.next
+            slot.trail.id = id
+            let toKeep = kept != nil && (isNoteworthy || isSampled(id)) ? slot.copy() : nil
+            let evicted = id - state.oldest == UInt64(state.slots.count) ? state.removeOldest() : nil
             // Requests for one model share their candidate list until the view changes, so count it only once.
-            if let newest, newest != index, trail.sharesCandidates(with: state.trails[newest]) {
-                state.trails[newest].bytes -= trail.sizeOfCandidates
-                state.bytes -= trail.sizeOfCandidates
+            if id > state.oldest, let newest = state.slots[state.index(id - 1)],
+                newest.trail.sharesCandidates(with: slot.trail.candidates)
+            {
+                newest.trail.bytes -= slot.trail.sizeOfCandidates
+                state.bytes -= slot.trail.sizeOfCandidates
             }
-            state.bytes += trail.bytes
-            swap(&state.trails[index], &trail)
+            state.bytes += slot.trail.bytes
+            state.slots[state.index(id)] = slot
             state.next += 1
-            while state.bytes > limits.bytes, state.next - state.oldest > 1 {
-                let oldest = state.trail(state.oldest)
-                Self.drop(oldest: &state, at: oldest)
-                state.trails[oldest] = ReceiptTrail()
-            }
+            while state.bytes > limits.bytes, state.next - state.oldest > 1 { _ = state.removeOldest() }
+            return (evicted, toKeep)
         }
-        trail.clear()
-        if let toKeep { kept?(toKeep) }
+        evicted?.trail.clear()
+        if let toKeep { keep(toKeep) }
+        return evicted
     }
 
-    private static func drop(oldest state: inout State, at index: Int) {
-        state.bytes -= state.trails[index].bytes
-        state.trails[index].bytes = 0
-        state.oldest += 1
-    }
+    @inline(never)
+    private func keep(_ slot: TrailSlot) { kept?(slot.trail) }
 
     /// Samples the configured share evenly over all IDs, using the Weyl sequence of the golden ratio.
     private func isSampled(_ id: UInt64) -> Bool {
@@ -89,10 +100,8 @@ public final class ReceiptRing: Sendable {
         state.withLock { state in
             var purged: [UInt64] = []
             for id in state.oldest..<state.next {
-                let index = state.trail(id)
-                guard state.trails[index].id == id, state.trails[index].user == user else { continue }
-                state.bytes -= state.trails[index].bytes
-                state.trails[index] = ReceiptTrail()
+                guard state.slots[state.index(id)]?.trail.user == user else { continue }
+                _ = state.remove(id)
                 purged.append(id)
             }
             return purged
@@ -114,12 +123,14 @@ public final class ReceiptRing: Sendable {
     public func find(id: UInt64) -> ReceiptTrail? {
         state.withLock { state in
             guard state.oldest <= id, id < state.next else { return nil }
-            let trail = state.trails[state.trail(id)]
-            return trail.id == id ? trail : nil
+            return state.trail(id)
         }
     }
 
-    public func find(requestID: String) -> ReceiptTrail? { copy().trails.first { $0.requestID == requestID } }
+    public func find(requestID: String) -> ReceiptTrail? {
+        let id = RequestID(requestID)
+        return copy().trails.first { $0.request == id }
+    }
 
     /// The number and total size of the stored receipts.
     public var size: (count: Int, bytes: Int) { state.withLock { (Int($0.next - $0.oldest), $0.bytes) } }
@@ -131,19 +142,25 @@ public final class ReceiptRing: Sendable {
         state.withLock { state in
             let first = max(id, state.oldest, state.next - min(state.next, UInt64(limit)))
             guard first < state.next else { return ([], state.next) }
-            return ((first..<state.next).map { state.trails[state.trail($0)] }.filter { $0.id != 0 }, state.next)
+            return ((first..<state.next).compactMap { state.trail($0) }, state.next)
         }
     }
 
     private func copy() -> (trails: [ReceiptTrail], oldest: UInt64) {
         state.withLock { state in
             let ids = stride(from: state.next, to: state.oldest, by: -1)
-            return (ids.map { state.trails[state.trail($0 - 1)] }.filter { $0.id != 0 }, state.oldest)
+            return (ids.compactMap { state.trail($0 - 1) }, state.oldest)
         }
     }
 }
 
 extension ReceiptTrail {
+    /// Sets `bytes`, and returns `isNoteworthy`.
+    fileprivate mutating func finish() -> Bool {
+        bytes = size
+        return isNoteworthy
+    }
+
     /// Approximate memory use, in bytes.
     var size: Int {
         MemoryLayout<ReceiptTrail>.stride + samples.capacity * MemoryLayout<LiveLoad.Sample>.stride
@@ -152,8 +169,8 @@ extension ReceiptTrail {
     }
 
     private var textBytes: Int {
-        marks.reduce(outcome.utf8.count) { sum, mark in
-            switch mark.ended {
+        marks.indices.reduce(outcome.utf8.count) { sum, index in
+            switch marks[index].ended {
             case .failed(let why), .interrupted(let why): sum + why.utf8.count
             default: sum
             }
@@ -167,27 +184,22 @@ extension ReceiptTrail {
         candidates.count * (MemoryLayout<Candidate>.stride + 512)
     }
 
-    func sharesCandidates(with other: ReceiptTrail) -> Bool {
-        guard candidates.count == other.candidates.count else { return false }
+    func sharesCandidates(with other: [Candidate]) -> Bool {
+        guard candidates.count == other.count else { return false }
         return candidates.withUnsafeBufferPointer { own in
-            other.candidates.withUnsafeBufferPointer { own.baseAddress == $0.baseAddress }
+            other.withUnsafeBufferPointer { own.baseAddress == $0.baseAddress }
         }
     }
 }
 
-/// A per-worker pool of empty trails for reuse.
-final class TrailPool {
-    private var trails: [ReceiptTrail] = []
-    /// Maximum number of pooled trails.
-    private static let kept = 64
+/// The storage of one trail. It moves between a request and the ring as a reference, so that the trail is not copied.
+///
+/// `@unchecked Sendable`: a slot belongs either to one request, on its worker, or to the ring, under its lock.
+final class TrailSlot: @unchecked Sendable {
+    var trail: ReceiptTrail
 
-    func take() -> ReceiptTrail { trails.popLast() ?? ReceiptTrail() }
+    init(_ trail: ReceiptTrail = ReceiptTrail()) { self.trail = trail }
 
-    /// Swaps instead of copying, because shared storage would be copied on the next write.
-    func put(_ trail: inout ReceiptTrail) {
-        trail.clear()
-        guard trails.count < Self.kept else { return }
-        trails.append(ReceiptTrail())
-        swap(&trails[trails.count - 1], &trail)
-    }
+    @inline(never)
+    fileprivate func copy() -> TrailSlot { TrailSlot(trail) }
 }

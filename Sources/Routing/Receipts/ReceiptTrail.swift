@@ -1,3 +1,4 @@
+import Base
 import Gossip
 
 /// The routing history of one request. It is recorded in reusable storage, so that a request whose receipt nobody reads does not allocate.
@@ -47,7 +48,8 @@ public struct ReceiptTrail: Sendable {
     static let maxMarks = 32
 
     public internal(set) var id: UInt64 = 0
-    public internal(set) var requestID = ""
+    var request = RequestID.empty
+    public var requestID: String { request.description }
     /// Arrival time in nanoseconds since 1970, and in monotonic nanoseconds.
     public internal(set) var at: UInt64 = 0
     var began: UInt64 = 0
@@ -81,11 +83,12 @@ public struct ReceiptTrail: Sendable {
     ///   - at: nanoseconds since 1970.
     ///   - now: monotonic nanoseconds.
     package mutating func begin(
-        requestID: String, user: String, entry: NodeID, needs: RequestNeeds, candidates: [Candidate], at: UInt64, now: UInt64
+        requestID: RequestID, user: String, entry: NodeID, needs: RequestNeeds, candidates: [Candidate], at: UInt64,
+        now: UInt64
     ) {
         guard !hasBegun else { return goesOn(among: candidates) }
         hasBegun = true
-        self.requestID = requestID
+        request = requestID
         self.at = at
         began = now
         model = needs.model
@@ -106,7 +109,7 @@ public struct ReceiptTrail: Sendable {
         guard hasBegun || id != 0 else { return }
         hasBegun = false
         id = 0
-        requestID = ""
+        request = .empty
         at = 0
         began = 0
         model = ""
@@ -122,8 +125,8 @@ public struct ReceiptTrail: Sendable {
         bounces = 0
         outcome = ""
         isShared = false
-        marks.removeAll(keepingCapacity: true)
-        samples.removeAll(keepingCapacity: true)
+        marks.removeFew()
+        samples.removeFew()
         bytes = 0
     }
 
@@ -173,11 +176,14 @@ public struct ReceiptTrail: Sendable {
     /// Whether the receipt is worth keeping: the request failed, broke, was continued, was hedged, was rejected more than once, or had a failed
     /// attempt.
     var isNoteworthy: Bool {
-        if bounces > 1 || reason == .continued || outcome.hasPrefix("failed") || outcome.hasPrefix("interrupted") {
+        if bounces > 1 || reason == .continued || outcome != "answered" && (outcome.hasPrefix("failed") || wasInterrupted) {
             return true
         }
-        return marks.contains { if case .failed? = $0.ended { true } else { $0.isHedge } }
+        return marks.indices.contains { if case .failed? = marks[$0].ended { true } else { marks[$0].isHedge } }
     }
+
+    /// Whether the response broke after its first byte.
+    var wasInterrupted: Bool { outcome != "answered" && outcome.hasPrefix("interrupted") }
 }
 
 extension ReceiptTrail.End {

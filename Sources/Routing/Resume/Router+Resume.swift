@@ -57,7 +57,7 @@ extension Router {
             var needs = request.needs
             needs.answerTokens = max(needs.answerTokens - answer.tokens, 1)
             guard
-                let step = progress.receipt.next(
+                let step = progress.slot.trail.next(
                     &attempts, choice, for: needs, now: loop.now, random: &random.generator)
             else { return nil }
             request.trace?.tries(progress.receipt)
@@ -78,7 +78,7 @@ extension Router {
                 attempt = await runLocally(request, model, queues: step.queues) { _ in }
             case .peer(let upstream):
                 attempt = await send(
-                    request, model: routes.id, to: upstream, candidate, queues: step.queues
+                    request, to: upstream, candidate, queues: step.queues
                 ) { _ in }
             }
             progress.receipt.ended(attempt, now: loop.now)
@@ -92,7 +92,7 @@ extension Router {
                 return .ended(nil)
             case .broken(let broken):
                 gone.append(candidate.node)
-                if request.inFlight.block == nil { blame(candidate, broken.message, now: loop.now, began: began) }
+                if !request.inFlight.isBlocked { blame(candidate, broken.message, now: loop.now, began: began) }
                 return .broke(broken)
             case .interrupted(let why):
                 // The client has already been notified.
@@ -112,8 +112,7 @@ extension Router {
             case .failed(let failure):
                 gone.append(candidate.node)
                 attempts.failed(step.index)
-                if failure.kind.isPolicy || failure.kind == .userBlocked || failure.isStale || request.inFlight.block != nil
-                {
+                if failure.kind.isPolicy || failure.kind == .userBlocked || failure.isStale || request.inFlight.isBlocked {
                     continue
                 }
                 blame(candidate, failure.isUnreached ? nil : failure.message, now: loop.now, began: began)
@@ -187,7 +186,6 @@ extension Relay {
 
     /// The head is sent with the first event, so an earlier failure can be retried elsewhere without the client noticing.
     private func pump(_ answer: PartialResponse, _ watch: StreamValidator?) async -> Attempt {
-        var watch = watch
         var boundaries = EventBoundaryScanner()
         var isHeld = !request.inFlight.scratch.isEmpty
         var isFirst = !isHeld

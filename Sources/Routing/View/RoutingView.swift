@@ -50,7 +50,13 @@ public final class RoutingView: Sendable {
     public let linked: [LinkedNode]
     /// The reachable nodes with models whose links are kept warm.
     public let links: [MeshLink]
+    /// Whether a node is alive whose catalog has not arrived yet.
+    public let lacksCatalogs: Bool
+    /// Up to two nodes whose catalogs are known: enough to tell whether there is one besides this node.
+    private let withCatalog: [NodeID]
     private let upstreams: [NodeID: (place: MeshLocation, upstream: Upstream)]
+
+    public func hasCatalog(ofOtherThan node: NodeID) -> Bool { withCatalog.contains { $0 != node } }
 
     /// The mesh port of another node; nil where that is not known.
     public func upstream(of node: NodeID) -> Upstream? { upstreams[node]?.upstream }
@@ -66,6 +72,8 @@ public final class RoutingView: Sendable {
         self.models = models
         self.mesh = mesh
         self.links = links
+        lacksCatalogs = mesh.nodes.contains { $0.state == .alive && $0.catalog == nil }
+        withCatalog = Array(mesh.nodes.lazy.filter { $0.catalog != nil }.prefix(2).map(\.id))
     }
 
     public static let empty = RoutingView(

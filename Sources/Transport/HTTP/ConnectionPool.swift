@@ -39,10 +39,7 @@ public final class ConnectionPool {
         _ upstream: Upstream, fresh: Bool = false, for client: RequestCancellation? = nil, deadline: UInt64 = .max
     ) async throws(TransportError) -> HTTPClientConnection {
         if let reason = client?.reason { throw reason }
-        if !fresh, let connection = takeIdle(upstream) {
-            client?.attempts.0 = connection.stream
-            return connection
-        }
+        if !fresh, let connection = acquireIdle(upstream, for: client) { return connection }
         let security = upstream.security
         dialled += 1
         let limit = min(deadline, loop.now &+ upstream.settings.connectTimeout)
@@ -58,15 +55,16 @@ public final class ConnectionPool {
         return connection
     }
 
-    /// Takes the newest usable idle connection, closing unusable ones along the way.
-    private func takeIdle(_ upstream: Upstream) -> HTTPClientConnection? {
-        guard let shelf = shelves[ObjectIdentifier(upstream)] else { return nil }
+    /// Like `acquire`, but returns nil instead of dialing or throwing. Takes the newest usable idle connection, and closes unusable ones.
+    public func acquireIdle(_ upstream: Upstream, for client: RequestCancellation?) -> HTTPClientConnection? {
+        guard client?.reason == nil, let shelf = shelves[ObjectIdentifier(upstream)] else { return nil }
         let security = upstream.security
         let grace = grace(of: shelf, security)
         while let connection = shelf.idle.popLast() {
             if connection.canServe(generation: security.generation, grace: grace, now: loop.now) {
                 connection.begin(isReused: true)
                 shelf.noteUse(now: loop.now)
+                client?.attempts.0 = connection.stream
                 return connection
             }
             connection.stream.close()
@@ -104,7 +102,7 @@ public final class ConnectionPool {
     public func release(_ connection: HTTPClientConnection, for client: RequestCancellation? = nil) {
         client?.attempts.0 = nil
         let security = connection.upstream.security
-        let shelf = shelf(of: connection.upstream)
+        let shelf = connection.shelf ?? shelf(of: connection.upstream)
         guard connection.isReusable,
             connection.canServe(generation: security.generation, grace: grace(of: shelf, security), now: loop.now)
         else { return connection.stream.close() }

@@ -5,6 +5,7 @@ public func equalsFolded(_ bytes: UnsafeRawBufferPointer, _ lowercased: StaticSt
 }
 
 /// Whether the bytes start with a lowercase string, ignoring ASCII case.
+@inlinable
 public func beginsFolded(_ bytes: UnsafeRawBufferPointer, _ lowercased: StaticString) -> Bool {
     guard bytes.count >= lowercased.utf8CodeUnitCount else { return false }
     for index in 0..<lowercased.utf8CodeUnitCount {

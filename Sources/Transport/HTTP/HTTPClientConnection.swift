@@ -8,12 +8,12 @@ public protocol BodyForwarder: AnyObject {
     func forward(_ part: UnsafeRawBufferPointer) -> Forwarding
 }
 
-/// What a `BodyForwarder` did with a chunk.
+/// What became of bytes that were offered to a receiver without waiting.
 public enum Forwarding {
     case done
-    /// The forwarder took the chunk but must wait before taking another.
+    /// The receiver took the bytes, but the task must wait until it has sent them.
     case blocked
-    /// The forwarder did not take the chunk; the task gets it from `nextBodyPart`.
+    /// The receiver did not take the bytes.
     case declined
 }
 
@@ -277,6 +277,17 @@ public final class HTTPClientConnection {
             }
             if let range = try take() { return UnsafeRawBufferPointer(rebasing: stream.input.readable[range]) }
         }
+    }
+
+    /// The whole body, if it has a declared length of at most `limit` bytes and has arrived. It is valid until the connection is released, and
+    /// calling this invalidates the head.
+    public func takeWholeBody(limit: Int) -> UnsafeRawBufferPointer? {
+        guard case .length(let length) = body, length == head.contentLength, length <= limit,
+            stream.input.count - handedOut >= length
+        else { return nil }
+        consumeHandedOut()
+        (handedOut, body) = (length, .complete)
+        return UnsafeRawBufferPointer(rebasing: stream.input.readable[..<length])
     }
 
     /// Read size for a body that arrives faster than it is consumed.

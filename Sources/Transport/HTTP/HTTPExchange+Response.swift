@@ -168,6 +168,13 @@ extension HTTPExchange {
         if lengthLeft <= 0 || omitsBody { answer = .done }
     }
 
+    public func finishNow(body: UnsafeRawBufferPointer) -> Forwarding {
+        guard body.count <= Self.copiedBytes, body.count == lengthLeft else { return .declined }
+        guard writeNow(body) else { return .blocked }
+        answer = .done
+        return .done
+    }
+
     /// Sends a complete response. Does not throw: `finish` detects a disconnected client.
     public func respond(status: Int, contentType: StaticString, body: [UInt8], fields: (HTTPExchange) -> Void = { _ in })
         async

@@ -181,23 +181,27 @@ extension HTTPExchange {
     /// - Throws: a status and reason: 413 above the limit, 503 if too many bodies are buffered, 400 for a bad chunk, 408 on timeout, 499 if the
     ///   client disconnected and no response is possible.
     public func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
+        while true {
+            if let range = try bufferedBody(limit: limit) { return range }
+            let missing = announcedLength.map { request.head.length + $0 - stream.input.count }
+            try await receive(min(missing ?? 4096, 1 << 20))
+        }
+    }
+
+    /// Like `readBody`, but returns nil instead of waiting for more of the body.
+    public func bufferedBody(limit: Int) throws(HTTPSyntaxError) -> Range<Int>? {
         prepareBody()
         if case .length(let length) = body.framing {
             guard length <= limit else { throw tooLarge(limit) }
             try takeBudget(length)
-            while stream.input.count < request.head.length + length {
-                try await receive(min(request.head.length + length - stream.input.count, 1 << 20))
-            }
+            guard stream.input.count >= request.head.length + length else { return nil }
             body.heldEnd = request.head.length + length
             body.rawStart = body.heldEnd
             body.isComplete = true
-            return request.head.length..<body.heldEnd
-        }
-        while !body.isComplete {
+        } else {
             try decodeHeld(limit: limit)
-            if !body.isComplete { try await receive(4096) }
         }
-        return request.head.length..<body.heldEnd
+        return body.isComplete ? request.head.length..<body.heldEnd : nil
     }
 
     private func decode(_ bytes: UnsafeRawBufferPointer) throws(HTTPSyntaxError) -> ChunkDecoder.Step {
@@ -324,9 +328,16 @@ extension HTTPExchange {
     enum Finish { case next, close, closeLingering }
 
     /// Ends the exchange: ensures that a response was sent and positions the input at the next request.
+    @inline(__always)
     func finish() async -> Finish {
         releaseBudget()
         stopKeepAlives()
+        guard stream.isOpen, answer == .done, body.isComplete else { return await finishIncomplete() }
+        return skipRequest()
+    }
+
+    @inline(never)
+    private func finishIncomplete() async -> Finish {
         guard stream.isOpen else { return .close }
         if answer == .none {
             closesAfter = true
@@ -339,6 +350,10 @@ extension HTTPExchange {
                 return .closeLingering
             }
         }
+        return skipRequest()
+    }
+
+    private func skipRequest() -> Finish {
         if closesAfter { return stream.input.count > body.rawStart ? .closeLingering : .close }
         stream.input.consume(body.rawStart)
         return .next

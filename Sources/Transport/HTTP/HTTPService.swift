@@ -163,6 +163,14 @@ final class HTTPServerConnection {
     func run() async {
         // The attachment may retain the exchange.
         defer { exchange.attachment = nil }
+        guard await accept() else { return }
+        while await serveOne() {}
+        stream.close()
+    }
+
+    /// Checks the client's address and completes the TLS handshake. Returns false if the connection was closed instead.
+    @inline(never)
+    private func accept() async -> Bool {
         let security = service.secured.current
         generation = security.generation
         // Get the address now: the kernel only reports it while the peer is connected.
@@ -171,7 +179,7 @@ final class HTTPServerConnection {
             stream.close()
             service.handler.refused(
                 TransportError(.limitExceeded, "connections from this address are not allowed"), from: address)
-            return
+            return false
         }
         if let tls = security.tls {
             do throws(TransportError) {
@@ -179,15 +187,10 @@ final class HTTPServerConnection {
             } catch {
                 stream.close()
                 service.handler.refused(error, from: address)
-                return
+                return false
             }
         }
-        do throws(TransportError) {
-            while try await serveOne() {}
-            stream.close()
-        } catch {
-            stream.close()
-        }
+        return true
     }
 
     /// Closes a busy connection after its request, and an idle one now or after one more request that may be in transit.
@@ -216,7 +219,8 @@ final class HTTPServerConnection {
     }
 
     /// Serves one request. Returns false if the connection must close.
-    private func serveOne() async throws(TransportError) -> Bool {
+    @inline(__always)
+    private func serveOne() async -> Bool {
         exchange.begin()
         exchange.closesAfter = isDraining
         do throws(HTTPSyntaxError) {

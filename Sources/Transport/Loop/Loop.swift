@@ -156,8 +156,10 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
 
     private func runJobs() {
         inbox.withLock { swap(&arrived, &$0) }
-        for job in arrived { jobs.push(job) }
-        arrived.removeAll(keepingCapacity: true)
+        if !arrived.isEmpty {
+            for job in arrived { jobs.push(job) }
+            arrived.removeAll(keepingCapacity: true)
+        }
         let serial = asUnownedSerialExecutor()
         let task = asUnownedTaskExecutor()
         var left = Self.maxJobsPerIteration

@@ -28,20 +28,10 @@ extension InferenceBody {
     /// - Parameter prompt: the prompt's range from `scan`; it is skipped without being read.
     /// - Returns: nil if the parameters are too large or the body is invalid.
     public static func parameters(_ body: UnsafeRawBufferPointer, prompt: Range<Int>?) -> [UInt8]? {
-        var found: [UInt8] = []
-        return appendParameters(of: body, prompt: prompt, to: &found) ? found : nil
-    }
 
-    /// Like `parameters`, but appends to `found`.
-    ///
-    /// - Returns: false if the parameters are too large or the body is invalid.
-    public static func appendParameters(
-        of body: UnsafeRawBufferPointer, prompt: Range<Int>?, to found: inout [UInt8]
-    ) -> Bool {
-        guard let pointer = body.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return false }
+        guard let pointer = body.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return nil }
         var walker = JSONWalker(pointer: pointer, at: 0, end: body.count)
-        let first = found.count
-        found.append(0x7B)
+        var found: [UInt8] = [0x7B]
         do throws(JSONSyntaxError) {
             var more = try walker.openWholeObject()
             while more {
@@ -53,20 +43,20 @@ extension InferenceBody {
                     try walker.value(depth: 1)
                 }
                 if isParameter(walker, key, body) {
-                    guard found.count - first + key.count + walker.at - start < parameterBytes else { return false }
-                    if found.count > first + 1 { found.append(0x2C) }
+                    guard found.count + key.count + walker.at - start < parameterBytes else { return nil }
+                    if found.count > 1 { found.append(0x2C) }
                     found.append(contentsOf: UnsafeRawBufferPointer(rebasing: body[(key.lowerBound - 1)...key.upperBound]))
                     found.append(0x3A)
                     found.append(contentsOf: UnsafeRawBufferPointer(rebasing: body[start..<walker.at]))
                 }
                 more = try walker.nextMember()
             }
-        } catch { return false }
+        } catch { return nil }
         found.append(0x7D)
-        return true
+        return found
     }
 
-    private static func isParameter(_ walker: JSONWalker, _ key: Range<Int>, _ body: UnsafeRawBufferPointer) -> Bool {
+    static func isParameter(_ walker: JSONWalker, _ key: Range<Int>, _ body: UnsafeRawBufferPointer) -> Bool {
         // A key with escapes must be decoded before it is compared.
         guard memchr(walker.pointer + key.lowerBound, 0x5C, key.count) == nil else {
             return !nonParameterKeys.contains(JSONScanner.text(body, in: key))
@@ -74,5 +64,64 @@ extension InferenceBody {
         let first = walker.pointer[key.lowerBound]
         return key.count >= 32
             || !notParametersByLength[key.count].contains { $0.utf8Start[0] == first && walker.isWord(key, $0) }
+    }
+}
+
+extension InferenceBody.Field {
+    /// Whether the field is a generation parameter.
+    var isParameter: Bool { Self.parameters & 1 &<< UInt32(rawValue) != 0 }
+
+    private static let parameters = allCases.reduce(UInt32(0)) { bits, field in
+        InferenceBody.nonParameterKeys.contains("\(field.name)") ? bits : bits | 1 << UInt32(field.rawValue)
+    }
+}
+
+/// The places of a body's generation parameters, as a few runs of adjacent members. With them, nothing else of the body is read again.
+public struct ParameterRanges: Sendable {
+    /// Longer parameters may exceed `InferenceBody.parameterBytes`, which counts them without white space.
+    private static let mostBytes = InferenceBody.parameterBytes / 2
+
+    /// The start and end of each run.
+    private var bounds = InlineArray<8, UInt32>(repeating: 0)
+    /// The number of bounds in use, or -1 if the runs are not known.
+    private var count: Int8 = 0
+
+    /// For a body that was not scanned.
+    public static var unknown: ParameterRanges {
+        var ranges = ParameterRanges()
+        ranges.count = -1
+        return ranges
+    }
+
+    mutating func add(_ member: Range<Int>, extendsLast: Bool) {
+        guard count >= 0, extendsLast || count < bounds.count, let end = UInt32(exactly: member.upperBound) else {
+            count = -1
+            return
+        }
+        if !extendsLast {
+            bounds[Int(count)] = UInt32(member.lowerBound)
+            count += 2
+        }
+        bounds[Int(count) - 1] = end
+    }
+
+    /// Appends the parameters as a JSON object.
+    ///
+    /// - Returns: false if they are too large or the body is invalid.
+    public func append(from body: UnsafeRawBufferPointer, prompt: Range<Int>?, to json: inout ByteBuffer) -> Bool {
+        var size = 0
+        for index in stride(from: 0, to: Int(count), by: 2) { size += Int(bounds[index + 1] - bounds[index]) }
+        guard count >= 0, size < Self.mostBytes else {
+            guard let found = InferenceBody.parameters(body, prompt: prompt) else { return false }
+            json.append(found)
+            return true
+        }
+        json.append("{")
+        for index in stride(from: 0, to: Int(count), by: 2) {
+            if index > 0 { json.append(",") }
+            json.append(UnsafeRawBufferPointer(rebasing: body[Int(bounds[index])..<Int(bounds[index + 1])]))
+        }
+        json.append("}")
+        return true
     }
 }

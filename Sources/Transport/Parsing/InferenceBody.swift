@@ -34,6 +34,8 @@ public struct InferenceBody: Sendable {
     public internal(set) var prompt: Range<Int>?
     /// The offset where the first user message in `messages` or `input` ends; 0 if there is none.
     public internal(set) var firstTurnEnd = 0
+    /// Where the generation parameters are.
+    public internal(set) var parameters = ParameterRanges()
     /// The JSON kind of each scanned field, three bits each; 0 if it is absent or null.
     var kinds: UInt128 = 0
     /// The length to which the server truncates the prompt (`truncate_prompt_tokens`). 0 means the context length (also `truncation`: `auto`);
@@ -104,6 +106,7 @@ extension InferenceBody {
         var walker = JSONWalker(pointer: pointer, at: 0, end: bytes.count)
         var seen: UInt32 = 0
         var promptBytes = 0
+        var followsParameter = false
         var more = try walker.openWholeObject()
         while more {
             let key = try walker.key()
@@ -117,6 +120,9 @@ extension InferenceBody {
             if isPrompt(field, walker, key) {
                 promptBytes &+= walker.at &- start &- (walker.escapeBytes &- escapeBytes)
             }
+            let isParameter = field?.isParameter ?? isParameter(walker, key, bytes)
+            if isParameter { body.parameters.add(key.lowerBound &- 1..<walker.at, extendsLast: followsParameter) }
+            followsParameter = isParameter
             if let field {
                 seen |= 1 &<< UInt32(field.rawValue)
                 if kind != .null { body.kinds |= UInt128(kind.rawValue &+ 1) &<< (3 &* UInt128(field.rawValue)) }

@@ -20,6 +20,9 @@ public protocol ResponseSink: AnyObject {
     /// Returns when the receiver has taken the bytes, which are valid during the call only.
     func write(_ bytes: UnsafeRawBufferPointer) async throws(TransportError)
     func finishResponse() async throws(TransportError)
+    /// Writes a whole body of the announced length and ends the response, as far as that needs no waiting. After `.blocked`, call
+    /// `finishResponse`; after `.declined`, call `write` first.
+    func finishNow(body: UnsafeRawBufferPointer) -> Forwarding
     /// Disconnects a receiver that has stopped reading.
     func abort(_ error: TransportError)
     /// Sends the receiver a keep-alive after every `interval` nanoseconds of silence.
@@ -31,6 +34,8 @@ extension HTTPExchange: ResponseSink {
 }
 
 extension ResponseSink {
+    public func finishNow(body: UnsafeRawBufferPointer) -> Forwarding { .declined }
+
     public func field(_ name: StaticString, _ value: UnsafeRawBufferPointer) {
         field(name: UnsafeRawBufferPointer(start: name.utf8Start, count: name.utf8CodeUnitCount), value: value)
     }

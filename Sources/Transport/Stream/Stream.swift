@@ -227,6 +227,7 @@ extension Stream {
     }
 
     /// Sends all of `output`.
+    @inlinable
     @inline(__always)
     public func flush() async throws(TransportError) {
         while try !flushNow() { try await waitToSend() }
@@ -235,6 +236,7 @@ extension Stream {
     /// Sends as much of `output` as the socket takes, without waiting.
     ///
     /// - Returns: true if all is sent.
+    @usableFromInline
     func flushNow() throws(TransportError) -> Bool {
         while !output.isEmpty {
             guard let sent = try send(output.readable) else { return false }
@@ -258,8 +260,9 @@ extension Stream {
     }
 
     /// Waits after `send` has sent nothing. TLS may have to receive first.
+    @usableFromInline
     @inline(never)
-    private func waitToSend() async throws(TransportError) {
+    func waitToSend() async throws(TransportError) {
         isWriting = true
         defer { isWriting = false }
         if tls?.mustReceiveFirst == true { try await waitReadable() } else { try await waitWritable() }

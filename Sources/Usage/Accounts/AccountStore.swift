@@ -1,3 +1,5 @@
+import Base
+import Routing
 import Storage
 
 /// A node's usage accounting in `usage.db`: a record per request, and daily totals that outlive the records. Runs on the storage thread.
@@ -67,12 +69,12 @@ package actor AccountStore {
     /// - Parameters:
     ///   - now: milliseconds since 1970.
     ///   - change: how this write affects the period for which the records are complete.
-    func keep(_ rows: [AccountRow], now: UInt64, _ change: AccountSpan.Change = .extend) throws(StorageError) {
+    func keep(entries: [AccountEntry], now: UInt64, _ change: AccountSpan.Change = .extend) throws(StorageError) {
         let (me, limits, before) = (me, limits, span)
         // Work on a copy, so that a failed transaction leaves the in-memory state unchanged.
         var groups = groups
         span = try database.transaction { (database) throws(StorageError) in
-            try Self.insert(try groups.keep(rows, database), database, me: me)
+            try Self.insert(try groups.keep(entries, database), database, me: me)
             try Self.rollUp(database, &groups, limits, now: now)
             switch change {
             case .none: break
@@ -110,52 +112,56 @@ package actor AccountStore {
             state = excluded.state
         """
 
-    static func insert(
-        _ rows: [AccountRow], _ database: borrowing Database, me: String
-    ) throws(StorageError) {
-        guard !rows.isEmpty else { return }
+    static func insert(_ entries: [AccountEntry], _ database: borrowing Database, me: String) throws(StorageError) {
+        guard !entries.isEmpty else { return }
         var newest = try AccountGroups.newest(database)
-        var insert = RowWriter(try database.statement(insertion))
-        var last = (user: "", institution: "")
-        for row in rows {
+        var insert = try database.statement(insertion)
+        var bound: AccountEntry.Labels?
+        for entry in entries {
             newest += 1
-            let server = row.server ?? ""
-            let scope =
-                (row.entry == me ? AccountScope.entered.bit : 0) | (server == me ? AccountScope.served.bit : 0)
-            // Only requests between two nodes of the same federation are reconciled.
-            let isShared =
-                row.entry != server && !server.isEmpty && !row.isDirect && !row.entry.utf8.contains(UInt8(ascii: ":"))
-                && !server.utf8.contains(UInt8(ascii: ":"))
-            if row.user != last.user { last = (row.user, row.institution) }
-            insert.bind(1, row.requestID)
-            insert.bind(2, row.entry)
-            insert.bind(3, server)
-            try insert.bind(4, scope)
-            try insert.bind(5, Int64(clamping: row.at))
-            insert.bind(6, row.user)
-            insert.bind(7, row.subject)
-            insert.bind(8, last.institution)
-            insert.bind(9, row.key ?? "")
-            insert.bind(10, row.project ?? "")
-            insert.bind(11, row.model)
-            insert.bind(12, row.variant)
-            insert.bind(13, row.route)
-            try insert.bind(14, Int64(row.requests))
-            try insert.bind(15, Int64(row.failures))
-            try insert.bind(16, bounded(row.inputTokens))
-            try insert.bind(17, bounded(row.outputTokens))
-            try insert.bind(18, bounded(row.cachedTokens))
-            try insert.bind(19, row.isEstimated ? 1 : 0)
-            try insert.bind(20, row.firstTokenMilliseconds.map { Int64($0) })
-            try insert.bind(21, Int64(row.milliseconds))
-            insert.bind(22, row.outcome)
-            try insert.bind(23, Int64(row.status))
-            try insert.bind(24, isShared ? AccountState.open.rawValue : nil)
-            try insert.bind(25, row.isDirect ? 1 : 0)
-            try insert.bind(26, row.isContinuation ? 1 : 0)
+            // Bindings last from one row to the next.
+            if entry.labels !== bound { try bind(entry.labels, to: &insert, me: me) }
+            bound = entry.labels
+            try insert.bind(1, entry.id)
+            try insert.bind(5, Int64(clamping: entry.at))
+            try insert.bind(16, bounded(entry.tokens.input))
+            try insert.bind(17, bounded(entry.tokens.output))
+            try insert.bind(18, bounded(entry.tokens.cached))
+            try insert.bind(19, entry.tokens.isEstimated ? 1 : 0)
+            try insert.bind(20, entry.firstTokenMilliseconds.map { Int64($0) })
+            try insert.bind(21, Int64(entry.milliseconds))
             try insert.bind(27, newest)
             try insert.run()
+            insert.reset()
         }
+    }
+
+    private static func bind(_ labels: AccountEntry.Labels, to insert: inout Statement, me: String) throws(StorageError) {
+        let row = labels.row
+        let server = row.server ?? ""
+        let scope = (row.entry == me ? AccountScope.entered.bit : 0) | (server == me ? AccountScope.served.bit : 0)
+        // Only requests between two nodes of the same federation are reconciled.
+        let isShared =
+            row.entry != server && !server.isEmpty && !row.isDirect && !row.entry.utf8.contains(UInt8(ascii: ":"))
+            && !server.utf8.contains(UInt8(ascii: ":"))
+        try insert.bind(2, row.entry)
+        try insert.bind(3, server)
+        try insert.bind(4, scope)
+        try insert.bind(6, row.user)
+        try insert.bind(7, row.subject)
+        try insert.bind(8, labels.institution)
+        try insert.bind(9, row.key ?? "")
+        try insert.bind(10, row.project ?? "")
+        try insert.bind(11, row.model)
+        try insert.bind(12, row.variant)
+        try insert.bind(13, row.route)
+        try insert.bind(14, Int64(row.requests))
+        try insert.bind(15, Int64(row.failures))
+        try insert.bind(22, row.outcome)
+        try insert.bind(23, Int64(row.status))
+        try insert.bind(24, isShared ? AccountState.open.rawValue : nil)
+        try insert.bind(25, row.isDirect ? 1 : 0)
+        try insert.bind(26, row.isContinuation ? 1 : 0)
     }
 
     /// Clamps a token count reported by a server, so that it can neither overflow nor reduce a sum.

@@ -93,8 +93,8 @@ package final class AccountWriter: Sendable {
         guard let (records, isAll, dropped) = queue.first() else { return false }
         let noted = failureState.withLock { $0.dropped }
         let change: AccountSpan.Change = !isAll ? .none : dropped > noted ? .begin : .extend
-        var names = NodeNames()
-        try shelf.keep(records.map { AccountRow($0, &names) }, now: Self.now, change)
+        var labels = LabelMemo<AccountEntry.Labels>()
+        try shelf.keep(entries: records.map { AccountEntry($0, &labels) }, now: Self.now, change)
         wrote(change == .begin ? dropped : noted)
         return true
     }
@@ -227,41 +227,5 @@ extension AccountWriter: PersonalStore {
     package func purge(user: String) async throws -> Int {
         try await settle()
         return try await shelf.purge(user: user)
-    }
-}
-
-extension AccountRow {
-    /// The account row of a request.
-    init(_ record: RequestRecord, _ names: inout NodeNames) {
-        self.init(
-            requestID: record.requestID, entry: names.text(record.entry), server: record.server.map { names.text($0) },
-            at: record.at, user: record.user, subject: record.subject, key: record.key, project: record.project,
-            model: record.model, variant: record.variant, route: record.route.name, outcome: record.outcome.rawValue,
-            status: record.status)
-        isDirect = record.isDirect
-        isContinuation = record.isContinuation
-        if record.wasContinued {
-            requests = 0
-        } else if record.outcome == .failed || record.outcome == .interrupted {
-            failures = 1
-        }
-        inputTokens = record.tokens.input
-        outputTokens = record.tokens.output
-        cachedTokens = record.tokens.cached
-        isEstimated = record.tokens.isEstimated
-        firstTokenMilliseconds = record.firstTokenMilliseconds
-        milliseconds = record.milliseconds
-    }
-}
-
-/// Caches the text form of the few nodes in a group of requests.
-struct NodeNames {
-    private var known: [(node: NodeID, text: String)] = []
-
-    mutating func text(_ node: NodeID) -> String {
-        if let found = known.first(where: { $0.node == node }) { return found.text }
-        let made = "\(node)"
-        if known.count < 16 { known.append((node, made)) }
-        return made
     }
 }

@@ -1,3 +1,4 @@
+import Base
 import Storage
 
 /// Stores what a node needs to sign records of past requests, in `provenance.db`, limited by count and age. Runs on the storage thread.
@@ -30,7 +31,7 @@ actor ProvenanceStore {
 
     /// One request.
     struct Row: Sendable, Equatable {
-        var requestID: String
+        var id: RequestID
         /// The entry node. It is part of the key because a malicious node could reuse another node's request ID.
         var entry: String
         /// Milliseconds since 1970.
@@ -43,10 +44,10 @@ actor ProvenanceStore {
         var nodes: [String]?
 
         init(
-            requestID: String, entry: String, at: UInt64, user: String, subject: String, record: Record? = nil,
+            id: RequestID, entry: String, at: UInt64, user: String, subject: String, record: Record? = nil,
             nodes: [String]? = nil
         ) {
-            self.requestID = requestID
+            self.id = id
             self.entry = entry
             self.at = at
             self.user = user
@@ -129,7 +130,7 @@ actor ProvenanceStore {
             var place = try database.statement("INSERT OR IGNORE INTO places(key, groupId) VALUES(?1, ?2)")
             try place.bind(2, end)
             var last: Int64?
-            for key in rows.lazy.map({ $0.key }) where key != last {
+            for key in rows.indices.lazy.map({ Row.key(of: rows[$0].id) }) where key != last {
                 last = key
                 try place.bind(1, key)
                 try place.run()
@@ -191,15 +192,15 @@ actor ProvenanceStore {
     ///
     /// - Parameter entry: the entry node.
     func find(requestID: String, entry: String) throws(StorageError) -> Row? {
+        let id = RequestID(requestID)
         var found = try findOld(requestID: requestID, entry: entry)
         var places = try database.prepare("SELECT groupId FROM places WHERE key = ?1 ORDER BY groupId")
-        try places.bind(1, Row.key(requestID: requestID))
+        try places.bind(1, Row.key(of: id))
         while try places.step() {
             let rows = try Self.rows(of: places.integer(0), database)
             // Skip the rows of a group that are already beyond the count limit.
             let tooMany = newest - Int64(max(0, limits.count)) - places.integer(0) + Int64(rows.count)
-            for row in rows.dropFirst(Int(clamping: max(0, tooMany))) where row.requestID == requestID && row.entry == entry
-            {
+            for row in rows.dropFirst(Int(clamping: max(0, tooMany))) where row.id == id && row.entry == entry {
                 found = found?.joined(with: row) ?? row
             }
         }
@@ -213,7 +214,7 @@ actor ProvenanceStore {
         try row.bind(2, entry)
         guard try row.step() else { return nil }
         return Row(
-            requestID: requestID, entry: entry, at: UInt64(clamping: row.integer(0)), user: row.text(1) ?? "",
+            id: RequestID(requestID), entry: entry, at: UInt64(clamping: row.integer(0)), user: row.text(1) ?? "",
             subject: row.text(2) ?? "", record: row.text(3).map(Record.whole),
             nodes: row.text(4)?.split(separator: " ").map(String.init))
     }
@@ -298,7 +299,8 @@ struct PackedRequests {
         var columns = PackedRequests()
         var bytes: [UInt8] = []
         bytes.reserveCapacity(1024 + rows.count * 64)
-        for row in rows { columns.write(row, to: &bytes) }
+        let rows = rows.span
+        for index in rows.indices { columns.write(rows[index], to: &bytes) }
         return bytes
     }
 
@@ -316,7 +318,10 @@ struct PackedRequests {
 
     private mutating func write(_ row: ProvenanceStore.Row, to bytes: inout [UInt8]) {
         bytes.append(packed: row.at)
-        bytes.append(packed: row.requestID)
+        row.id.withBytes {
+            bytes.append(packed: UInt64($0.count))
+            bytes.append(contentsOf: $0)
+        }
         entries.write(row.entry, to: &bytes)
         users.write(row.user, to: &bytes)
         subjects.write(row.subject, to: &bytes)
@@ -342,7 +347,7 @@ struct PackedRequests {
             let nodes = nodes.read(from: &reader), let kind = reader.byte().flatMap(RecordKind.init)
         else { return nil }
         var row = ProvenanceStore.Row(
-            requestID: id, entry: entry, at: at, user: user, subject: subject,
+            id: RequestID(id), entry: entry, at: at, user: user, subject: subject,
             nodes: nodes.isEmpty ? nil : nodes.split(separator: " ").map(String.init))
         switch kind {
         case .absent: break
@@ -363,12 +368,13 @@ struct PackedRequests {
 extension ProvenanceStore.Row {
     /// The index key of a request. For MeshNode's own IDs it is the embedded time, to a quarter of a second, so that a group has few keys; for
     /// other IDs it is a 64-bit FNV-1a hash. Collisions are resolved by reading the group.
-    static func key(requestID: String) -> Int64 {
-        if let number = RequestNumber(requestID) { return Int64(number.milliseconds >> 8) }
+    static func key(of id: RequestID) -> Int64 {
+        if let number = id.number { return Int64(number.milliseconds >> 8) }
         var hash: UInt64 = 0xcbf2_9ce4_8422_2325
-        for byte in requestID.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+        for byte in id.description.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
         return Int64(bitPattern: hash)
     }
 
-    var key: Int64 { Self.key(requestID: requestID) }
+    var key: Int64 { Self.key(of: id) }
+    var requestID: String { id.description }
 }

@@ -93,13 +93,19 @@ package final class ProvenanceWriter: Sendable {
         let groups = queue.first(about: Self.recordsPerWrite)
         groupsInWrite.store(groups.count, ordering: .relaxed)
         guard !groups.isEmpty else { return nil }
-        var names = NodeNames()
-        var text = RecordText(federation: federation, node: me)
+
+        var templates = LabelMemo<ProvenanceStore.Row?>()
         var rows: [ProvenanceStore.Row] = []
         rows.reserveCapacity(groups.reduce(0) { $0 + $1.count })
-        for group in groups {
-            let records = group.span
-            for index in records.indices { if let row = row(records[index], &names, &text) { rows.append(row) } }
+        for record in groups.joined() {
+            guard record.id.number != nil || (1...RequestRecord.idBytes).contains(record.id.description.utf8.count),
+                var row = templates.value(for: record.labels, template)
+            else { continue }
+            (row.id, row.at) = (record.id, record.at)
+            if case .parts(let shared, _, _) = row.record {
+                row.record = .parts(shared: shared, inputTokens: record.reported.input, outputTokens: record.reported.output)
+            }
+            rows.append(row)
         }
         return rows
     }
@@ -109,21 +115,20 @@ package final class ProvenanceWriter: Sendable {
         if error?.isTransient != true { queue.wrote(groups: groupsInWrite.load(ordering: .relaxed)) }
     }
 
-    /// The row for a record; nil if no other node needs it or if the request id is invalid.
-    private func row(_ record: RequestRecord, _ names: inout NodeNames, _ text: inout RecordText) -> ProvenanceStore.Row? {
-        guard (1...RequestRecord.idBytes).contains(record.requestID.utf8.count) else { return nil }
-        let isAlone = record.server == me && record.earlierServers.isEmpty
-        let nodes = record.entry == me && !isAlone ? record.answerers(me: me) : []
+    /// The row for records with these labels, without its ID, time and tokens; nil if no other node needs it.
+    private func template(_ labels: borrowing RequestLabels) -> ProvenanceStore.Row? {
+        let labels = copy labels
+        let text = RecordText(federation: federation, node: me)
+        let isAlone = labels.server == me && labels.earlierServers.isEmpty
+        let nodes = labels.entry == me && !isAlone ? labels.answerers(me: me) : []
         let isOfOthers = nodes.contains { $0 != me }
-        guard record.run != nil || isOfOthers else { return nil }
+        guard labels.run != nil || isOfOthers else { return nil }
         return ProvenanceStore.Row(
-            requestID: record.requestID, entry: names.text(record.entry), at: record.at, user: record.user,
-            subject: record.subject,
-            record: record.run.map {
-                .parts(
-                    shared: text.sharedMembers(of: record, $0), inputTokens: $0.inputTokens, outputTokens: $0.outputTokens)
+            id: .empty, entry: labels.entry.description, at: 0, user: labels.user, subject: labels.subject,
+            record: labels.run.map {
+                .parts(shared: text.sharedMembers(of: labels, $0), inputTokens: nil, outputTokens: nil)
             },
-            nodes: isOfOthers ? nodes.map { names.text($0) } : nil)
+            nodes: isOfOthers ? nodes.map(\.description) : nil)
     }
 
     /// Looks up a request by its id and entry node. Returns nil if it is unknown.

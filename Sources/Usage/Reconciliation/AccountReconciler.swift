@@ -99,8 +99,9 @@ final class AccountReconciler: Sendable {
             limit: Self.messageBytes, seconds: Self.answerSeconds)
         guard answer.status == 200 else { throw TransportError(.protocolViolation, "it answered \(answer.status)") }
         let reply = try open(Array(answer.body), from: peer)
+        let (peerName, ownName) = (peer.description, me.description)
         guard let answers = SignedMessage.decode([ReconciliationReply].self, reply.content), answers.count == rows.count,
-            zip(rows, answers).allSatisfy({ Self.isSound($1, to: $0, peer: "\(peer)", me: "\(me)") })
+            zip(rows, answers).allSatisfy({ Self.isSound($1, to: $0, peer: peerName, me: ownName) })
         else { throw TransportError(.protocolViolation, "its response does not match the rows that were sent") }
         return (reply, answers)
     }
@@ -129,8 +130,9 @@ final class AccountReconciler: Sendable {
 
     private func answer(_ call: MeshCall) async throws -> MeshResponse {
         let message = try open(call.body, from: call.peer)
+        let (peerName, ownName) = (call.peer.description, me.description)
         guard let rows = SignedMessage.decode([AccountRow].self, message.content), rows.count <= Self.mostRows,
-            rows.allSatisfy({ $0.isSound(between: "\(call.peer)", and: "\(me)") })
+            rows.allSatisfy({ $0.isSound(between: peerName, and: ownName) })
         else { throw TrustError(.malformedEncoding, "some rows are not for requests between the two nodes") }
         // Write the finished requests before comparing.
         try await keeper.settle()

@@ -4,7 +4,7 @@ import Storage
 extension AccountStore {
     /// Peers with requests that are not reconciled yet.
     func unreconciledPeers() throws(StorageError) -> [String] {
-        var rows = try database.prepare("SELECT DISTINCT peer FROM accounts WHERE state = 0")
+        var rows = try database.statement("SELECT DISTINCT peer FROM accounts WHERE state = 0")
         var found: [String] = []
         while try rows.step() { rows.text(0).map { found.append($0) } }
         return found
@@ -21,7 +21,7 @@ extension AccountStore {
     func rowsToReport(
         _ peer: String, served: UInt64, entered: UInt64, after: Int64, limit: Int
     ) throws(StorageError) -> (rows: [AccountRow], last: Int64) {
-        var rows = try database.prepare(
+        var rows = try database.statement(
             """
             SELECT id, \(Self.told) FROM accounts
             WHERE state = 0 AND peer = ?1 AND id > ?2 AND at + milliseconds < iif(scope = 2, ?3, ?4) ORDER BY id LIMIT ?5
@@ -111,7 +111,7 @@ extension AccountStore {
             tally.disputed += 1
             return
         }
-        var update = try database.prepare(
+        var update = try database.statement(
             """
             UPDATE accounts SET state = 1, requests = ?5, failures = ?6, inputTokens = ?7, outputTokens = ?8, cachedTokens = ?9,
                 isEstimated = ?10, isContinuation = ?11, outcome = ?12, status = ?13, project = ?14
@@ -130,7 +130,7 @@ extension AccountStore {
         try update.bind(13, Int64(agreement.status))
         try update.bind(14, agreement.project ?? "")
         try update.run()
-        var settled = try database.prepare("DELETE FROM disputes WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
+        var settled = try database.statement("DELETE FROM disputes WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
         try bindPrimaryKey(of: ours, &settled)
         try settled.run()
         tally.agreed += 1
@@ -143,7 +143,7 @@ extension AccountStore {
     }
 
     static func set(_ state: AccountState, of row: AccountRow, _ database: borrowing Database) throws(StorageError) {
-        var update = try database.prepare(
+        var update = try database.statement(
             "UPDATE accounts SET state = ?4 WHERE requestId = ?1 AND entry = ?2 AND server = ?3 AND milliseconds = ?5")
         try bindPrimaryKey(of: row, &update)
         try update.bind(4, state.rawValue)
@@ -203,11 +203,12 @@ extension AccountStore {
         }
     }
 
+    private static let finding = "SELECT state, \(told) FROM accounts WHERE requestId = ?1 AND entry = ?2 AND server = ?3"
+
     static func find(
         _ row: AccountRow, _ database: borrowing Database
     ) throws(StorageError) -> (row: AccountRow, state: AccountState?)? {
-        var rows = try database.prepare(
-            "SELECT state, \(told) FROM accounts WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
+        var rows = try database.statement(finding)
         try bindPrimaryKey(of: row, &rows)
         return try rows.step() ? (Self.row(rows, from: 1), AccountState(rawValue: rows.integer(0))) : nil
     }
@@ -232,7 +233,7 @@ extension AccountStore {
         } else if !mayBeLost(row, spans) {
             return nil
         }
-        try insert([row], database, me: me)
+        try insert([AccountEntry(row)], database, me: me)
         try set(.agreed, of: row, database)
         return row
     }
@@ -242,7 +243,7 @@ extension AccountStore {
 
     /// Our record of the same request, wherever it was served; nil if the request did not arrive at this node.
     private static func ownRow(of row: AccountRow, _ database: borrowing Database) throws(StorageError) -> AccountRow? {
-        var rows = try database.prepare(
+        var rows = try database.statement(
             "SELECT \(told) FROM accounts WHERE requestId = ?1 AND entry = ?2 ORDER BY id LIMIT 1")
         try rows.bind(1, row.requestID)
         try rows.bind(2, row.entry)
@@ -274,7 +275,7 @@ extension AccountStore {
     ) throws(StorageError) {
         guard let row = ours ?? theirs else { return }
         if let ours { try set(.disputed, of: ours, database) }
-        var insert = try database.prepare(
+        var insert = try database.statement(
             """
             INSERT OR REPLACE INTO disputes(
                 requestId, entry, server, foundAt, reason, at, model, ourInput, ourOutput, theirInput, theirOutput)
@@ -295,7 +296,7 @@ extension AccountStore {
 
     /// The stored disputes, newest first.
     func disputes(limit: Int) throws(StorageError) -> [AccountDispute] {
-        var rows = try database.prepare(
+        var rows = try database.statement(
             """
             SELECT reason, requestId, entry, server, at, foundAt, model, ourInput, ourOutput, theirInput, theirOutput
             FROM disputes ORDER BY id DESC LIMIT ?1

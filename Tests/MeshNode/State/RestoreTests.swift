@@ -157,7 +157,7 @@ private func account(_ requests: [String], in directory: String, from minute: UI
         row.outputTokens = 1
         return row
     }
-    try await shelf.keep(rows, now: now)
+    try await shelf.keep(entries: rows.map { AccountEntry($0) }, now: now)
 }
 
 private func outputTokens(in directory: String) async throws -> [Int] {

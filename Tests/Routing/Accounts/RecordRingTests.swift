@@ -8,12 +8,12 @@ import Transport
 
 private func record(_ number: Int) -> RequestRecord {
     let node = NodeID(site: "alpha", node: "a1")
+    let labels = RequestLabels(
+        user: "somebody@example.org", subject: "", model: "m", route: .chat, entry: node, server: node, outcome: .answered,
+        status: 200)
     return RequestRecord(
-        requestID: "a request with a long id \(number)", at: UInt64(number), user: "somebody@example.org", subject: "",
-        model: "m",
-        variant: "", route: .chat, entry: node, server: node,
-        tokens: TokenCount(input: 1, output: number, isEstimated: false),
-        milliseconds: 1, outcome: .answered, status: 200)
+        id: RequestID("a request with a long id \(number)"), at: UInt64(number), labels: SharedLabels(labels),
+        tokens: TokenCount(input: 1, output: number, isEstimated: false), milliseconds: 1)
 }
 
 @Suite struct RecordRingTests {
@@ -43,8 +43,8 @@ private func record(_ number: Int) -> RequestRecord {
         while next < count {
             ring.take(into: &taken)
             for one in taken {
-                guard one.tokens.output == next, one.requestID == "a request with a long id \(next)" else {
-                    Issue.record("\(one.requestID) came where \(next) was expected")
+                guard one.tokens.output == next, one.id.description == "a request with a long id \(next)" else {
+                    Issue.record("\(one.id) came where \(next) was expected")
                     return
                 }
                 next += 1

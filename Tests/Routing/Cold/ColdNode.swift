@@ -1,3 +1,4 @@
+import Base
 import Gossip
 
 @testable import Routing
@@ -84,7 +85,8 @@ struct ColdNode {
         else { return await exchange.respond(status: 400, contentType: "text/plain", body: "bad") }
         let now = exchange.worker.loop.now
         let request = InferenceRequest(
-            exchange.inFlight, route: .chat, body: body, modelRange: model, needs: RequestNeeds(model: "m"), requestID: "r",
+            exchange.inFlight, route: .chat, body: body, modelRange: model, needs: RequestNeeds(model: "m"),
+            id: RequestID("r"),
             user: "u", startedAt: exchange.startedAt, deadline: now + 30_000_000_000)
         request.isStream = scan.stream
         request.patience = now + UInt64(patience * 1e9)

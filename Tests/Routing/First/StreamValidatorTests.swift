@@ -4,7 +4,7 @@ import Testing
 
 /// What of a text passes, and the fault found.
 private func watch(_ text: String, piece: Int = .max) -> (good: String, fault: StreamFault?) {
-    guard var watch = StreamValidator(.first) else { return ("", nil) }
+    guard let watch = StreamValidator(.first) else { return ("", nil) }
     var good = ""
     // Whole events at a time, as the relay gives them.
     var events = text.components(after: "\n\n")

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Testing
 import Transport
@@ -23,9 +24,10 @@ import Transport
     }
 
     private func begun(_ routes: ModelRoutes) -> Router.Progress {
-        var progress = Router.Progress(ReceiptTrail())
+        var progress = Router.Progress(TrailSlot())
         progress.receipt.begin(
-            requestID: "r", user: "", entry: NodeID(site: "e", node: "e1"), needs: needs, candidates: routes.candidates,
+            requestID: RequestID("r"), user: "", entry: NodeID(site: "e", node: "e1"), needs: needs,
+            candidates: routes.candidates,
             at: 0,
             now: now)
         return progress
@@ -41,7 +43,7 @@ import Transport
         var progress = begun(routes)
         var random = SplitMix64(seed: seed)
         let step = try #require(
-            progress.receipt.next(&progress.journey, choice, for: needs, now: now, random: &random))
+            progress.slot.trail.next(&progress.journey, choice, for: needs, now: now, random: &random))
         let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, after: 1, journey: progress.journey)
         hedge.exchange(&progress.receipt)
         let second = try #require(hedge.pick(choice, needs, now: now + 1, random: &random))
@@ -75,7 +77,7 @@ import Transport
         if case .failed = attempt {
             progress.journey.failed(index)
             // Neither is asked again.
-            while let next = progress.receipt.next(&progress.journey, choice, for: needs, now: now + 4, random: &random) {
+            while let next = progress.slot.trail.next(&progress.journey, choice, for: needs, now: now + 4, random: &random) {
                 #expect(next.index != step.index)
                 #expect(next.index != second.index || way == .secondRefuses)
                 progress.receipt.ended(.failed(RoutingFailure(.unreachable, status: 502, "gone")), now: now + 5)
@@ -100,7 +102,7 @@ import Transport
         var progress = begun(routes)
         var random = SplitMix64(seed: 3)
         let step = try #require(
-            progress.receipt.next(&progress.journey, choice, for: needs, now: now, random: &random))
+            progress.slot.trail.next(&progress.journey, choice, for: needs, now: now, random: &random))
         let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, after: 1, journey: progress.journey)
         hedge.exchange(&progress.receipt)
         if isFull {

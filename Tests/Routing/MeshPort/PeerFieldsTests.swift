@@ -19,7 +19,7 @@ private func fields(_ lines: String...) throws -> PeerFields {
             "Meshnode-Model: m", "Meshnode-Request-Id: r", "meshnode-user: u", "Meshnode-Admission: queue",
             "Meshnode-Priority: batch", "Meshnode-Tokens: prompt=1200; answer=64", "Meshnode-Deadline: 12.050",
             "Meshnode-Later: whatever", "Meshnode-Data-Class: a", "Meshnode-Data-Class: b")
-        #expect(told.model == "m" && told.requestID == "r" && told.user == "u")
+        #expect(told.model == "m" && told.requestID == RequestID("r") && told.user == "u")
         #expect(told.mayQueue && told.priority == .batch)
         #expect(told.promptTokens == 1200 && told.answerTokens == 64)
         #expect(told.nanosecondsLeft == 12_050_000_000)

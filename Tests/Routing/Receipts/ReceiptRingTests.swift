@@ -25,14 +25,13 @@ import Testing
     ) -> ReceiptTrail {
         var trail = ReceiptTrail()
         trail.begin(
-            requestID: name, user: user, entry: NodeID(site: "a", node: "a1"), needs: RequestNeeds(model: "m"),
+            requestID: RequestID(name), user: user, entry: NodeID(site: "a", node: "a1"), needs: RequestNeeds(model: "m"),
             candidates: candidates, at: 0, now: 1)
         var journey = AttemptPlan()
         var random = SplitMix64(seed: 1)
         _ = trail.next(&journey, Choice(), for: RequestNeeds(model: "m"), now: 1, random: &random)
         trail.outcome = outcome
-        ring.add(&trail)
-        return trail
+        return ring.add(TrailSlot(trail))?.trail ?? ReceiptTrail()
     }
 
     @Test func keepsTheLatestNewestFirst() {

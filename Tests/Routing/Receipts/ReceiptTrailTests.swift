@@ -1,3 +1,4 @@
+import Base
 import Foundation
 import Gossip
 import Testing
@@ -18,7 +19,8 @@ import Testing
     private func begun(_ candidates: [Candidate]) -> ReceiptTrail {
         var trail = ReceiptTrail()
         trail.begin(
-            requestID: "req_1", user: "alice", entry: NodeID(site: "here", node: "h1"), needs: RequestNeeds(model: "m"),
+            requestID: RequestID("req_1"), user: "alice", entry: NodeID(site: "here", node: "h1"),
+            needs: RequestNeeds(model: "m"),
             candidates: candidates, at: 1_764_083_176_123_000_000, now: 2_000)
         return trail
     }
@@ -129,7 +131,8 @@ import Testing
         trail.ended(.interrupted("it died"), now: 3_000)
         let others = Array(candidates(3).reversed())
         trail.begin(
-            requestID: "req_1", user: "alice", entry: NodeID(site: "here", node: "h1"), needs: RequestNeeds(model: "m"),
+            requestID: RequestID("req_1"), user: "alice", entry: NodeID(site: "here", node: "h1"),
+            needs: RequestNeeds(model: "m"),
             candidates: others, at: 9, now: 9)
         var second = AttemptPlan()
         let next = try #require(step(&trail, &second, now: 4_000))

@@ -1,3 +1,4 @@
+import Base
 import Foundation
 import Gossip
 import Synchronization
@@ -93,7 +94,8 @@ private final class Over: Sendable {
         for seed in UInt64(0)..<2_000 {
             var trail = ReceiptTrail()
             trail.begin(
-                requestID: "r", user: "", entry: NodeID(site: "a", node: "a1"), needs: needs, candidates: candidates, at: 0,
+                requestID: RequestID("r"), user: "", entry: NodeID(site: "a", node: "a1"), needs: needs,
+                candidates: candidates, at: 0,
                 now: now)
             var journey = AttemptPlan()
             var random = SplitMix64(seed: seed)

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 
 @testable import Routing
@@ -93,7 +94,7 @@ struct Situation {
     mutating func run() -> ReceiptTrail {
         var trail = ReceiptTrail()
         trail.begin(
-            requestID: "req_\(random.next())", user: "alice@example.org", entry: NodeID(site: "s0", node: "n0"),
+            requestID: RequestID("req_\(random.next())"), user: "alice@example.org", entry: NodeID(site: "s0", node: "n0"),
             needs: needs,
             candidates: candidates, at: (random.next() % 2_000_000_000_000) * 1_000_000, now: now)
         var journey = AttemptPlan()

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Storage
+@testable import Base
 
 @Suite struct RequestNumberTests {
     private func digits(_ word: UInt64) -> String {

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Storage
 
-struct RowWriterTests {
+struct StatementReuseTests {
     private let tables = ["CREATE TABLE fruit (number INTEGER PRIMARY KEY, name TEXT, colour TEXT, weight INTEGER)"]
 
     /// Rows whose texts are short, long, empty, absent or hold a zero, each beside the others.
@@ -19,13 +19,14 @@ struct RowWriterTests {
         }
         // The second time with a statement that waited.
         for half in [rows[..<20], rows[20...]] {
-            var writer = RowWriter(try database.statement("INSERT INTO fruit VALUES (?, ?, ?, ?)"))
+            var writer = try database.statement("INSERT INTO fruit VALUES (?, ?, ?, ?)")
             for index in half.indices {
                 try writer.bind(1, Int64(index))
                 try writer.bind(2, half[index].name)
                 try writer.bind(3, half[index].colour)
                 try writer.bind(4, half[index].weight)
                 try writer.run()
+                writer.reset()
             }
         }
         var statement = try database.prepare("SELECT name, colour, weight FROM fruit ORDER BY number")

@@ -1,0 +1,158 @@
+import Base
+import Gossip
+import Transport
+
+/// Error responses of servers and peers: which are passed on, and which lead to another attempt.
+extension Router {
+    /// Intercepts responses that are not passed to the client yet: rejections, and failures that another site may recover from.
+    @inline(never)
+    func interceptError(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {
+        if status == 503, let why = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
+            let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[why])
+            if equalsFolded(reason, MeshPort.overQuota) { return .failed(await overQuota(connection, site: site)) }
+            let isStale = equalsFolded(reason, "not_running")
+            let seconds = retryAfterSeconds(connection)
+            await discard(connection)
+            return isStale
+                ? .failed(.stale("site \(site) does not run the model any more")) : .refused(retryAfterSeconds: seconds)
+        }
+        if status == 401 || status == 403,
+            let why = connection.head.first(named: "meshnode-refused", in: connection.headBytes)
+        {
+            return .failed(await forbidden(connection, why, site: site))
+        }
+        guard status >= 500 || status == 429 else { return nil }
+        let contentType = connection.head.first(.contentType).map {
+            String(decoding: connection.headBytes[$0], as: UTF8.self)
+        }
+        let seconds = status == 429 || status == 503 ? retryAfterSeconds(connection) : nil
+        let body = await discard(connection)
+        return .failed(
+            RoutingFailure(
+                status: status, contentType: contentType ?? "application/json", body: body, retryAfterSeconds: seconds,
+                site: site))
+    }
+
+    /// The `Retry-After` of a full upstream, clamped to 1...`most` seconds. Defaults to 5.
+    func retryAfterSeconds(_ connection: HTTPClientConnection, most: Int = 3600) -> Int {
+        guard let range = connection.head.first(.retryAfter),
+            let seconds = Int(String(decoding: connection.headBytes[range].prefix(16), as: UTF8.self))
+        else { return 5 }
+        return min(max(seconds, 1), most)
+    }
+
+    /// Reads the rest of a response, up to 64 KiB.
+    @discardableResult
+    func discard(_ connection: HTTPClientConnection) async -> [UInt8] {
+        var body: [UInt8] = []
+        do throws(TransportError) {
+            let deadline = connection.stream.now &+ 5_000_000_000
+            while body.count < 65_536, let part = try await connection.nextBodyPart(deadline: deadline) {
+                body.append(contentsOf: part)
+            }
+        } catch {}
+        return body
+    }
+
+    /// How to handle an error response from a local server.
+    enum LocalErrorAction {
+        /// Relay it to the client unchanged.
+        case passOn
+        /// The server rejected the token. Retry with the renewed one.
+        case again
+        case settled(Attempt)
+    }
+
+    /// Obtains a token for a server that requires one.
+    @inline(never)
+    func prepare(_ credential: Credential, _ request: InferenceRequest) async -> Attempt? {
+        await credential.prepare()
+        if request.isAbandoned { return .clientGone }
+        guard credential.authorization == nil else { return nil }
+        return .failed(
+            RoutingFailure(.unreachable, status: 502, "site \(me.site) has no token for its server just now"))
+    }
+
+    /// Inspects a local server's error before any of it is sent to the client.
+    ///
+    /// - Parameters:
+    ///   - shown: the `Authorization` value that was sent.
+    ///   - mayRepeat: whether the request has not been retried yet.
+    @inline(never)
+    func settle(
+        _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
+        shown: String?,
+        mayRepeat: Bool, fields: (any ResponseSink) -> Void
+    ) async -> LocalErrorAction {
+        if let answer = await reword(after: status, connection, server, request, fields: fields) { return answer }
+        guard server.credential != nil || server.isGateway else { return .passOn }
+        if status == 401, let credential = server.credential {
+            let body = await readError(connection)
+            if mayRepeat, await credential.renew(refused: shown) { return .again }
+            if !server.isGateway {
+                let why = "the server of site \(me.site) refuses the site's own key"
+                server.tell("\(why): \(FirstError(status: 401, body: body).message.prefix(300))")
+                return .settled(.failed(RoutingFailure(.unreachable, status: 502, why)))
+            }
+            return await settle(FirstError(status: status, body: body), nil, server, request, fields: fields)
+        }
+        guard server.isGateway else { return .passOn }
+        let seconds = connection.head.first(.retryAfter).flatMap {
+            Int(String(decoding: connection.headBytes[$0], as: UTF8.self))
+        }
+        let body = await readError(connection)
+        return await settle(FirstError(status: status, body: body), seconds, server, request, fields: fields)
+    }
+
+    private func settle(
+        _ error: FirstError, _ retryAfterSeconds: Int?, _ server: InferenceServer, _ request: InferenceRequest,
+        fields: (any ResponseSink) -> Void
+    ) async -> LocalErrorAction {
+        let verdict = FirstVerdict(error, retryAfterSeconds: retryAfterSeconds, site: me.site)
+        return .settled(await verdict.carryOut(server, request, site: me.site, fields: fields))
+    }
+
+    /// Maximum size of an error body that is read. A longer one is truncated and usually cannot be parsed.
+    private static let errorBytes = 256 << 10
+
+    func readError(_ connection: HTTPClientConnection) async -> [UInt8] {
+        var body: [UInt8] = []
+        do throws(TransportError) {
+            let deadline = connection.stream.now &+ 5_000_000_000
+            while body.count < Self.errorBytes, let part = try await connection.nextBodyPart(deadline: deadline) {
+                body.append(contentsOf: part)
+            }
+        } catch {}
+        return body
+    }
+}
+
+extension FirstVerdict {
+    /// Sends the final error to the client, or returns why another site should be tried.
+    ///
+    /// - Parameter site: this node's site.
+    func carryOut(
+        _ server: InferenceServer, _ request: InferenceRequest, site: String,
+        fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        switch self {
+        case .failure(let failure, let operatorMessage):
+            if let operatorMessage { server.tell(operatorMessage) }
+            return .failed(failure)
+        case .answer(let status, let body):
+            if request.isAbandoned { return .clientGone }
+            if request.sink.isHeadCommitted {
+                let refusal = LateFailure(status: status, body: Array(body.utf8), site: site)
+                do throws(TransportError) { try await request.sink.say(refusal, request.dialect) } catch {
+                    return .clientGone
+                }
+                return .answered
+            }
+            await request.sink.respond(
+                status: status, contentType: "application/json",
+                body: request.dialect.reshaped(Array(body.utf8), status: status),
+                fields: fields)
+            return .answered
+        }
+    }
+}

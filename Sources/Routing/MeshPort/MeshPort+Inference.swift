@@ -1,0 +1,222 @@
+import Base
+import Gossip
+import Synchronization
+import Transport
+
+/// Inference requests from other nodes.
+extension MeshPort {
+    /// Decides admission from the head alone, and reads the body only afterwards.
+    ///
+    /// - Parameter link: the link with the peer's federation, if that is another one.
+    @inline(never)
+    func serve(
+        _ exchange: HTTPExchange, _ route: InferenceRoute, _ peer: NodeID, link: LinkedFederation? = nil
+    ) async {
+        // Queueing or reasoning may take minutes, during which proxies between the sites must not drop the connection.
+        exchange.startKeepAlives(every: keepAlive)
+        let fields: PeerFields
+        do throws(PeerFieldError) {
+            fields = try PeerFields(exchange.request.head, in: exchange.headBytes)
+        } catch { return await refuse(exchange, peer, error) }
+        guard router.isTracing else { return await serve(exchange, route, fields, from: peer, link: link) { _ in } }
+        await serveTraced(exchange, route, fields, from: peer, link: link)
+    }
+
+    @inline(never)
+    private func serveTraced(
+        _ exchange: HTTPExchange, _ route: InferenceRoute, _ fields: PeerFields, from peer: NodeID, link: LinkedFederation?
+    ) async {
+        let trace = router.beginTrace(
+            exchange.request, requestID: fields.requestID, startedAt: exchange.startedAt, on: exchange.worker)
+        await serve(exchange, route, fields, from: peer, link: link) { $0.trace = trace }
+        router.endTrace(
+            trace, status: exchange.status, isSecure: exchange.stream.isSecure, now: exchange.worker.loop.now,
+            requestID: fields.requestID, route: route, user: fields.user)
+    }
+
+    /// - Parameter prepare: called with the request once it is accepted.
+    @inline(__always)
+    private func serve(
+        _ exchange: HTTPExchange, _ route: InferenceRoute, _ fields: PeerFields, from peer: NodeID, link: LinkedFederation?,
+        prepare: (InferenceRequest) -> Void
+    ) async {
+        if let model = offered(fields.model, link) {
+            let inFlight = exchange.inFlight
+            inFlight.begin(user: nil, model: model.id, from: peer, startedAt: exchange.startedAt)
+            router.counters.runningForOthers.add(1, ordering: .relaxed)
+            if let admitted = await accept(exchange, route, fields, for: model, from: peer, link: link) {
+                prepare(admitted.request)
+                let ran = await run(admitted.request, model, queues: fields.mayQueue, from: peer, exchange)
+                admitted.quotas?.settle(ran ? inFlight.tokensUsed(prompt: admitted.request.needs.promptTokens) : nil)
+            }
+            inFlight.end()
+            router.counters.runningForOthers.subtract(1, ordering: .relaxed)
+        } else {
+            await refuse(exchange, nil, "no_such_model")
+        }
+    }
+
+    @inline(never)
+    private func refuse(_ exchange: HTTPExchange, _ peer: NodeID, _ error: PeerFieldError) async {
+        refusals(peer, "a request: \(error.reason)")
+        await answer(exchange, 400, "bad_mesh_field", error.reason)
+    }
+
+    /// The model of this name. One that is not offered to the peer's federation is reported as nonexistent.
+    @inline(never)
+    private func offered(_ name: String?, _ link: borrowing LinkedFederation?) -> LocalModel? {
+        guard let name, let model = models.current[name], !model.isRetired else { return nil }
+        return link?.offers(model.served.variant) ?? true ? model : nil
+    }
+
+    /// Checks the user, the blocks, the model's state and the quotas. Returns nil if the request was refused.
+    @inline(never)
+    private func accept(
+        _ exchange: HTTPExchange, _ route: InferenceRoute, _ fields: PeerFields, for model: LocalModel, from peer: NodeID,
+        link: LinkedFederation?
+    ) async -> (request: InferenceRequest, quotas: QuotaReservation?)? {
+        guard case .admitted(let user) = await admit(exchange, to: model, from: peer, link: link) else { return nil }
+        let inFlight = exchange.inFlight
+        inFlight.isOf(user)
+        if isBlocked(inFlight) {
+            await refuseBlocked(exchange, model)
+        } else if let reason = reasonToRefuse(model) {
+            await refuse(exchange, model, reason)
+        } else {
+            let request = fields.request(
+                inFlight, route, model: model.id, user: user, from: peer, startedAt: exchange.startedAt,
+                now: exchange.worker.loop.now)
+            guard router.quotas?.isEmpty == false else { return (request, nil) }
+            do throws(QuotaRefusal) {
+                return (request, try await takeQuotas(request, of: user, from: peer, exchange))
+            } catch { await refuse(exchange, model, error) }
+        }
+        return nil
+    }
+
+    /// Takes a slot, reads the body and runs the request. Returns whether it counts against quotas.
+    @inline(never)
+    private func run(
+        _ request: InferenceRequest, _ model: LocalModel, queues: Bool, from peer: NodeID, _ exchange: HTTPExchange
+    ) async -> Bool {
+        let since = request.loop.now
+        let refused =
+            router.enterNow(model, request, queues: queues)
+            ? nil : await router.queue(request, at: model, queues, from: peer.siteName)
+        if router.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
+        if let refused {
+            await refuse(exchange, model, withoutSlot: refused)
+            return false
+        }
+        let slot = Slot(of: request.hasSlot ? model.gate : nil)
+        guard await read(exchange, model, into: request) else { return false }
+        let attempt = await router.run(request, model, slot, queues: queues) {
+            $0.field("Meshnode-Load", Self.report(model).text)
+        }
+        switch attempt {
+        case .failed(let failure) where !failure.isStale:
+            account(for: request, by: model, attempt)
+            await report(failure, exchange, model)
+        case .refused, .failed:
+            // The request was preempted or found the model stopped. It will be retried.
+            await refuse(exchange, model, toRetry: attempt)
+            return false
+        default: account(for: request, by: model, attempt)
+        }
+        return true
+    }
+
+    private func account(for request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
+        router.counters.ranForOthers.increment()
+        router.account(for: request, by: model, attempt)
+    }
+
+    /// Why a model is currently unavailable to other nodes, or nil if it is available.
+    @inline(never)
+    private func reasonToRefuse(_ model: LocalModel) -> String? {
+        let served = model.served
+        if served.variant.state != .running { return "not_running" }
+        if served.variant.policy == "local" { return "local_only" }
+        return router.view.mesh.isDraining(router.me) ? "draining" : nil
+    }
+
+    /// Reads the body of a request that holds its slot. Returns false if the request was refused.
+    @inline(never)
+    private func read(_ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest) async -> Bool {
+        do throws(HTTPSyntaxError) {
+            try scan(try await exchange.readBody(limit: bodyLimit), exchange, model, into: request)
+        } catch {
+            await answer(exchange, error.status, RoutingFailure.Kind.unsupported.rawValue, error.reason, model)
+            return false
+        }
+        guard request.inFlight.isEndedByBlock else { return true }
+        await refuseBlocked(exchange, model)
+        return false
+    }
+
+    @inline(never)
+    private func scan(_ range: Range<Int>, _ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest)
+        throws(HTTPSyntaxError)
+    {
+        let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[range])
+        let scan: InferenceBody
+        do throws(JSONSyntaxError) {
+            scan = try request.route.scan(bytes, contentTypes: exchange.texts(.contentType))
+        } catch { throw HTTPSyntaxError(status: 400, reason: error.reason) }
+        // The body must name the model that was admitted.
+        guard let named = scan.model, bytes[named].elementsEqual(model.id.utf8) else {
+            throw HTTPSyntaxError(status: 400, reason: "the body names another model than Meshnode-Model")
+        }
+        request.body = range
+        request.wording.modelRange = named
+        request.promptRange = scan.prompt
+        request.parameterRanges = scan.parameters
+        request.isStream = scan.stream
+        request.needs.promptTokens = scan.estimatedPromptTokens
+        // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
+        request.isContinuation = request.isContinuation && ResumePlan.isContinuation(bytes)
+    }
+
+    // MARK: Refusals
+
+    @inline(never)
+    private func refuseBlocked(_ exchange: HTTPExchange, _ model: LocalModel) async {
+        if let block = exchange.inFlight.ending { await refuse(exchange, block, model) }
+    }
+
+    @inline(never)
+    private func refuse(_ exchange: HTTPExchange, _ model: LocalModel, withoutSlot attempt: Attempt) async {
+        switch attempt {
+        case .clientGone: return
+        case .failed where exchange.inFlight.isEndedByBlock: await refuseBlocked(exchange, model)
+        case .failed(let failure) where !failure.isStale:
+            await answer(
+                exchange, failure.status, failure.kind.rawValue, failure.message, model,
+                retryAfterSeconds: failure.retryAfterSeconds)
+        default: await refuse(exchange, model, toRetry: attempt)
+        }
+    }
+
+    /// Refuses a request that the entry node should send elsewhere or later.
+    @inline(never)
+    private func refuse(_ exchange: HTTPExchange, _ model: LocalModel, toRetry attempt: Attempt) async {
+        switch attempt {
+        case .refused(let seconds): await refuse(exchange, model, "full", retryAfterSeconds: seconds)
+        case .failed: await refuse(exchange, model, "not_running")
+        default: await refuse(exchange, model, "full")
+        }
+    }
+
+    /// Passes on the failure of a request that ran.
+    @inline(never)
+    private func report(_ failure: RoutingFailure, _ exchange: HTTPExchange, _ model: LocalModel) async {
+        if exchange.inFlight.isEndedByBlock { return await refuseBlocked(exchange, model) }
+        guard let theirs = failure.answer else {
+            return await answer(exchange, failure.status, failure.kind.rawValue, failure.message, model)
+        }
+        await exchange.respond(status: theirs.status, contentType: "application/json", body: theirs.body) {
+            if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
+            $0.field("Meshnode-Load", Self.report(model).text)
+        }
+    }
+}
