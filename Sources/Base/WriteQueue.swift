@@ -81,7 +81,7 @@ public final class WriteQueue<Record: Sendable>: Sendable {
         state.first += 1
         state.waiting -= count
         state.written += UInt64(count)
-        guard state.waiting == 0 || state.first >= 64 else { return }
+        guard state.waiting == 0 || state.first >= max(64, state.groups.count / 2) else { return }
         state.groups.removeFirst(state.first)
         state.first = 0
     }
@@ -94,6 +94,23 @@ public final class WriteQueue<Record: Sendable>: Sendable {
             return !state.hasWriter
         }
     }
+
+    /// Stops the writer although records are queued. The next `put` or `claimWriter` asks for a new one.
+    @inlinable
+    public func stopWriter() { state.withLock { $0.hasWriter = false } }
+
+    /// Returns true if records are queued and no writer is running. The caller must then start one.
+    @inlinable
+    public func claimWriter() -> Bool {
+        state.withLock { state in
+            guard state.waiting > 0, !state.hasWriter else { return false }
+            state.hasWriter = true
+            return true
+        }
+    }
+
+    @inlinable
+    public var hasWriter: Bool { state.withLock { $0.hasWriter } }
 
     /// Returns the number of dropped records and resets it.
     @inlinable

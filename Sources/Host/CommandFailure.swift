@@ -1,7 +1,7 @@
 import Glibc
 
 /// A command's failure: a one-line message and an exit code, 2 for invalid input or usage and 1 otherwise.
-package struct CommandFailure: Error, Sendable {
+package struct CommandFailure: Error, Sendable, CustomStringConvertible {
     package let exitCode: Int32
     package let message: String
 
@@ -9,6 +9,8 @@ package struct CommandFailure: Error, Sendable {
         self.exitCode = exitCode
         self.message = message
     }
+
+    package var description: String { message }
 }
 
 /// Runs `body`, and turns a library's error into a command's failure, with the error's description as the message.

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 
 /// One run of a scenario. The same scenario and seed give the same run, with a byte-identical trace.
@@ -117,7 +118,7 @@ public struct TraceLine: Sendable {
     /// The event as a one-line JSON object, identical on every machine.
     public var json: String {
         var fields = ["\"at\":\(VirtualTime.text(at))"]
-        func add(_ name: String, _ value: String) { fields.append("\"\(name)\":\(TraceLine.quoted(value))") }
+        func add(_ name: String, _ value: String) { fields.append("\"\(name)\":\"\(jsonEscaped(value))\"") }
         func add(_ name: String, _ value: Int) { fields.append("\"\(name)\":\(value)") }
         switch event {
         case .step(let index, let action):
@@ -158,18 +159,6 @@ public struct TraceLine: Sendable {
         return "{\(fields.joined(separator: ","))}"
     }
 
-    private static func quoted(_ text: String) -> String {
-        var quoted = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": quoted += "\\\""
-            case "\\": quoted += "\\\\"
-            case "\n": quoted += "\\n"
-            default: quoted.unicodeScalars.append(scalar.value < 0x20 ? " " : scalar)
-            }
-        }
-        return quoted + "\""
-    }
 }
 
 extension Change {

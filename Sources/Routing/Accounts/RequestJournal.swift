@@ -16,13 +16,11 @@ public final class RequestJournal: Sendable {
     private struct State {
         var readers: [Reader] = []
         var rings: [RecordRing] = []
-        /// Records from other threads, and those that did not fit into a full ring buffer.
-        var others: [RequestRecord] = []
-        /// Number of dropped records since the last delivery.
-        var lost = 0
     }
 
     private let state = Locked(State())
+    /// Records from other threads, and those that did not fit into a full ring buffer.
+    private let overflow = WriteQueue<RequestRecord>(limit: overflowLimit)
     /// Serializes deliveries. Readers get records in order, and `drain` returns only after a running delivery has ended.
     private let delivery = Locked(())
     /// Whether a delivery is scheduled.
@@ -52,15 +50,8 @@ public final class RequestJournal: Sendable {
         return ring
     }
 
-    private func putInOverflow(_ record: RequestRecord) {
-        state.withLock { state in
-            guard state.others.count < Self.overflowLimit else {
-                state.lost += 1
-                return
-            }
-            state.others.append(record)
-        }
-    }
+    @inline(never)
+    private func putInOverflow(_ record: RequestRecord) { _ = overflow.put([record]) }
 
     private func wake() {
         guard !isScheduled.load(ordering: .sequentiallyConsistent),
@@ -79,18 +70,18 @@ public final class RequestJournal: Sendable {
     /// Whether there is nothing left to deliver. The next record then schedules a new delivery.
     private func stopIfEmpty() -> Bool {
         isScheduled.store(false, ordering: .sequentiallyConsistent)
-        let isEmpty = state.withLock { state in state.others.isEmpty && state.rings.allSatisfy(\.isEmpty) }
+        let isEmpty = overflow.counts.held == 0 && state.withLock { $0.rings.allSatisfy(\.isEmpty) }
         return isEmpty || isScheduled.exchange(true, ordering: .sequentiallyConsistent)
     }
 
     /// Delivers all records now, so that a reader knows every request that has ended.
     public func drain() {
         delivery.withLock { _ in
-            let (readers, rings, others, lost) = state.withLock { state in
-                defer { (state.others, state.lost) = ([], 0) }
-                return (state.readers, state.rings, state.others, state.lost)
-            }
-            var records = others
+            let (readers, rings) = state.withLock { ($0.readers, $0.rings) }
+            let others = overflow.first(about: Self.overflowLimit)
+            overflow.wrote(groups: others.count)
+            let lost = Int(overflow.takeDropped())
+            var records = Array(others.joined())
             for ring in rings { ring.take(into: &records) }
             guard !records.isEmpty || lost > 0 else { return }
             for reader in readers { reader(records, lost) }

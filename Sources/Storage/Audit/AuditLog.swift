@@ -23,10 +23,9 @@ public struct AuditSettings: Sendable, Equatable {
 /// logged.
 public final class AuditLog: Sendable {
     private struct State {
-        var waiting: [AuditEvent] = []
         var refusals = RefusalCounter()
+        /// Events that did not fit into the queue, with all that a coalesced one stands for.
         var lost: UInt64 = 0
-        var isDraining = false
         var isTicking = false
         var head: ChainHead
     }
@@ -38,6 +37,7 @@ public final class AuditLog: Sendable {
     let witnessed = Locked(WitnessedHeads())
     let log: @Sendable (String) -> Void
     private let state: Locked<State>
+    private let queue = WriteQueue<AuditEvent>(limit: queueLimit)
     private let sinks: [any AuditSink]
 
     /// Opens or creates the log.
@@ -78,9 +78,7 @@ public final class AuditLog: Sendable {
         let event = AuditEvent(kind, actor: actor, subject: subject, detail: detail, at: now)
         let (drain, tick): (Bool, Bool) = state.withLock { state in
             let due = kind.isCounted ? state.refusals.take(event) : [event]
-            for event in due { Self.add(event, &state) }
-            let drain = !state.waiting.isEmpty && !state.isDraining
-            if drain { state.isDraining = true }
+            let drain = add(due, &state)
             let tick = !state.refusals.isEmpty && !state.isTicking
             if tick { state.isTicking = true }
             return (drain, tick)
@@ -89,8 +87,11 @@ public final class AuditLog: Sendable {
         if tick { Task { await self.tick() } }
     }
 
-    private static func add(_ event: AuditEvent, _ state: inout State) {
-        if state.waiting.count < queueLimit { state.waiting.append(event) } else { state.lost += event.count }
+    /// Queues events, and returns true if the caller must start a writer.
+    private func add(_ events: [AuditEvent], _ state: inout State) -> Bool {
+        let room = Self.queueLimit - queue.counts.held
+        for event in events.dropFirst(room) { state.lost += event.count }
+        return queue.put(Array(events.prefix(room)))
     }
 
     /// The newest written entry.
@@ -109,38 +110,35 @@ public final class AuditLog: Sendable {
 
     /// Writes until the queue is empty.
     private func drain() async {
-        while let batch = nextBatch() {
-            let outcome = await shelf.append(batch)
-            guard handleOutcome(outcome, of: batch) else {
-                // The write failed, for example on a full disk. The batch was requeued; retry later.
+        repeat {
+            let groups = queue.first(about: Self.queueLimit)
+            if handleOutcome(await shelf.append(Array(groups.joined()))) {
+                state.withLock { state in
+                    queue.wrote(groups: groups.count)
+                    reportLosses(&state)
+                }
+            } else {
+                // The disk may be full. The events stay queued.
                 try? await Task.sleep(for: .seconds(Self.retrySeconds))
-                continue
             }
-        }
+        } while !queue.stopIfEmpty()
     }
 
     private static let retrySeconds = 5
 
-    private func nextBatch() -> [AuditEvent]? {
-        state.withLock { state in
-            if state.lost > 0, state.waiting.count < Self.queueLimit {
-                let detail = "\(state.lost) events were lost because the queue was full"
-                state.waiting.append(
-                    AuditEvent(
-                        .audit, actor: "this node", subject: "audit.db", detail: detail, at: mesh_realtime_ns() / 1_000_000))
-                state.lost = 0
-            }
-            guard !state.waiting.isEmpty else {
-                state.isDraining = false
-                return nil
-            }
-            defer { state.waiting = [] }
-            return state.waiting
-        }
+    private func reportLosses(_ state: inout State) {
+        guard state.lost > 0 else { return }
+        let detail = "\(state.lost) events were lost because the queue was full"
+        state.lost = 0
+        _ = add(
+            [
+                AuditEvent(
+                    .audit, actor: "this node", subject: "audit.db", detail: detail, at: mesh_realtime_ns() / 1_000_000)
+            ], &state)
     }
 
-    /// Handles the outcome of a write. Returns false if the batch failed and was requeued.
-    private func handleOutcome(_ outcome: AuditStore.Outcome, of batch: [AuditEvent]) -> Bool {
+    /// Handles the outcome of a write. Returns false if it failed.
+    private func handleOutcome(_ outcome: AuditStore.Outcome) -> Bool {
         switch outcome {
         case .written(let entries, let head, let notices):
             state.withLock { $0.head = head }
@@ -152,19 +150,14 @@ public final class AuditLog: Sendable {
             return true
         case .failed(let error):
             log("the audit log cannot be written: \(error)")
-            state.withLock { state in
-                let room = max(0, Self.queueLimit - state.waiting.count)
-                for event in batch.dropFirst(room) { state.lost += event.count }
-                state.waiting.insert(contentsOf: batch.prefix(room), at: 0)
-            }
             return false
         }
     }
 
-    private var hasWork: Bool { state.withLock { !$0.waiting.isEmpty || $0.lost > 0 || $0.isDraining } }
+    private var hasWork: Bool { queue.hasWriter }
 
     /// Number of events waiting to be written.
-    var waiting: Int { state.withLock { $0.waiting.count } }
+    var waiting: Int { queue.counts.held }
 
     // MARK: Coalesced refusals
 
@@ -177,12 +170,7 @@ public final class AuditLog: Sendable {
     }
 
     func settle(now: UInt64) {
-        let drain: Bool = state.withLock { state in
-            for event in state.refusals.settle(now: now) { Self.add(event, &state) }
-            guard !state.waiting.isEmpty, !state.isDraining else { return false }
-            state.isDraining = true
-            return true
-        }
+        let drain = state.withLock { state in add(state.refusals.settle(now: now), &state) }
         if drain { Task { await self.drain() } }
     }
 

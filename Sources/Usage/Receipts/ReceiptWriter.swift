@@ -13,8 +13,7 @@ import Synchronization
 /// rate-limited, so in a flood of failures the excess receipts stay in memory only.
 package final class ReceiptWriter: Sendable {
     private struct State {
-        var waiting: [ReceiptTrail] = []
-        var isDraining = false
+
         /// The token bucket: how many receipts may be written now, and when that was computed.
         var allowance = Double(burst)
         var at: UInt64 = 0
@@ -33,6 +32,7 @@ package final class ReceiptWriter: Sendable {
     let shelf: ReceiptStore
     private let choice: Choice
     private let tell: @Sendable (LogLevel, String) -> Void
+    private let queue = WriteQueue<ReceiptTrail>(limit: queueLimit)
     private let state = Locked(State())
     private let clock: @Sendable () -> UInt64
     /// The time of the last write failure, or 0 if writes are succeeding.
@@ -83,42 +83,50 @@ package final class ReceiptWriter: Sendable {
     /// Queues a receipt without waiting.
     private func take(_ trail: ReceiptTrail) {
         let now = clock()
-        let starts = state.withLock { state in
+        let isAllowed = state.withLock { state in
             let passed = state.at == 0 ? 0 : Double(now - min(now, state.at)) / 1e9
             state.allowance = min(state.allowance + passed * Self.perSecond, Double(Self.burst))
             state.at = now
-            guard state.allowance >= 1, state.waiting.count < Self.queueLimit else {
+            guard state.allowance >= 1 else {
                 state.dropped += 1
                 return false
             }
             state.allowance -= 1
-            state.waiting.append(trail)
-            defer { state.isDraining = true }
-            return !state.isDraining
+            return true
         }
-        if starts { Task { await drain() } }
+        if isAllowed, queue.put([trail]) { Task { await drain() } }
     }
 
     /// Writes until the queue is empty.
     private func drain() async {
-        while let batch = nextBatch() {
-            let rows = batch.compactMap { row($0) }
-            do throws(StorageError) {
-                try await shelf.keep(rows, now: mesh_realtime_ns() / 1_000_000)
-                let before = failedAt.load(ordering: .relaxed)
-                guard before != 0, clock() - before > Self.recoveryNanoseconds else { continue }
-                failedAt.store(0, ordering: .relaxed)
-                tell(.info, "receipts are kept again")
-            } catch {
-                let wasLogged = failedAt.exchange(clock(), ordering: .relaxed) != 0
-                if !wasLogged {
-                    tell(.warning, "receipts cannot be kept just now, only the latest are there: \(error.message)")
-                }
-                // A constraint violation would fail again on every retry.
-                guard error.isTransient else { continue }
-                putBack(batch)
+        repeat {
+            let groups = queue.first(about: Self.batch)
+            let isDone = await write(groups.joined().compactMap { row($0) })
+            logDrops()
+            guard isDone else {
+                queue.stopWriter()
                 return retryLater()
             }
+            queue.wrote(groups: groups.count)
+        } while !queue.stopIfEmpty()
+    }
+
+    /// Returns false if the write failed and may succeed later.
+    private func write(_ rows: [ReceiptStore.Row]) async -> Bool {
+        do throws(StorageError) {
+            try await shelf.keep(rows, now: mesh_realtime_ns() / 1_000_000)
+            let before = failedAt.load(ordering: .relaxed)
+            guard before != 0, clock() - before > Self.recoveryNanoseconds else { return true }
+            failedAt.store(0, ordering: .relaxed)
+            tell(.info, "receipts are kept again")
+            return true
+        } catch {
+            let wasLogged = failedAt.exchange(clock(), ordering: .relaxed) != 0
+            if !wasLogged {
+                tell(.warning, "receipts cannot be kept just now, only the latest are there: \(error.message)")
+            }
+            // A constraint violation would fail again on every retry.
+            return !error.isTransient
         }
     }
 
@@ -128,39 +136,22 @@ package final class ReceiptWriter: Sendable {
         Task {
             try? await Task.sleep(for: .seconds(Self.retrySeconds))
             retries.store(false, ordering: .relaxed)
-            if claimsDrain { await drain() }
+            if queue.claimWriter() { await drain() }
         }
     }
 
-    private func putBack(_ batch: [ReceiptTrail]) {
-        state.withLock { state in
-            let kept = batch.suffix(max(0, Self.queueLimit - state.waiting.count))
-            state.dropped += UInt64(batch.count - kept.count)
-            state.waiting.insert(contentsOf: kept, at: 0)
-            state.isDraining = false
-        }
-    }
-
-    private func nextBatch() -> [ReceiptTrail]? {
+    /// Logs drops at most once a minute, so that a flood cannot fill the log either.
+    private func logDrops() {
         let now = clock()
-        let (batch, dropped): ([ReceiptTrail]?, UInt64) = state.withLock { state in
-            var dropped: UInt64 = 0
-            // Log drops at most once a minute, so that a flood cannot fill the log either.
-            if state.dropped > 0, state.dropsLoggedAt.map({ now - $0 > 60_000_000_000 }) ?? true {
-                (dropped, state.dropped, state.dropsLoggedAt) = (state.dropped, 0, now)
-            }
-            guard !state.waiting.isEmpty else {
-                state.isDraining = false
-                return (nil, dropped)
-            }
-            let batch = Array(state.waiting.prefix(Self.batch))
-            state.waiting.removeFirst(batch.count)
-            return (batch, dropped)
+        let dropped: UInt64 = state.withLock { state in
+            state.dropped += queue.takeDropped()
+            guard state.dropped > 0, state.dropsLoggedAt.map({ now - $0 > 60_000_000_000 }) ?? true else { return 0 }
+            state.dropsLoggedAt = now
+            return exchange(&state.dropped, with: 0)
         }
         if dropped > 0 {
             tell(.warning, "\(dropped) receipts were more than are written in their time: they were in memory alone")
         }
-        return batch
     }
 
     private func row(_ trail: ReceiptTrail) -> ReceiptStore.Row? {
@@ -173,23 +164,13 @@ package final class ReceiptWriter: Sendable {
 
     /// Waits until the queue is written or the timeout expires. Used at shutdown.
     func flush(seconds: Int = 2) async {
-        if claimsDrain { await drain() }
-        for _ in 0..<seconds * 200 where hasWork { try? await Task.sleep(for: .milliseconds(5)) }
-    }
-
-    /// Claims the job of draining the queue: true if receipts are queued and no drain is running.
-    private var claimsDrain: Bool {
-        state.withLock { state in
-            guard !state.isDraining, !state.waiting.isEmpty else { return false }
-            state.isDraining = true
-            return true
-        }
+        if queue.claimWriter() { await drain() }
+        for _ in 0..<seconds * 200 where queue.hasWriter { try? await Task.sleep(for: .milliseconds(5)) }
     }
 
     /// The number of queued receipts.
-    var waiting: Int { state.withLock { $0.waiting.count } }
+    var waiting: Int { queue.counts.held }
 
-    private var hasWork: Bool { state.withLock { $0.isDraining } }
 }
 
 extension ReceiptWriter: DatabaseWriter {

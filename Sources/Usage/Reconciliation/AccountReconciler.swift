@@ -92,7 +92,7 @@ final class AccountReconciler: Sendable {
         _ peer: NodeID, at address: String, _ rows: [AccountRow]
     ) async throws -> (message: SignedMessage, answers: [ReconciliationReply]) {
         let message = try SignedMessage.seal(
-            SignedMessage.encode(rows), .accounts, of: rows, sides(from: me, to: peer), by: trust.key(of: ""),
+            AccountsJSON.encode(rows), .accounts, of: rows, sides(from: me, to: peer), by: trust.key(of: ""),
             now: AccountWriter.now)
         let answer = try await mesh.post(
             Self.path, to: peer, at: address, fields: [("Content-Type", "application/octet-stream")], body: message,
@@ -100,7 +100,7 @@ final class AccountReconciler: Sendable {
         guard answer.status == 200 else { throw TransportError(.protocolViolation, "it answered \(answer.status)") }
         let reply = try open(Array(answer.body), from: peer)
         let (peerName, ownName) = (peer.description, me.description)
-        guard let answers = SignedMessage.decode([ReconciliationReply].self, reply.content), answers.count == rows.count,
+        guard let answers = AccountsJSON.replies(reply.content), answers.count == rows.count,
             zip(rows, answers).allSatisfy({ Self.isSound($1, to: $0, peer: peerName, me: ownName) })
         else { throw TransportError(.protocolViolation, "its response does not match the rows that were sent") }
         return (reply, answers)
@@ -131,7 +131,7 @@ final class AccountReconciler: Sendable {
     private func answer(_ call: MeshCall) async throws -> MeshResponse {
         let message = try open(call.body, from: call.peer)
         let (peerName, ownName) = (call.peer.description, me.description)
-        guard let rows = SignedMessage.decode([AccountRow].self, message.content), rows.count <= Self.mostRows,
+        guard let rows = AccountsJSON.rows(message.content), rows.count <= Self.mostRows,
             rows.allSatisfy({ $0.isSound(between: peerName, and: ownName) })
         else { throw TrustError(.malformedEncoding, "some rows are not for requests between the two nodes") }
         // Write the finished requests before comparing.
@@ -141,7 +141,7 @@ final class AccountReconciler: Sendable {
         try await keeper.shelf.keep(message.kept)
         note(found.tally, with: call.peer)
         let reply = try SignedMessage.seal(
-            SignedMessage.encode(found.answers), .accounts, of: found.answers.compactMap(\.row),
+            AccountsJSON.encode(found.answers), .accounts, of: found.answers.compactMap(\.row),
             sides(from: me, to: call.peer),
             by: trust.key(of: ""), now: now)
         return MeshResponse(200, "application/octet-stream", reply)
