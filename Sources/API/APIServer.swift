@@ -109,7 +109,7 @@ package final class APIServer: HTTPHandler {
     @inline(never)
     private func enter(_ call: HTTPCall, _ route: Route, isForUsers: Bool) throws(APIError) -> Route.Operation {
         if isForUsers, route.kind.inference == nil, route.isForOperators {
-            throw APIError(404, code: "unknown_route", "\(route.path) is at this node's port for operators (`listen.admin`)")
+            throw APIError(404, code: "unknown_route", "\(route.path) is served on this node's admin port (`listen.admin`)")
         }
         (call.route, call.kind) = (route, route.kind)
         guard let operation = route.operation(call.exchange.request.head.method) else {
@@ -152,7 +152,7 @@ package final class APIServer: HTTPHandler {
         guard !codings.isEmpty, codings.lowercased() != "identity" else { return }
         throw APIError(
             415, code: "unsupported_content_encoding", parameter: "Content-Encoding",
-            "the body is compressed (\(codings.prefix(100))), and compressed bodies are not read here: send it as it is, without Content-Encoding"
+            "the body is compressed (\(codings.prefix(100))), which is not supported: send it uncompressed, without Content-Encoding"
         )
     }
 }

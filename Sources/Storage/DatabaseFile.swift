@@ -45,8 +45,8 @@ public enum DatabaseFile {
         if lstat(path, &status) == 0 {
             switch status.st_mode & S_IFMT {
             case S_IFREG: break
-            case S_IFDIR: throw StorageError(.damaged, "\(path) is a directory; a database should be there")
-            default: throw StorageError(.file, "\(path) is no regular file; a database should be there")
+            case S_IFDIR: throw StorageError(.damaged, "\(path) is a directory; expected a database file")
+            default: throw StorageError(.file, "\(path) is not a regular file; expected a database file")
             }
             guard status.st_mode & 0o077 != 0 else { return }
             guard chmod(path, 0o600) == 0 else { throw failure("protect", path) }
@@ -94,12 +94,12 @@ public enum DatabaseFile {
     private static func newer(_ path: String, version: Int64, than known: Int) -> StorageError {
         let back =
             MigrationBackup.list(of: path).last(where: { $0.version <= known })
-            .map { "go back to how it was before that one changed it: meshnode restore \($0.path)" }
+            .map { "restore the backup from before the upgrade: meshnode restore \($0.path)" }
             ?? "restore a backup (meshnode restore), or move the file away"
         return StorageError(
             .newer,
             "\(path) was written by a later version of meshnode (its version is \(version), this program's \(known)): "
-                + "run that one, or \(back)")
+                + "run that version, or \(back)")
     }
 
     static func quickCheck(_ database: borrowing Database) throws(StorageError) {

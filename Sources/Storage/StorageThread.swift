@@ -32,7 +32,7 @@ public final class StorageThread: SerialExecutor, @unchecked Sendable {
             }, argument.toOpaque())
         guard result == 0 else {
             argument.release()
-            throw StorageError(.library, "no thread for the databases: \(String(cString: strerror(result)))")
+            throw StorageError(.library, "cannot start the database thread: \(String(cString: strerror(result)))")
         }
         pthread_detach(thread)
     }

@@ -95,7 +95,7 @@ package final class RequestLog: Sendable {
             let lines = configuration.requests == .all ? group : group.filter(\.labels.values.hasFailed)
             log.info("request", lines) { write($0, users, &fields, $1, &$2) }
         }
-        if lost > 0 { log.warning("the log is written too slowly: the lines of \(lost) requests are lost") }
+        if lost > 0 { log.warning("the log cannot keep up: the lines of \(lost) requests were dropped") }
     }
 
     // MARK: Fields

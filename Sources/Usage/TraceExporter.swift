@@ -127,7 +127,7 @@ final class TraceExporter: Sendable {
     private func rejected(_ body: [UInt8], of count: Int) -> Int {
         guard let part = (try? WireJSON.parse(body))?["partialSuccess"] else { return 0 }
         if let message = part["errorMessage"]?.text, !message.isEmpty {
-            tell("the collector of traces says: \(message.prefix(300))")
+            tell("the trace collector reported: \(message.prefix(300))")
         }
         // OTLP's JSON allows both a number and a string here.
         return min(max(part["rejectedSpans"]?.integer ?? 0, 0), count)

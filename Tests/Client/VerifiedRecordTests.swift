@@ -103,7 +103,7 @@ import Testing
             try WireJSON.parse(payload).with("model", .string("org/another")), style: .compact)
         let forged = [parts[0], Base64.encodeURL(Array(other.utf8)), parts[2]].joined(separator: ".")
         let both = document.with("jws", .string(forged)).with("record", try WireJSON.parse(other))
-        #expect(fault(WireJSON.write(both, style: .compact))?.hasPrefix("the signature does not hold") == true)
+        #expect(fault(WireJSON.write(both, style: .compact))?.hasPrefix("the signature is invalid") == true)
     }
 
     @Test func onlyItsNodeCanSignIt() throws {
@@ -111,7 +111,7 @@ import Testing
         // The right certificate beside another key's signature.
         let other = try WireJSON.parse(try SignedRecord.sign(record(), by: try identity(), now: UInt64(now)))
         let mixed = one.with("chain", try #require(other["chain"]))
-        #expect(fault(WireJSON.write(mixed, style: .compact))?.contains("another key") == true)
+        #expect(fault(WireJSON.write(mixed, style: .compact))?.contains("signing key does not match") == true)
         // A node of another site.
         let gamma = try SignedRecord.sign(record(), by: try identity(site: "gamma"), now: UInt64(now))
         #expect(fault(gamma)?.contains("the node gamma/b1, not to beta/b1") == true)

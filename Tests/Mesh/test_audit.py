@@ -152,7 +152,7 @@ def test_others_witness_it(tmp_path, start_mesh):
         database.commit()
     assert verify(configuration).returncode == 0, "by itself nothing is wrong with it"
     cut = verify(configuration, "--witness", beta.api, token=token)
-    assert cut.returncode == 1 and "breaks at entry 4" in cut.stderr and "cut" in cut.stderr, cut
+    assert cut.returncode == 1 and "breaks at entry 4" in cut.stderr and "truncated" in cut.stderr, cut
 
 
 def test_refusals_are_counted(tmp_path):

@@ -209,7 +209,7 @@ def test_a_database_that_cannot_be_used_is_said_in_one_line(node):
     with serving(configuration) as (process, log):
         assert process.wait(20) == 1
     line, = log.read_text().strip().splitlines()
-    assert str(database) in line and "no regular file" in line
+    assert str(database) in line and "not a regular file" in line
 
 
 def test_a_later_versions_database_is_left_alone(node):

@@ -105,7 +105,7 @@ def test_images(claude: anthropic.Anthropic, server: StrictServer):
     for model in ("coder", "blind", "blind"):
         answer = claude.messages.create(model=model, max_tokens=9, messages=ask)
         assert "cannot see images" in answer.content[0].text
-        with pytest.raises(anthropic.BadRequestError, match="takes no images"):
+        with pytest.raises(anthropic.BadRequestError, match="does not accept images"):
             claude.messages.create(model=model, max_tokens=9, messages=[{"role": "user", "content": [IMAGE]}])
     claude.messages.create(model="eyes", max_tokens=9, messages=ask)
     assert server.bodies[-1]["messages"][-1]["content"][0]["type"] == "image_url"
@@ -114,7 +114,7 @@ def test_images(claude: anthropic.Anthropic, server: StrictServer):
 def test_an_image_in_a_chat_is_refused_once(client: openai.OpenAI, server: StrictServer):
     picture = {"type": "image_url", "image_url": {"url": "data:image/png;base64,iVBORw0KGgo="}}
     before = len(server.bodies)
-    with pytest.raises(openai.BadRequestError, match="takes no images"):
+    with pytest.raises(openai.BadRequestError, match="does not accept images"):
         client.chat.completions.create(model="blind", messages=[{"role": "user", "content": [picture]}])
     assert len(server.bodies) == before + 1
 

@@ -133,7 +133,7 @@ def test_what_has_no_record(mesh: Mesh):
 
 
 @pytest.mark.parametrize(("content", "arguments", "code", "word"), [
-    ("no JSON", [], 2, "no JSON"), ("{}", [], 2, "record, jws and chain"), (None, [], 2, "none.json"),
+    ("no JSON", [], 2, "expected JSON"), ("{}", [], 2, "record, jws and chain"), (None, [], 2, "none.json"),
     ("{}", ["--ca", "none.pem"], 2, "none.pem")])
 def test_bad_files(mesh: Mesh, tmp_path: pathlib.Path, content: str | None, arguments: list, code: int, word: str):
     file = tmp_path / "none.json"

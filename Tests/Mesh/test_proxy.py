@@ -133,9 +133,9 @@ def test_links_outlive_proxies_that_cut_silent_ones(sites, stub):
 
 
 @pytest.mark.parametrize("refuse, credentials, wanted", [
-    (403, None, "refuses connections to 127.0.0.1:{port} (403): ask who runs it to allow CONNECT there"),
+    (403, None, "refuses connections to 127.0.0.1:{port} (403): ask its administrator to allow CONNECT to that host"),
     (407, None, "asks for credentials (407): set proxy.userFile and proxy.passwordFile"),
-    (407, ("someone", "wrong-password-0x5ec"), "does not take our credentials (407)"),
+    (407, ("someone", "wrong-password-0x5ec"), "rejected the credentials (407)"),
     (502, None, "cannot reach 127.0.0.1:{port} (502)"),
     (None, None, "cannot be reached: cannot connect to"),
 ])
@@ -191,8 +191,9 @@ def test_a_proxy_that_looks_inside_is_told_by_its_issuer(sites, stub, tmp_path):
         near = sites("near", [f"127.0.0.1:{far.mesh_port}"], proxy={"url": proxy.url, "noProxy": []},
                      models=stub_model(stub.port, "https"))
         for port in (far.mesh_port, stub.port):
-            said = (f'what answers at 127.0.0.1:{port} shows a certificate issued by "CN=acme-inspection root". If that is a '
-                    f"TLS-inspecting proxy, ask the network team to exempt 127.0.0.1:{port} from inspection")
+            said = (f'the server at 127.0.0.1:{port} presents a certificate issued by "CN=acme-inspection root". '
+                    "If that is a TLS-inspecting proxy, "
+                    f"ask the network team to exempt 127.0.0.1:{port} from inspection")
             wait_for(f"the log names issuer and port {port}", lambda: said in near.log.read_text(), READY_SECONDS)
 
 

@@ -252,7 +252,7 @@ def test_a_full_disk(place: Place):
         wait_for("nothing can be written", is_stuck, 30)
         assert "meshnode_state_free_bytes 0\n" in place.ask("/metrics").text
         assert place.ask("/v1/keys", "user", json={"name": "x"}).status_code in (201, 503)
-        for words in ("receipts cannot be kept just now", "records of requests cannot be written just now, and wait"):
+        for words in ("cannot store receipts at the moment", "cannot write provenance records, will retry"):
             # A failure is counted before it is logged.
             wait_for(words, lambda: words in place.log(), 10)
         (state / "filler").unlink()

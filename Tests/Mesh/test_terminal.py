@@ -206,7 +206,7 @@ def test_why_says_what_cannot_be_had_any_more(start_mesh):
     mesh.receipt(answer, alpha)
     mesh.kill(mesh.node("beta"))
     request = answer.headers["x-request-id"]
-    missing = re.compile(r"^beta/b1: it (cannot be asked|is) ?", re.M)
+    missing = re.compile(r"^beta/b1: it (cannot be queried|is) ?", re.M)
     text = wait_for("beta is missed", lambda: missing.search(told := ask(mesh, alpha, "why", request)) and told, SECONDS)
     assert "answered by beta" in text
 

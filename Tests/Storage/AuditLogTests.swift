@@ -116,11 +116,11 @@ private func alter(_ folder: Folder, _ sql: String, file: String = AuditFile.nam
 
 @Test(
     arguments: [
-        ("UPDATE entries SET detail = 'nothing' WHERE sequence = 5", 5, "not as it was written"),
-        ("UPDATE entries SET at = at + 1 WHERE sequence = 1", 1, "not as it was written"),
+        ("UPDATE entries SET detail = 'nothing' WHERE sequence = 5", 5, "modified after it was written"),
+        ("UPDATE entries SET at = at + 1 WHERE sequence = 1", 1, "modified after it was written"),
         ("DELETE FROM entries WHERE sequence = 6", 6, "missing"),
-        ("DELETE FROM entries WHERE sequence > 7", 8, "cut"),
-        ("DELETE FROM entries", 1, "cut"),
+        ("DELETE FROM entries WHERE sequence > 7", 8, "truncated"),
+        ("DELETE FROM entries", 1, "truncated"),
         ("UPDATE chain SET hash = '" + String(repeating: "0", count: 64) + "'", 1, "genesis hash"),
     ] as [(String, UInt64, String)])
 func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) async throws {
@@ -156,7 +156,7 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     #expect(try check(folder).fault == nil, "by itself it is without a fault")
     let fault = try #require(try check(folder, witnessed).fault)
     #expect(fault.sequence == 4 && fault.message.contains("witnessed"))
-    #expect(try check(folder, [witnessed[1]]).fault?.message.contains("cut") == true)
+    #expect(try check(folder, [witnessed[1]]).fault?.message.contains("truncated") == true)
 }
 
 @Test func fullFilesAreSetAsideAndTheChainGoesOn() async throws {
@@ -190,9 +190,9 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     try alter(
         folder, "UPDATE entries SET actor = 'x' WHERE sequence % 10 = 5", file: String(path.split(separator: "/").last ?? "")
     )
-    #expect(try check(folder).fault?.message.contains("not as it was written") == true)
+    #expect(try check(folder).fault?.message.contains("modified after it was written") == true)
     try FileManager.default.removeItem(atPath: path)
-    #expect(try check(folder).fault?.message.contains("does not go on") == true)
+    #expect(try check(folder).fault?.message.contains("does not continue") == true)
 }
 
 @Test func aChangeOfFilesThatWasInterruptedIsCarriedOn() async throws {

@@ -111,7 +111,7 @@ import Testing
         let kept = try await shelf.list(ReceiptStore.Filter(), limit: 10_000).count
         #expect(kept == ReceiptWriter.burst)
         #expect(ring.size.count == ReceiptConfiguration().recentCount)
-        #expect(lines.count == 1 && lines[0].contains("receipts were more than are written"), "\(lines)")
+        #expect(lines.count == 1 && lines[0].contains("receipts exceeded the write limit"), "\(lines)")
         // As time goes by there is room for more.
         said.now.add(2_000_000_000, ordering: .relaxed)
         for _ in 0..<300 {
@@ -150,7 +150,7 @@ import Testing
         #expect(lines == [])
         try await shelf.stopGrowing()
         for number in UInt64(2)...60 { await add(number) }
-        #expect(lines.count == 1 && lines[0].hasPrefix("warning receipts cannot be kept just now"), "\(lines)")
+        #expect(lines.count == 1 && lines[0].hasPrefix("warning cannot store receipts at the moment"), "\(lines)")
         #expect(ring.size.count == 60)
         #expect(try #require(keeper).waitingCount > 50)
         try await shelf.growAgain()
@@ -160,7 +160,7 @@ import Testing
         said.now.add(ReceiptWriter.recoveryNanoseconds + 1, ordering: .relaxed)
         await add(62)
         await add(63)
-        #expect(lines.count == 2 && lines[1] == "info receipts are kept again")
+        #expect(lines.count == 2 && lines[1] == "info receipts are being stored again")
         // What could not be written waited.
         for trail in ring.latest(100).trails { #expect(try await shelf.find(id: trail.id) != nil, "\(trail.requestID)") }
         #expect(keeper?.waitingCount == 0)

@@ -52,7 +52,7 @@ extension NodeAPI {
             body = try await call.readBody(limit: settings.bodyLimit)
         } catch { throw APIError(error) }
         guard !body.isEmpty else {
-            throw APIError(400, code: "empty_body", "the request has no body; it takes a JSON object with a \"model\"")
+            throw APIError(400, code: "empty_body", "the request has no body; expected a JSON object with a \"model\"")
         }
         if readiness.awaitsFirstView { await awaitFirstView(call, route, body, sites: draft.needs.sites) }
         try await modify(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
@@ -120,7 +120,7 @@ extension NodeAPI {
             scan = try route.scan(bytes, contentTypes: client.texts(.contentType))
         } catch { throw APIError(error) }
         guard let modelRange = scan.model, !modelRange.isEmpty else {
-            throw APIError(400, code: "missing_model", parameter: "model", "the request names no \"model\"")
+            throw APIError(400, code: "missing_model", parameter: "model", "the request does not specify a \"model\"")
         }
         do throws(UnmetRequirement) { try route.check(scan) } catch { throw APIError(error) }
         let name = JSONScanner.text(bytes, in: modelRange)
@@ -132,7 +132,8 @@ extension NodeAPI {
             guard route.hasToolImagesOnly(bytes) else {
                 throw APIError(
                     400, code: "unsupported_by_model", parameter: route == .responses ? "input" : "messages",
-                    "\(routes.id) takes no images at any site: send text, or choose a model that has the capability images")
+                    "\(routes.id) does not accept images at any site: send text, or choose a model that has the capability images"
+                )
             }
             needs.capabilities.remove(.images)
         }
@@ -306,7 +307,7 @@ extension NodeAPI {
         guard let seconds = Double(text), seconds.isFinite, seconds > 0, seconds <= 86_400 else {
             throw APIError(
                 400, code: "invalid_header", parameter: "Mesh-Deadline",
-                "Mesh-Deadline takes seconds above 0 and up to 86400")
+                "Mesh-Deadline must be a number of seconds above 0 and up to 86400")
         }
         return now &+ UInt64(seconds * 1e9)
     }
@@ -317,7 +318,7 @@ extension NodeAPI {
         for text in client.texts(.meshResume) where text != "continue" {
             throw APIError(
                 400, code: "invalid_header", parameter: "Mesh-Resume",
-                "Mesh-Resume takes the word continue, not \"\(text.prefix(100))\"")
+                "Mesh-Resume accepts only the value continue, not \"\(text.prefix(100))\"")
         }
         return true
     }
@@ -329,7 +330,8 @@ extension NodeAPI {
             let sites = text.split(separator: ",").map { String($0.trimmed) }
             guard !sites.isEmpty, sites.count <= 64, sites.allSatisfy({ !$0.isEmpty }) else {
                 throw APIError(
-                    400, code: "invalid_header", parameter: "Mesh-Site", "Mesh-Site takes site names separated by commas")
+                    400, code: "invalid_header", parameter: "Mesh-Site",
+                    "Mesh-Site must be a list of site names separated by commas")
             }
             needs.sites = sites
         }
@@ -344,7 +346,7 @@ extension NodeAPI {
                 default:
                     throw APIError(
                         400, code: "invalid_header", parameter: "Mesh-Require",
-                        "Mesh-Require takes revision=…, dtype=… and variant=any, separated by commas")
+                        "Mesh-Require accepts revision=…, dtype=… and variant=any, separated by commas")
                 }
             }
         }

@@ -108,7 +108,7 @@ struct WireJSONReader {
             try members.set(.string(name), try value(depth: depth + 1), line: nameLine)
             if isStrict, members.pairs.count == count {
                 line = nameLine
-                throw .malformed("\"\(name)\" stands twice in one object")
+                throw .malformed("\"\(name)\" appears twice in one object")
             }
         } while try hasNextElement(closing: UInt8(ascii: "}"))
         return .dictionary(members.pairs)

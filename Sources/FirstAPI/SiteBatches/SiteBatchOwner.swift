@@ -89,7 +89,7 @@ extension FirstCapability {
             throw APIError(403, code: "access_denied", "\(model) is only available through its own site's nodes")
         }
         if let refusal = variant.access.refusal(of: asker.user, nowSeconds: wallSeconds()) {
-            throw APIError(403, code: "access_denied", "\(model) is not for you: \(refusal)")
+            throw APIError(403, code: "access_denied", "\(model) is not available to you: \(refusal)")
         }
         if router.blocks.current?.model(model, nowSeconds: wallSeconds()) != nil {
             throw APIError(403, code: "blocked", "\(model) is blocked by this node's operator")

@@ -128,7 +128,8 @@ extension Router {
         }
         guard let failed, let reason = failed.variant.stateReason else { return failure }
         return RoutingFailure(
-            .noneRunning, status: 503, "no site runs \(routes.id) just now: it failed at \(failed.node.siteName): \(reason)",
+            .noneRunning, status: 503,
+            "no site is currently running \(routes.id): it failed at \(failed.node.siteName): \(reason)",
             retryAfterSeconds: Int(TaskHistory.retrySeconds))
     }
 

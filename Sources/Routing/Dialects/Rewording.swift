@@ -119,7 +119,7 @@ extension InferenceRequest {
         guard let original, alternatives.contains(kind) else {
             throw RoutingFailure(
                 .unsupported, status: 400,
-                "the model \(model.id) takes no images: send text, or choose a model that has the capability images")
+                "the model \(model.id) does not accept images: send text, or choose a model that has the capability images")
         }
         original.tried.insert(kind)
         try translate(for: model)

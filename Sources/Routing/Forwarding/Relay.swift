@@ -176,7 +176,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     func failed(_ error: TransportError) -> Attempt {
         if request.isAbandoned { return .clientGone }
         if let failure = ended(error) { return .failed(failure) }
-        return .failed(RoutingFailure(.unreachable, status: 502, "site \(site) broke off its answer: \(error.message)"))
+        return .failed(RoutingFailure(.unreachable, status: 502, "site \(site) interrupted its response: \(error.message)"))
     }
 
     // MARK: Events
@@ -325,7 +325,7 @@ extension ResponseSink {
     func writeInterruption(
         _ broken: StreamBreak, tokens: Int, _ dialect: Dialect, of stream: BrokenStream = BrokenStream()
     ) async throws(TransportError) {
-        let message = jsonEscaped("The answer broke off at site \(broken.site): \(broken.message).")
+        let message = jsonEscaped("The response was interrupted at site \(broken.site): \(broken.message).")
         let error =
             #""message":"\#(message)","type":"mesh_stream_interrupted","param":null,"code":"\#(jsonEscaped(broken.code))","#
             + #""site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#

@@ -70,7 +70,7 @@ extension Router {
         if request.isAbandoned { return .clientGone }
         guard credential.authorization == nil else { return nil }
         return .failed(
-            RoutingFailure(.unreachable, status: 502, "site \(me.site) has no token for its server just now"))
+            RoutingFailure(.unreachable, status: 502, "site \(me.site) currently has no access token for its server"))
     }
 
     /// Inspects a local server's error before any of it is sent to the client.

@@ -213,7 +213,7 @@ extension Router {
                 progress.journey.failed(index)
                 progress.rejectedBy.append(candidate.node)
                 progress.lastFailure = RoutingFailure(
-                    .overloaded, status: 503, "every site that serves \(routes.id) is full just now",
+                    .overloaded, status: 503, "every site that serves \(routes.id) is at capacity",
                     retryAfterSeconds: progress.retryAfterSeconds)
                 return request.mayWait ? .tryAnother : .end(progress.lastFailure)
             }
@@ -341,7 +341,7 @@ extension Router {
         case .refused(let seconds):
             return .ended(
                 RoutingFailure(
-                    .overloaded, status: 503, "every place that serves \(routes.id) is full just now",
+                    .overloaded, status: 503, "every server for \(routes.id) is at capacity",
                     retryAfterSeconds: min(progress.retryAfterSeconds ?? seconds, seconds)))
         }
     }
@@ -384,7 +384,7 @@ extension Router {
             return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(serving)")
         }
         return RoutingFailure(
-            .noneRunning, status: 503, "no site runs \(routes.id) just now: \(serving)", retryAfterSeconds: 10)
+            .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: 10)
     }
 }
 

@@ -16,7 +16,7 @@ extension Router {
             return .failed(
                 RoutingFailure(
                     .unsupported, status: 400,
-                    "site \(me.site) runs \(model.id) behind Globus Compute, which takes JSON only"))
+                    "site \(me.site) runs \(model.id) behind Globus Compute, which accepts only JSON"))
         }
         let loop = request.loop
         // It may have been queued for its slot since before the endpoint failed.
@@ -57,7 +57,7 @@ extension Router {
     }
 
     private func noWorker(_ request: InferenceRequest, _ backend: GlobusBackend) -> RoutingFailure {
-        .stale("no worker at site \(me.site) takes tasks (\(backend.fields(request: request.requestID)))")
+        .stale("no worker at site \(me.site) is accepting tasks (\(backend.fields(request: request.requestID)))")
     }
 
     /// Waits for the head of a task's response. The first-byte timeout counts from the start of the task.

@@ -95,7 +95,7 @@ extension RoutingFailure {
         case .highAssurance:
             self.init(.highAssurance, status: 403, "\(model) is not available through this node: \(serving)")
         case .data: self.init(.dataPolicy, status: 403, "your data may not go to \(model): \(serving)")
-        default: self.init(.forbidden, status: 403, "\(model) is not for you: \(first)")
+        default: self.init(.forbidden, status: 403, "\(model) is not available to you: \(first)")
         }
     }
 }

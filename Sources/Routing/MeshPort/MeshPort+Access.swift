@@ -34,7 +34,7 @@ extension MeshPort {
         let rules = link?.rule.map { served.variant.access + [$0] } ?? served.variant.access
         if !rules.isEmpty, let refusal = rules.refusal(of: user?.identity, nowSeconds: nowSeconds) {
             refusals(peer, "a user of the model \(model.id): \(refusal)")
-            await forbid(exchange, .forbidden, "\(model.id) is not for you: \(refusal)")
+            await forbid(exchange, .forbidden, "\(model.id) is not available to you: \(refusal)")
             return .answered
         }
         if let refusal = dataRefusal(exchange, served, from: peer) {
@@ -162,7 +162,8 @@ extension Router {
         // No `Retry-After` means that a retry cannot succeed.
         let seconds = connection.head.first(.retryAfter) == nil ? nil : retryAfterSeconds(connection, most: 86_400)
         let told = FirstError(
-            status: 429, body: await discard(connection), otherwise: "a quota of site \(site) has no room for this request")
+            status: 429, body: await discard(connection),
+            otherwise: "a quota of site \(site) would be exceeded by this request")
         let kind: RoutingFailure.Kind = told.code == RoutingFailure.Kind.quotaSpent.rawValue ? .quotaSpent : .overQuota
         return RoutingFailure(kind, status: 429, String(told.message.prefix(2000)), retryAfterSeconds: seconds)
     }

@@ -165,7 +165,7 @@ extension MeshPort {
         } catch { throw HTTPSyntaxError(status: 400, reason: error.reason) }
         // The body must name the model that was admitted.
         guard let named = scan.model, bytes[named].elementsEqual(model.id.utf8) else {
-            throw HTTPSyntaxError(status: 400, reason: "the body names another model than Meshnode-Model")
+            throw HTTPSyntaxError(status: 400, reason: "the model in the body does not match Meshnode-Model")
         }
         request.body = range
         request.wording.modelRange = named

@@ -89,7 +89,7 @@ extension VerifiedRecord {
         _ file: [UInt8], roots: [Certificate], now: UInt64
     ) throws(RecordFault) -> [VerifiedRecord] {
         guard file.count <= SignedRecord.fileBytes, let document = try? WireJSON.parse(file) else {
-            throw .noRecord("this is no JSON of at most \(SignedRecord.fileBytes) bytes")
+            throw .noRecord("expected JSON of at most \(SignedRecord.fileBytes) bytes")
         }
         let earlier = document["earlier"]?.items ?? []
         guard earlier.count <= earlierAllowed else { throw .noRecord("more than \(earlierAllowed) earlier records") }
@@ -117,10 +117,10 @@ extension VerifiedRecord {
                 throw TrustError(.malformedToken, "it is a signed statement of another kind")
             }
             guard parsed.keyID == Digest.hex(chain[0].thumbprint) else {
-                throw TrustError(.badSignature, "it was signed by another key than that of the certificate beside it")
+                throw TrustError(.badSignature, "the signing key does not match the attached certificate")
             }
             try JWS.verify(parsed, certificate: chain[0])
-        } catch { throw .wrong("the signature does not hold: \(error.message)") }
+        } catch { throw .wrong("the signature is invalid: \(error.message)") }
 
         // 2) Check that the readable copy matches the signed payload.
         guard let signed = try? WireJSON.parse(parsed.payload), let signedPairs = signed.pairs else {
@@ -148,7 +148,7 @@ extension VerifiedRecord {
         }
         let seconds = moment / 1000
         guard seconds <= now + leewaySeconds else { throw .wrong("it was signed in the future, at \(signedAt)") }
-        guard came / 1000 <= seconds + leewaySeconds else { throw .wrong("it was signed before the request came") }
+        guard came / 1000 <= seconds + leewaySeconds else { throw .wrong("it was signed before the request arrived") }
         let (federation, site, node) = (try text("federation"), try text("site"), try text("node"))
         let signer: SPIFFEID
         do throws(PeerRefusal) {

@@ -255,6 +255,6 @@ extension Relay {
         if answer.hasOutputFromCurrentSite { return .broken(StreamBreak(code: code, message: message, site: site)) }
         if !answer.hasBegun { retract() }
         return .failed(
-            failure ?? RoutingFailure(.unreachable, status: 502, "site \(site) broke off its answer: \(message)"))
+            failure ?? RoutingFailure(.unreachable, status: 502, "site \(site) interrupted its response: \(message)"))
     }
 }

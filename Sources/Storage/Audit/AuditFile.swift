@@ -220,6 +220,8 @@ extension AuditOwner {
     func check(is expected: AuditOwner, path: String) throws(StorageError) {
         guard self != expected else { return }
         throw StorageError(
-            .file, "\(path) is the audit log of \(site)/\(node) in \(federation), not of this node: move it away")
+            .file,
+            "\(path) is the audit log of \(site)/\(node) in \(federation), not of this node: move it out of the state directory"
+        )
     }
 }

@@ -50,7 +50,8 @@ public struct AuditVerification: Sendable, Equatable {
         }
         report.fault = Fault(
             sequence: report.head.sequence + 1,
-            message: "the log ends with entry \(report.head.sequence); entry \(missing) was witnessed: it was cut")
+            message: "the log ends with entry \(report.head.sequence); entry \(missing) was witnessed: the log was truncated"
+        )
         return report
     }
 
@@ -60,7 +61,8 @@ public struct AuditVerification: Sendable, Equatable {
         let database = try Database(path: path, creates: false)
         let (found, begins) = try AuditFile.chain(database)
         guard found == keeper, begins == head else {
-            fault = Fault(sequence: head.sequence + 1, message: "\(path) does not go on where the file before it ends")
+            fault = Fault(
+                sequence: head.sequence + 1, message: "\(path) does not continue from the end of the previous file")
             return
         }
         while true {
@@ -71,7 +73,8 @@ public struct AuditVerification: Sendable, Equatable {
                     return
                 }
                 guard entry.hash == AuditChain.hash(of: entry, after: head.hash) else {
-                    fault = Fault(sequence: entry.sequence, message: "entry \(entry.sequence) is not as it was written")
+                    fault = Fault(
+                        sequence: entry.sequence, message: "entry \(entry.sequence) was modified after it was written")
                     return
                 }
                 head = ChainHead(sequence: entry.sequence, hash: entry.hash)
@@ -79,7 +82,7 @@ public struct AuditVerification: Sendable, Equatable {
                     fault = Fault(
                         sequence: entry.sequence,
                         message:
-                            "entry \(entry.sequence) is another than the one that was witnessed: the log was written anew")
+                            "entry \(entry.sequence) differs from the witnessed entry: the log was rewritten")
                     return
                 }
             }

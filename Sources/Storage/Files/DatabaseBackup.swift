@@ -74,7 +74,7 @@ extension Database {
     func copy(to target: String) throws(StorageError) {
         let descriptor = open(target, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard descriptor >= 0 else {
-            throw StorageError(.file, "cannot make \(target): \(String(cString: strerror(errno)))")
+            throw StorageError(.file, "cannot create \(target): \(String(cString: strerror(errno)))")
         }
         defer { close(descriptor) }
         do throws(StorageError) {

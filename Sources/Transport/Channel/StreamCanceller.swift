@@ -19,6 +19,6 @@ public final class StreamCanceller: @unchecked Sendable {
 
     private func cutNow() {
         loop.assertCurrent()
-        stream?.fail(TransportError(.cancelled, "nobody waits for this any more"))
+        stream?.fail(TransportError(.cancelled, "the operation was cancelled"))
     }
 }

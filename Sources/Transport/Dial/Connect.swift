@@ -107,10 +107,12 @@ private final class ConnectAttempt: Source {
 /// - Returns: a socket that becomes writable when the attempt has ended.
 private func beginConnecting(to address: SocketAddress) throws(TransportError) -> Int32 {
     let descriptor = openSocket(address.family)
-    guard descriptor >= 0 else { throw TransportError(.system, "no descriptor left for a connection: \(systemMessage())") }
+    guard descriptor >= 0 else {
+        throw TransportError(.system, "no file descriptor left for a connection: \(systemMessage())")
+    }
     guard Descriptors.allowsOutgoing(descriptor) else {
         close(descriptor)
-        throw TransportError(.system, "no descriptor left for a connection: the last ones are reserved")
+        throw TransportError(.system, "no file descriptor left for a connection: the last ones are reserved")
     }
     guard address.withSockaddr({ Glibc.connect(descriptor, $0, $1) }) == 0 || mesh_errno() == EINPROGRESS else {
         let reason = systemMessage()
@@ -130,5 +132,7 @@ private func connectFailure(_ descriptor: Int32, _ address: SocketAddress) -> Tr
 }
 
 extension TransportError {
-    fileprivate static var loopIsFull: TransportError { TransportError(.system, "the event loop takes no more connections") }
+    fileprivate static var loopIsFull: TransportError {
+        TransportError(.system, "the event loop is not accepting new connections")
+    }
 }

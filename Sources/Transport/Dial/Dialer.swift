@@ -60,7 +60,7 @@ extension Stream {
         guard error.code == .tls || error.code == .handshakeCut, let issuer = unknownIssuer else { return error }
         return TransportError(
             error.code,
-            "\(error.message); what answers at \(target) shows a certificate issued by \"\(issuer)\". If that is a "
+            "\(error.message); the server at \(target) presents a certificate issued by \"\(issuer)\". If that is a "
                 + "TLS-inspecting proxy, ask the network team to exempt \(target) from inspection")
     }
 }

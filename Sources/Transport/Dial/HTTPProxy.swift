@@ -144,11 +144,12 @@ extension Stream {
         case 407:
             TransportError(
                 .proxy,
-                "proxy \(proxy.name) does not take our credentials (407): look at proxy.userFile and proxy.passwordFile")
+                "proxy \(proxy.name) rejected the credentials (407): check proxy.userFile and proxy.passwordFile")
         case 401, 403, 405:
             TransportError(
                 .proxy,
-                "proxy \(proxy.name) refuses connections to \(target) (\(status)): ask who runs it to allow CONNECT there")
+                "proxy \(proxy.name) refuses connections to \(target) (\(status)): ask its administrator to allow CONNECT to that host"
+            )
         case 502, 503, 504:
             TransportError(
                 .proxy,

@@ -178,7 +178,7 @@ extension ConnectionPool {
                 var answer: [UInt8] = []
                 while let part = try await connection.nextBodyPart(deadline: deadline) {
                     guard answer.count + part.count <= limit else {
-                        throw TransportError(.limitExceeded, "the answer is larger than \(limit) bytes")
+                        throw TransportError(.limitExceeded, "the response is larger than \(limit) bytes")
                     }
                     answer.append(contentsOf: part)
                 }

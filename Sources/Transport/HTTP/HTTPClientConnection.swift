@@ -193,7 +193,8 @@ public final class HTTPClientConnection {
 
     private var prematureCloseError: TransportError {
         sawFirstByte
-            ? TransportError(.connectionLost, "the server closed the connection within its answer's head") : .endOfStream
+            ? TransportError(.connectionLost, "the server closed the connection before the end of the response headers")
+            : .endOfStream
     }
 
     /// Handles a parsed head. Returns the status, or nil for an interim response that another head will follow.
@@ -220,7 +221,7 @@ public final class HTTPClientConnection {
         do throws(HTTPSyntaxError) {
             return try head.parse(stream.input.readable, limits: HTTPLimits())
         } catch {
-            throw TransportError(.protocolViolation, "the server's answer is not HTTP: \(error.reason)")
+            throw TransportError(.protocolViolation, "the server's response is not HTTP: \(error.reason)")
         }
     }
 
@@ -269,7 +270,8 @@ public final class HTTPClientConnection {
                 defer { stream.readDeadline = .max }
                 if try await stream.fill(stream.canRead ? Self.burstBytes : 1) == 0 {
                     guard case .untilClose = body else {
-                        throw TransportError(.connectionLost, "the server closed the connection within its answer")
+                        throw TransportError(
+                            .connectionLost, "the server closed the connection before the end of the response")
                     }
                     body = .complete
                     return nil
@@ -363,7 +365,7 @@ public final class HTTPClientConnection {
                 step = try decoder.step(UnsafeRawBufferPointer(rebasing: bytes[handedOut...]))
             } catch {
                 guard data != nil else {
-                    throw TransportError(.protocolViolation, "the server's answer is not HTTP: \(error.reason)")
+                    throw TransportError(.protocolViolation, "the server's response is not HTTP: \(error.reason)")
                 }
                 // Return the valid data first. The next call hits the error again.
                 decoder = before

@@ -303,7 +303,7 @@ extension HTTPExchange {
         guard wanted > budgetTaken else { return }
         guard service.bodyBudget.take(wanted - budgetTaken) else {
             throw HTTPSyntaxError(
-                status: 503, reason: "this node holds too many large request bodies just now; try again soon")
+                status: 503, reason: "this node is buffering too many large request bodies; try again soon")
         }
         budgetTaken = wanted
     }

@@ -37,7 +37,7 @@ extension InferenceBody {
         for _ in 0...partsAllowed {
             if at + 2 <= bytes.count, bytes[at] == 45, bytes[at + 1] == 45 {
                 guard find(mark, in: bytes, from: at) == nil else {
-                    throw JSONSyntaxError(offset: at, reason: "the form goes on behind its end")
+                    throw JSONSyntaxError(offset: at, reason: "the form has data after its closing boundary")
                 }
                 return body
             }
@@ -52,7 +52,7 @@ extension InferenceBody {
             let name = try fieldName(String(decoding: bytes[head..<headEnd], as: UTF8.self), at: head)
             if name == "model" || name == "stream" {
                 guard !seen.contains(name) else {
-                    throw JSONSyntaxError(offset: head, reason: "the field `\(name)` stands twice", field: name)
+                    throw JSONSyntaxError(offset: head, reason: "the field `\(name)` appears twice", field: name)
                 }
                 seen.append(name)
                 try body.note(name, min(headEnd + 4, end)..<end, in: bytes)
@@ -114,7 +114,7 @@ extension InferenceBody {
             let isDisguised = found != name && found.filter { $0 != " " }.lowercased() == name
             guard !isDisguised, !found.contains("\\"), !found.contains("%"), found != name || !isEncoded else {
                 throw JSONSyntaxError(
-                    offset: offset, reason: "a part that could be read as the field `\(name)` but is not written so",
+                    offset: offset, reason: "a part that could be read as the field `\(name)` but is spelled differently",
                     field: name)
             }
         }

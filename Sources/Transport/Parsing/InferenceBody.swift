@@ -100,7 +100,7 @@ extension InferenceBody {
     /// - Throws: if the body is not a JSON object, or a scanned field is duplicated, obfuscated or of the wrong type. `null` counts as absent.
     public static func scan(_ bytes: UnsafeRawBufferPointer) throws(JSONSyntaxError) -> InferenceBody {
         guard bytes.count > 0, let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
-            throw JSONSyntaxError(offset: 0, reason: "the body is empty; a JSON object should be there")
+            throw JSONSyntaxError(offset: 0, reason: "the body is empty; expected a JSON object")
         }
         var body = InferenceBody()
         var walker = JSONWalker(pointer: pointer, at: 0, end: bytes.count)
@@ -167,7 +167,7 @@ extension InferenceBody {
         }
         if seen & (1 &<< UInt32(field.rawValue)) != 0 {
             throw JSONSyntaxError(
-                offset: key.lowerBound, reason: "the field `\(field.name)` stands twice", field: "\(field.name)")
+                offset: key.lowerBound, reason: "the field `\(field.name)` appears twice", field: "\(field.name)")
         }
         return field
     }
@@ -226,7 +226,8 @@ extension InferenceBody {
         for field in Field.allCases where folded == "\(field.name)" {
             throw JSONSyntaxError(
                 offset: key.lowerBound,
-                reason: "a key that could be read as the field `\(field.name)` but is not written so", field: "\(field.name)"
+                reason: "a key that could be read as the field `\(field.name)` but is spelled differently",
+                field: "\(field.name)"
             )
         }
     }
@@ -323,7 +324,7 @@ private struct StreamOptions: JSONFieldVisitor {
         guard walker.isWord(key, "include_usage") else { return }
         guard word == nil else {
             throw JSONSyntaxError(
-                offset: key.lowerBound, reason: "the field `stream_options.include_usage` stands twice",
+                offset: key.lowerBound, reason: "the field `stream_options.include_usage` appears twice",
                 field: "stream_options")
         }
         word = value

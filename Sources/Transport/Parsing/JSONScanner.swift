@@ -45,7 +45,7 @@ public enum JSONScanner {
     ) throws(JSONSyntaxError) {
         precondition(range.lowerBound >= 0 && range.upperBound <= bytes.count, "a range outside the bytes")
         guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
-            throw JSONSyntaxError(offset: 0, reason: "empty where a JSON object should be")
+            throw JSONSyntaxError(offset: 0, reason: "empty input: expected a JSON object")
         }
         var walker = JSONWalker(pointer: pointer, at: range.lowerBound, end: range.upperBound)
         var more = try walker.openWholeObject()
@@ -67,7 +67,7 @@ public enum JSONScanner {
     ) throws(JSONSyntaxError) {
         precondition(range.lowerBound >= 0 && range.upperBound <= bytes.count, "a range outside the bytes")
         guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
-            throw JSONSyntaxError(offset: 0, reason: "empty where a JSON array should be")
+            throw JSONSyntaxError(offset: 0, reason: "empty input: expected a JSON array")
         }
         var walker = JSONWalker(pointer: pointer, at: range.lowerBound, end: range.upperBound)
         guard walker.kind == .array else { throw walker.fail("not a JSON array") }
@@ -83,7 +83,7 @@ public enum JSONScanner {
             walker.skipSpace()
             guard walker.at < walker.end else { throw walker.fail("the JSON ends inside an array") }
             if pointer[walker.at] == 0x5D { return }
-            guard pointer[walker.at] == 0x2C else { throw walker.fail("a comma or a closing bracket should be here") }
+            guard pointer[walker.at] == 0x2C else { throw walker.fail("expected a comma or a closing bracket") }
             walker.at &+= 1
             walker.skipSpace()
         }

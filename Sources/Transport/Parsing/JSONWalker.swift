@@ -64,10 +64,10 @@ struct JSONWalker {
     /// A key and its colon, up to the beginning of the value.
     @inline(__always)
     mutating func key() throws(JSONSyntaxError) -> Range<Int> {
-        guard at < end, pointer[at] == 0x22 else { throw fail("a key in double quotes should be here") }
+        guard at < end, pointer[at] == 0x22 else { throw fail("expected a key in double quotes") }
         let key = try string()
         skipSpace()
-        guard at < end, pointer[at] == 0x3A else { throw fail("a colon should follow the key") }
+        guard at < end, pointer[at] == 0x3A else { throw fail("expected a colon after the key") }
         at &+= 1
         skipSpace()
         return key
@@ -82,7 +82,7 @@ struct JSONWalker {
         if byte == 0x7D { return false }
         guard byte == 0x2C else {
             at &-= 1
-            throw fail("a comma or a closing brace should be here")
+            throw fail("expected a comma or a closing brace")
         }
         skipSpace()
         return true
@@ -141,7 +141,7 @@ struct JSONWalker {
                     if inObject { key = try self.key() }
                     break
                 }
-                guard next == (inObject ? 0x7D : 0x5D) else { throw fail("a comma or a closing bracket should be here") }
+                guard next == (inObject ? 0x7D : 0x5D) else { throw fail("expected a comma or a closing bracket") }
                 at &+= 1
                 level &-= 1
                 stack = stack &>> 1

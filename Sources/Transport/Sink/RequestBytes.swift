@@ -18,7 +18,7 @@ public final class RequestBytes {
         stream = nil
         self.text = text.take()
         guard try head.parse(self.text.readable, limits: HTTPLimits()) else {
-            throw HTTPSyntaxError(status: 400, reason: "the request has no whole head")
+            throw HTTPSyntaxError(status: 400, reason: "the request head is incomplete")
         }
     }
 

@@ -76,7 +76,7 @@ extension Stream {
             session.handshakeNanoseconds &+= mesh_monotonic_ns() &- began
             if result == 1 {
                 guard !context.requiresApplicationProtocol || !applicationProtocol.isEmpty else {
-                    throw TransportError(.tls, "the peer offers no application protocol of ours (ALPN)")
+                    throw TransportError(.tls, "the peer offers no supported application protocol (ALPN)")
                 }
                 if session.outcome.peer != nil { loop.proven[ObjectIdentifier(self)] = self }
                 return

@@ -355,7 +355,7 @@ extension Stream {
         while !canWrite {
             if timedOutWriting {
                 timedOutWriting = false
-                throw TransportError(.timedOut, "the peer took no data for \(writeTimeout / 1_000_000_000) s")
+                throw TransportError(.timedOut, "the peer accepted no data for \(writeTimeout / 1_000_000_000) s")
             }
             precondition(writeWaiter == nil, "two tasks write one stream")
             await withUnsafeContinuation { waiter in

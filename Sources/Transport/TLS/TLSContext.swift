@@ -299,7 +299,7 @@ enum FIPSProfile {
     static func apply(to context: OpaquePointer) throws(TransportError) {
         guard SSL_CTX_set_ciphersuites(context, ciphers) == 1, SSL_CTX_set_cipher_list(context, tls12Ciphers) == 1,
             mesh_SSL_CTX_set1_groups_list(context, groups) == 1, mesh_SSL_CTX_set1_sigalgs_list(context, signatures) == 1
-        else { throw TransportError(.tls, "OpenSSL does not take the TLS settings that FIPS requires: \(openSSLReason())") }
+        else { throw TransportError(.tls, "OpenSSL rejects the TLS settings that FIPS requires: \(openSSLReason())") }
     }
 }
 

@@ -39,7 +39,7 @@ public struct WebError: Error, Sendable, CustomStringConvertible {
 
 extension WebError {
     static func givenUp(mayHaveArrived: Bool) -> WebError {
-        WebError(.cancelled, "the call was given up", mayHaveArrived: mayHaveArrived)
+        WebError(.cancelled, "the call was cancelled", mayHaveArrived: mayHaveArrived)
     }
 
     static func unsendable(_ what: String) -> WebError {
@@ -58,9 +58,9 @@ extension WebError {
         _ result: CURLcode, _ refusal: WebResponseReader.Refusal?, _ name: String, begun: Bool, reason: String
     ) -> WebError {
         switch refusal {
-        case .tooLarge: return WebError(.tooLarge, "the answer of \(name) is longer than allowed", mayHaveArrived: true)
+        case .tooLarge: return WebError(.tooLarge, "the response from \(name) is longer than allowed", mayHaveArrived: true)
         case .headTooLarge:
-            return WebError(.tooLarge, "the answer of \(name) has more header fields than allowed", mayHaveArrived: true)
+            return WebError(.tooLarge, "the response from \(name) has more header fields than allowed", mayHaveArrived: true)
         case nil: break
         }
         let words =
@@ -94,9 +94,9 @@ extension WebError {
         guard let proxy, !begun else { return self }
         let hint =
             if reason.contains("response 407") {
-                "it wants credentials: set proxy.userFile and proxy.passwordFile"
+                "it requires credentials: set proxy.userFile and proxy.passwordFile"
             } else if reason.contains("response 403") {
-                "it refuses that host: ask who runs it to allow CONNECT there"
+                "it refuses that host: ask its administrator to allow CONNECT to that host"
             } else if code == .tls {
                 "if it inspects TLS, ask the network team to exempt that host and port"
             } else {

@@ -143,7 +143,7 @@ final class WebTransfers {
     private func expire(_ now: UInt64) {
         for transfer in active.values where transfer.call.ticket.deadline <= now {
             let message =
-                "\(transfer.call.destination.name) gave no whole answer within \(transfer.call.request.timeoutSeconds) s"
+                "\(transfer.call.destination.name) did not send a complete response within \(transfer.call.request.timeoutSeconds) s"
             finish(transfer, .failure(WebError(.timedOut, message, mayHaveArrived: transfer.requestHasBegun)))
         }
         firstDeadline = active.values.reduce(UInt64.max) { min($0, $1.call.ticket.deadline) }

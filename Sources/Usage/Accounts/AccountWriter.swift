@@ -120,7 +120,7 @@ package final class AccountWriter: Sendable {
         let (held, _, dropped) = counts
         tell(
             .error,
-            "accounts cannot be written: \(error.message). Requests go on; the accounts of \(held) are held in memory, where "
+            "accounts cannot be written: \(error.message). Requests are still served; the accounts of \(held) are held in memory, where "
                 + "there is room for \(Self.heldLimit)" + (dropped > 0 ? "; those of \(dropped) are lost" : ""))
     }
 
@@ -195,7 +195,7 @@ extension AccountWriter {
     func end() async {
         await extendSpan(isEnd: true)
         let held = counts.held
-        if held > 0 { tell(.error, "the accounts of \(held) requests are lost: they could not be written before the end") }
+        if held > 0 { tell(.error, "the accounts of \(held) requests are lost: they could not be written before shutdown") }
     }
 
     /// Time for a request to finish after its client has the response.

@@ -116,7 +116,7 @@ extension UsageCapability {
         } catch {
             log.error("the accounts cannot be read: \(error)")
             throw APIError(
-                503, type: "server_error", code: "storage_unavailable", "the accounts cannot be read just now",
+                503, type: "server_error", code: "storage_unavailable", "the accounts are temporarily unavailable",
                 retryAfterSeconds: 5)
         }
     }

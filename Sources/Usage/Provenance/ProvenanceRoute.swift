@@ -30,7 +30,7 @@ extension UsageCapability {
         guard let requester else {
             throw APIError(
                 .none(
-                    "\(api.entry) knows no answered request \(id): ask the node that the answer named in X-Mesh-Entry, which remembers it "
+                    "\(api.entry) has no record of an answered request \(id): ask the node named in the response's X-Mesh-Entry, which keeps it "
                         + "for a while"))
         }
         guard let caller = call.caller, caller.role >= .operate || caller.user.identity.subject == requester else {
@@ -53,12 +53,12 @@ extension APIError {
         case .away(let site):
             self.init(
                 503, type: "server_error", code: "site_away",
-                "site \(site), which ran the request and signs its record, cannot be reached just now",
+                "site \(site), which ran the request and signs its record, is currently unreachable",
                 retryAfterSeconds: Self.awaySeconds)
         case .none(let why): self.init(404, code: "provenance_not_found", parameter: "id", why)
         case .unavailable:
             self.init(
-                503, type: "server_error", code: "storage_unavailable", "no record can be made just now",
+                503, type: "server_error", code: "storage_unavailable", "provenance records are temporarily unavailable",
                 retryAfterSeconds: 5)
         }
     }

@@ -30,7 +30,7 @@ package struct ProvenanceSigner {
                         404, "provenance_not_found", "no such request of yours ran here, or its record has expired")
                 }
                 return MeshResponse(200, "application/json", Array(try sign(record).utf8))
-            } catch { return .refusal(503, "storage_unavailable", "no record can be made just now") }
+            } catch { return .refusal(503, "storage_unavailable", "provenance records are temporarily unavailable") }
         }
     }
 
@@ -40,7 +40,7 @@ package struct ProvenanceSigner {
 
     func signedRecord(of requestID: String) async throws(ProvenanceFailure) -> String {
         guard let row = try await find(requestID, entry: keeper.me) else {
-            throw .none("\(keeper.me) has just forgotten the request \(requestID)")
+            throw .none("\(keeper.me) no longer has a record of the request \(requestID)")
         }
         var parts: [String] = []
         for name in row.nodes ?? ["\(keeper.me)"] {
@@ -58,7 +58,7 @@ package struct ProvenanceSigner {
         do throws(StorageError) {
             return try await keeper.find(requestID, entry: entry)
         } catch {
-            mesh.log.warnThrottled("provenance", "records of requests cannot be read: \(error.message)")
+            mesh.log.warnThrottled("provenance", "cannot read provenance records: \(error.message)")
             throw .unavailable
         }
     }
@@ -78,7 +78,7 @@ package struct ProvenanceSigner {
     private func ask(_ name: String, for requestID: String) async throws(ProvenanceFailure) -> String {
         let site = String(name.prefix { $0 != "/" })
         guard !site.contains(":") else {
-            throw .none("site \(site) ran it, which signs records for the nodes of its own federation alone")
+            throw .none("site \(site) ran the request and signs records only for nodes of its own federation")
         }
         guard let node = router.view.mesh.nodes.first(where: { "\($0.id)" == name }), let address = node.identity?.mesh,
             node.state == .alive || node.state == .suspect
@@ -91,7 +91,7 @@ package struct ProvenanceSigner {
         } catch { throw .away(site: site) }
         switch answer.status {
         case 200: return String(decoding: answer.body, as: UTF8.self)
-        case 404: throw .none("site \(site), which ran it, has no record of it, or not any more")
+        case 404: throw .none("site \(site), which ran the request, has no record of it; the record may have expired")
         default: throw .away(site: site)
         }
     }

@@ -54,7 +54,7 @@ package final class ProvenanceWriter: Sendable {
     private func take(_ records: [RequestRecord]) {
         let begins = queue.put(records)
         if queue.takeDropped() > 0 {
-            tell("too many records of requests wait to be written: some are dropped")
+            tell("the provenance write queue is full: some records are dropped")
         }
         if begins { Task { await gather() } }
     }
@@ -80,10 +80,10 @@ package final class ProvenanceWriter: Sendable {
             return true
         } catch {
             guard !error.isTransient else {
-                tell("records of requests cannot be written just now, and wait: \(error.message)")
+                tell("cannot write provenance records, will retry: \(error.message)")
                 return false
             }
-            tell("there will be no records of some requests: \(error.message)")
+            tell("some provenance records were lost: \(error.message)")
             return await write()
         }
     }

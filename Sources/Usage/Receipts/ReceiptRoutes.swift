@@ -133,9 +133,9 @@ extension UsageCapability {
     }
 
     private func unreadable(_ error: StorageError) -> APIError {
-        log.error("the receipts that are kept cannot be read: \(error)")
+        log.error("cannot read the stored receipts: \(error)")
         return APIError(
-            503, type: "server_error", code: "storage_unavailable", "the stored receipts cannot be read just now",
+            503, type: "server_error", code: "storage_unavailable", "the stored receipts are temporarily unavailable",
             retryAfterSeconds: 5)
     }
 }
@@ -167,13 +167,13 @@ extension UsageCapability {
         } catch {
             log.error("past requests cannot be looked up: \(error)")
             throw APIError(
-                503, type: "server_error", code: "storage_unavailable", "past requests cannot be looked up just now",
+                503, type: "server_error", code: "storage_unavailable", "the request history is temporarily unavailable",
                 retryAfterSeconds: 5)
         }
         guard !parts.isEmpty else {
             throw APIError(
                 404, code: "request_not_found", parameter: "id",
-                "\(api.entry) knows nothing of a request \(id), or nothing any more: ask the node that its answer named in X-Mesh-Entry"
+                "\(api.entry) has no record of request \(id), or it has expired: ask the node named in the response's X-Mesh-Entry"
             )
         }
         await call.json(

@@ -69,13 +69,13 @@ package final class ReceiptWriter: Sendable {
             let opened = try ReceiptStore.open(
                 directory + "/" + fileName, thread: thread, limits: configuration.shelf, now: now)
             if let aside = opened.damagedFile {
-                tell(.warning, "the receipts kept so far were damaged; they are set aside as \(aside)")
+                tell(.warning, "the receipts database was damaged; it was set aside as \(aside)")
             }
             firstID = max(firstID, opened.lastID + 1)
             let keeper = ReceiptWriter(opened.shelf, choice, tell, clock)
             return (ReceiptRing(limits: configuration.ring, firstID: firstID) { keeper.take($0) }, keeper)
         } catch {
-            tell(.warning, "receipts cannot be kept, only the latest are there: \(error.message)")
+            tell(.warning, "cannot store receipts, only the latest are kept in memory: \(error.message)")
             return (ReceiptRing(limits: configuration.ring, firstID: firstID), nil)
         }
     }
@@ -118,12 +118,12 @@ package final class ReceiptWriter: Sendable {
             let before = failedAt.load(ordering: .relaxed)
             guard before != 0, clock() - before > Self.recoveryNanoseconds else { return true }
             failedAt.store(0, ordering: .relaxed)
-            tell(.info, "receipts are kept again")
+            tell(.info, "receipts are being stored again")
             return true
         } catch {
             let wasLogged = failedAt.exchange(clock(), ordering: .relaxed) != 0
             if !wasLogged {
-                tell(.warning, "receipts cannot be kept just now, only the latest are there: \(error.message)")
+                tell(.warning, "cannot store receipts at the moment, only the latest are kept in memory: \(error.message)")
             }
             // A constraint violation would fail again on every retry.
             return !error.isTransient
@@ -150,7 +150,7 @@ package final class ReceiptWriter: Sendable {
             return exchange(&state.dropped, with: 0)
         }
         if dropped > 0 {
-            tell(.warning, "\(dropped) receipts were more than are written in their time: they were in memory alone")
+            tell(.warning, "\(dropped) receipts exceeded the write limit and were kept only in memory")
         }
     }
 

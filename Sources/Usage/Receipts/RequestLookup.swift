@@ -75,7 +75,7 @@ package struct RequestLookup {
             answer = try await mesh.post(
                 Self.path, to: node.id, at: address, fields: [("Content-Type", "text/plain")], body: Array(requestID.utf8),
                 limit: Self.answerBytes, seconds: Self.queryTimeoutSeconds)
-        } catch { return none("it cannot be asked: \(error.message)") }
+        } catch { return none("it cannot be queried: \(error.message)") }
         guard answer.status == 200,
             let lookupResponse = try? JSONDecoder().decode(LookupResponse.self, from: Data(answer.body))
         else {
@@ -87,7 +87,7 @@ package struct RequestLookup {
             $0.requestID == requestID ? $0.json : nil
         }
         guard !rows.isEmpty || receipt != nil else {
-            return none("it has no record of it: it refused the request before it ran, or has forgotten it")
+            return none("it has no record of it: it refused the request before it ran, or the record has expired")
         }
         return RequestPart(node: name, receipt: receipt, accounts: rows)
     }
@@ -97,7 +97,7 @@ package struct RequestLookup {
     var route: MeshRoute {
         MeshRoute(Self.path, bodyLimit: Self.idBytes) { call in
             guard call.peer.federation == nil else {
-                return .refusal(403, "other_federation", "this is for nodes of the federation")
+                return .refusal(403, "other_federation", "this route is only for nodes of the federation")
             }
             let requestID = String(decoding: call.body, as: UTF8.self)
             do throws(StorageError) {
@@ -106,7 +106,7 @@ package struct RequestLookup {
                     return .refusal(500, "internal", "cannot encode the response")
                 }
                 return MeshResponse(200, "application/json", Array(body))
-            } catch { return .refusal(503, "storage_unavailable", "past requests cannot be looked up just now") }
+            } catch { return .refusal(503, "storage_unavailable", "the request history is temporarily unavailable") }
         }
     }
 

@@ -123,7 +123,7 @@ final class AccountReconciler: Sendable {
                 return try await answer(call)
             } catch let error as StorageError {
                 mesh.log.warnThrottled("accounts", "accounts cannot be compared with other nodes': \(error.message)")
-                return .refusal(503, "storage_unavailable", "the accounts cannot be read just now")
+                return .refusal(503, "storage_unavailable", "the accounts are temporarily unavailable")
             } catch { return .refusal(400, "bad_body", "invalid accounts between \(call.peer) and \(me): \(error)") }
         }
     }
@@ -165,7 +165,7 @@ final class AccountReconciler: Sendable {
         }
         for file in tally.files { charge(file) }
         if tally.adopted > 0 {
-            mesh.log.info("\(tally.adopted) accounts that were lost here are taken over from \(peer)")
+            mesh.log.info("\(tally.adopted) accounts missing on this node were recovered from \(peer)")
         }
         if tally.disputed > 0 {
             mesh.log.warning(

@@ -211,7 +211,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
         let failure = #expect(throws: RoutingFailure.self) {
             try chat(messages(#"{"role":"user","content":[\#(image)]}"#), blind)
         }
-        #expect(failure?.status == 400 && failure?.message.contains("takes no images") == true)
+        #expect(failure?.status == 400 && failure?.message.contains("does not accept images") == true)
     }
 
     @Test(

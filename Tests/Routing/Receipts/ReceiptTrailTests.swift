@@ -70,7 +70,7 @@ import Testing
         var trail = begun(candidates(2) { _ in .dead })
         var journey = AttemptPlan()
         #expect(step(&trail, &journey) == nil)
-        trail.outcome = "failed: no site runs m just now"
+        trail.outcome = "failed: no site is currently running m"
         let json = try #require(trail.receipt(Choice(), whole: false).json)
         let object = try #require(try JSONSerialization.jsonObject(with: Data(json.utf8)) as? [String: Any])
         #expect(

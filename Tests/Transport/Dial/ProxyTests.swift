@@ -49,7 +49,10 @@ private func words(_ context: WorkerContext, _ upstream: Upstream) async -> Stri
     }
 
     @Test(arguments: [
-        ("403 Forbidden", "refuses connections to far.example:443 (403): ask who runs it to allow CONNECT there"),
+        (
+            "403 Forbidden",
+            "refuses connections to far.example:443 (403): ask its administrator to allow CONNECT to that host"
+        ),
         ("407 Authenticate", "asks for credentials (407): set proxy.userFile and proxy.passwordFile"),
         ("502 Bad Gateway", "cannot reach far.example:443 (502): is it up, and may the proxy connect to it?"),
         ("418 Teapot", "answered 418 when asked for far.example:443"),

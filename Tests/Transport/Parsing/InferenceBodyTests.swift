@@ -79,7 +79,7 @@ private func scan(_ text: String) throws(JSONSyntaxError) -> InferenceBody {
 
     static let refused: [(String, String)] = [
         ("", "empty"), ("[]", "object"), ("{\"model\":\"a\"", "ends"),
-        (#"{"model":"a","model":"a"}"#, "`model` stands twice"),
+        (#"{"model":"a","model":"a"}"#, "`model` appears twice"),
         (#"{"model":null,"model":"a"}"#, "twice"), (#"{"stream":true,"stream":true}"#, "`stream`"),
         (#"{"n":1,"n":1}"#, "`n`"), (#"{"max_tokens":1,"max_tokens":1}"#, "`max_tokens`"),
         (#"{"stream_options":{},"stream_options":{}}"#, "`stream_options`"),

@@ -49,7 +49,7 @@ public enum FIRSTPayload {
         }
         if let name = members.reserved { throw WireError(.reservedField, "the field `\(name)` is set by the gateway only") }
         if let name = members.duplicate {
-            throw .malformed("the field `\(printable(name.utf8, limit: 80))` stands twice")
+            throw .malformed("the field `\(printable(name.utf8, limit: 80))` appears twice")
         }
         var own: [WirePair] = []
         if let model { own.append(WirePair("model", .string(model))) }

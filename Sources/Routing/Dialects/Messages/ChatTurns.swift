@@ -90,7 +90,7 @@ struct ChatTurns {
         }
         guard takesImages || messageContent.images.isEmpty else {
             throw .untranslatable(
-                path, "this model takes no images: send text, or choose a model that has the capability images")
+                path, "this model does not accept images: send text, or choose a model that has the capability images")
         }
         messageContent.add(images: shown)
         if !hasResults || !messageContent.isEmpty {

@@ -86,7 +86,7 @@ struct ResponsesInput {
             let content = try ResponsesParts.content(item["content"], at: path)
             guard takesImages || !ResponsesParts.hasImages(content) else {
                 throw ResponsesTranslation.refusal(
-                    path, "this model takes no images: send text, or choose a model that has the capability images")
+                    path, "this model does not accept images: send text, or choose a model that has the capability images")
             }
             add(ChatMessage(role: "user", content: content))
         default:
