@@ -10,7 +10,11 @@ let settings: [SwiftSetting] = [
 
 /// Debug builds and those for tests check at run time that no two accesses to a variable overlap. Releases leave that out: it was an eighth of
 /// what a request costs, a third of what a streamed token costs.
-let released = settings + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
+/// Each function gets a section of its own, so that the linker can put those of the request path together (`scripts/link-order.txt`).
+let released =
+    settings + [
+        .unsafeFlags(["-enforce-exclusivity=unchecked", "-Xfrontend", "-function-sections"], .when(configuration: .release))
+    ]
 
 /// Tests are not worth the time that it takes to optimize them. By default, the compiler would also read each unoptimized module twice.
 let unoptimized = settings + [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"], .when(configuration: .release))]
@@ -20,7 +24,7 @@ let isBuiltForTests = Context.environment["MESHNODE_BUILD_FOR_TESTS"] != nil
 let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
-/// For code that runs once, as the program starts: optimizing it took a quarter of a release build, and gains nothing that can be measured.
+/// For code that runs once, as the program starts. Optimizing it takes a minute and gains nothing.
 let runsOnce = unoptimized
 
 func module(
@@ -80,7 +84,7 @@ let package = Package(
         module("API", ["Host"], optimizedInReleases),
         module("Configuration", ["API"], runsOnce),
         module("NodeCore", ["Configuration"], optimizedInReleases),
-        module("Client", ["Configuration"], runsOnce),
+        module("Client", ["Configuration"], optimizedInReleases),
         module("Lab", ["Client", "Emulation", "Simulation"], runsOnce),
 
         capability("Access"),

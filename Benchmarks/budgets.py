@@ -14,6 +14,7 @@ from counting import Result, count_all
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 BUDGETS = pathlib.Path(__file__).resolve().with_name("budgets.json")
+LINK_ORDER = ROOT / "scripts/link-order.txt"
 
 ABOUT = [
     "What a request, a hop between two nodes and a streamed token may cost: Benchmarks/budgets fails above it.",
@@ -77,6 +78,26 @@ def write(results: dict[str, Result], path: pathlib.Path) -> None:
     path.write_text(json.dumps({"about": ABOUT, "budgets": budgets, "functions": functions}, indent=2) + "\n")
 
 
+def sections(result: Result) -> dict[str, float]:
+    """Instructions by the linker's section, for the functions of the program and of Swift's runtime."""
+    return {f".text.{name}": count for name, count in result.functions["instructions"].items()
+            if count >= 1 and name.startswith(("$s", "swift_", "_swift_", "__swift_", "_ZN5swift")) and " " not in name}
+
+
+def write_link_order(results: dict[str, Result]) -> None:
+    """Lists the functions that requests run, those of event loops first."""
+    loops_first = sorted(results, key=lambda name: name.lower().endswith("background"))
+    names = dict.fromkeys(section for name in loops_first for section in sorted(sections(results[name])))
+    LINK_ORDER.write_text("".join(f"{name}\n" for name in names))
+
+
+def unordered_share(result: Result) -> float:
+    """The share of instructions in functions that the link order does not list."""
+    listed = set(LINK_ORDER.read_text().split())
+    counts = sections(result)
+    return sum(count for name, count in counts.items() if name not in listed) / max(sum(counts.values()), 1)
+
+
 def growth_by_function(recorded: dict[str, float], functions: dict[str, float]) -> list[str]:
     """What grew most, a line each, without what is below a hundredth of the largest growth."""
     # Of a function that is not recorded only this is known: its share was no larger than the smallest that is.
@@ -123,11 +144,17 @@ def main() -> None:
                         help="the node's program (default: .build/release/meshnode, after building it)")
     parser.add_argument("--budgets", type=pathlib.Path, default=BUDGETS, help="another file of budgets")
     parser.add_argument("--write", action="store_true", help="write today's counts as budgets instead of checking them")
+    parser.add_argument("--write-link-order", action="store_true",
+                        help="list the functions that requests run in scripts/link-order.txt, for the next release build")
     options = parser.parse_args()
     # An end from outside stops the nodes too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
     results = count_all(options.program.resolve())
+    if options.write_link_order:
+        write_link_order(results)
+    elif (share := unordered_share(results["request.eventLoop"])) > 0.1:
+        print(f"{share:.0%} of a request runs outside {LINK_ORDER.name}. Benchmarks/budgets --write-link-order renews it.\n")
     if options.write:
         write(results, options.budgets)
         print(f"{options.budgets} has today's counts: commit it alone, with the reason.")

@@ -27,6 +27,7 @@ TOKENS, TOKENS_A_SECOND = 200, 400
 HELD_STREAMS = 5000
 READY_SECONDS = 70
 SERVER_CPU, LOAD_CPU = 0, 1
+QUOTA = {"name": "users", "each": "user", "requestsPerMinute": 10**8, "tokensPerMinute": 10**11}
 
 ANSWER = {
     "id": "chatcmpl-bench", "object": "chat.completion", "created": 1, "model": MODEL,
@@ -194,7 +195,7 @@ def get(url: str, token: str | None = None) -> bytes:
 
 
 @contextlib.contextmanager
-def nodes(backend: int, tokens: int, folder: pathlib.Path, loops: int) -> Iterator[list[Server]]:
+def nodes(backend: int, tokens: int, folder: pathlib.Path, loops: int, quotas: bool = False) -> Iterator[list[Server]]:
     """Runs two sites with one node each, with everything that they have switched on.
 
     `up` makes the federation, its certificates and the nodes' configurations; then the nodes alone are run from these,
@@ -211,6 +212,7 @@ def nodes(backend: int, tokens: int, folder: pathlib.Path, loops: int) -> Iterat
     topology.write_text(json.dumps({
         "federation": "bench",
         "tokens": {"user": token, "viewer": "bench-token-of-a-viewer", "operator": "bench-token-of-an-operator"},
+        "quotas": [QUOTA] if quotas else [],
         "sites": [site("alpha", {MODEL: backend, STREAM: tokens}), site("beta", {FAR: backend})],
     }))
     log = folder / "meshnode.log"
@@ -369,6 +371,7 @@ def main() -> None:
     parser.add_argument("--loops", type=int, default=1, help="event loops of the node; nginx has one worker (default 1)")
     parser.add_argument("--way", choices=list(WAYS), action="append", help="measure this way; may be given again (default: all)")
     parser.add_argument("--only", choices=["nginx", "meshnode"], help="measure one of the two")
+    parser.add_argument("--quotas", action="store_true", help="give each user two limits that no measurement reaches")
     parser.add_argument("--memory", action="store_true", help="measure the node's private memory instead")
     parser.add_argument("--json", action="store_true", help="one JSON object on stdout")
     options = parser.parse_args()
@@ -390,7 +393,7 @@ def main() -> None:
         if options.only != "meshnode":
             servers += stack.enter_context(nginx_proxies(backend, tokens, folder))
         if options.only != "nginx":
-            servers += stack.enter_context(nodes(backend, tokens, folder, options.loops))
+            servers += stack.enter_context(nodes(backend, tokens, folder, options.loops, options.quotas))
         for way in options.way or WAYS:
             for repeat in range(1, options.repeats + 1):
                 for server in servers:

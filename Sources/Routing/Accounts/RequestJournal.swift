@@ -81,7 +81,7 @@ public final class RequestJournal: Sendable {
             let others = overflow.first(about: Self.overflowLimit)
             overflow.wrote(groups: others.count)
             let lost = Int(overflow.takeDropped())
-            var records = Array(others.joined())
+            var records = others.isEmpty ? [] : Array(others.joined())
             for ring in rings { ring.take(into: &records) }
             guard !records.isEmpty || lost > 0 else { return }
             for reader in readers { reader(records, lost) }

@@ -104,10 +104,9 @@ package final class LabelCache {
 /// What a reader of records derives from their labels, computed once for all records that share them. Use one for a group of records, which
 /// keeps the labels alive.
 public struct LabelMemo<Value> {
-    @usableFromInline var indices: [ObjectIdentifier: Int] = [:]
-    @usableFromInline var values: [Value] = []
     /// Neighbouring records mostly have the same labels.
-    @usableFromInline var last: (labels: ObjectIdentifier, index: Int)?
+    @usableFromInline var last: (labels: ObjectIdentifier, value: Value)?
+    @usableFromInline var earlier: [ObjectIdentifier: Value] = [:]
 
     @inlinable
     public init() {}
@@ -115,14 +114,12 @@ public struct LabelMemo<Value> {
     @inlinable
     public mutating func value(for labels: SharedLabels, _ derive: (borrowing RequestLabels) -> Value) -> Value {
         let identity = ObjectIdentifier(labels)
-        if let last, last.labels == identity { return values[last.index] }
-        if let last, indices.isEmpty { indices[last.labels] = last.index }
-        let index = indices[identity] ?? values.count
-        if index == values.count {
-            values.append(derive(labels.values))
-            if index > 0 { indices[identity] = index }
+        if let last {
+            if last.labels == identity { return last.value }
+            earlier.updateValue(last.value, forKey: last.labels)
         }
-        last = (identity, index)
-        return values[index]
+        let value = earlier[identity] ?? derive(labels.values)
+        last = (identity, value)
+        return value
     }
 }

@@ -82,8 +82,13 @@ final class ResponseTap {
         guard let source = part.baseAddress, !part.isEmpty else { return }
         if firstAt == 0 { firstAt = max(now, 1) }
         let added = min(part.count, Self.tailBytes)
-        let tail = reserve(Self.tailRoom)
-        if ofHead == nil, added < part.count || tailCount + added > Self.tailRoom { readHead(tail, continuedBy: part) }
+        let tail = reserve(min(tailCount + part.count, Self.tailRoom))
+        if ofHead == nil, added < part.count || tailCount + added > Self.tailRoom {
+            if tailCount < Self.headBytes {
+                (tail + tailCount).copyMemory(from: source, byteCount: Self.headBytes - tailCount)
+            }
+            readHead(count: Self.headBytes)
+        }
         if tailCount + added > Self.tailRoom {
             let kept = Self.tailBytes - added
             tail.copyMemory(from: tail + tailCount - kept, byteCount: kept)
@@ -96,14 +101,14 @@ final class ResponseTap {
     }
 
     /// Like `saw`, for events that all carry generated text. Servers report the counts and the finish reason in the last such event or after it, so
-    /// once the head is read, nothing before them is kept. A long stream then holds one event instead of `tailRoom`.
+    /// only what precedes the first of them is read, and nothing before the last is kept. A long stream then holds one event instead of `tailRoom`.
     func saw(text events: UnsafeRawBufferPointer, now: UInt64) {
-        guard bytes >= Self.headBytes, events.count <= Self.tailBytes, let source = events.baseAddress else {
+        guard bytes > 0, events.count <= Self.tailBytes, let source = events.baseAddress else {
             return saw(events, now: now)
         }
-        if ofHead == nil, let memory { readHead(memory, continuedBy: events) }
+        if ofHead == nil { readHead(count: min(tailCount, Self.headBytes)) }
         tailCount = 0
-        if capacity > 2 * events.count + 128 { capacity = 0 }
+        if capacity > 4 * events.count + 128 { capacity = 0 }
         reserve(events.count).copyMemory(from: source, byteCount: events.count)
         tailCount = events.count
         bytes &+= events.count
@@ -113,7 +118,7 @@ final class ResponseTap {
     @inline(__always)
     private func reserve(_ count: Int) -> UnsafeMutableRawPointer {
         if let memory, capacity >= count { return memory }
-        return reallocate(min(count + 64, Self.tailRoom))
+        return reallocate(min(max(count + 64, 2 * capacity), Self.tailRoom))
     }
 
     @inline(never)
@@ -129,11 +134,8 @@ final class ResponseTap {
 
     /// Reads the head before it is overwritten.
     @inline(never)
-    private func readHead(_ memory: UnsafeMutableRawPointer, continuedBy part: UnsafeRawBufferPointer) {
-        if tailCount < Self.headBytes, let source = part.baseAddress {
-            (memory + tailCount).copyMemory(from: source, byteCount: Self.headBytes - tailCount)
-        }
-        let head = UnsafeRawBufferPointer(start: memory, count: Self.headBytes)
+    private func readHead(count: Int) {
+        let head = UnsafeRawBufferPointer(start: memory, count: count)
         var told = Self.counts(head)
         told.finish = Self.finish(head)
         ofHead = told

@@ -184,73 +184,60 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Forwards each event as soon as it is complete. Sends an error event if the stream breaks.
     @inline(never)
     private func relayEvents(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
-        request.inFlight.scratch.removeAll()
-        let watch = StreamValidator(server?.rules ?? .openAI)
-        if let watch {
-            if let early = await holdFirstEvent(watch, decorate) { return early }
-        } else if let early = await holdFirstPart() {
-            return early
-        }
-        do throws(TransportError) { try await beginEvents() } catch { return .clientGone }
-        var isHeld = !request.inFlight.scratch.isEmpty
-        var boundaries = EventBoundaryScanner()
-        var observer = StreamObserver()
-        defer { request.inFlight.notes.pieces = observer.tokens }
-        var sentAny = false
-        let forwarder = watch == nil ? makeForwarder() : nil
+        let stream = EventCutter(request.inFlight, StreamValidator(server?.rules ?? .openAI))
+        if let early = await begin(stream, decorate) { return early }
+        defer { request.inFlight.notes.pieces = stream.observer.tokens }
+        let forwarder = stream.watch == nil ? makeForwarder(stream) : nil
+        var isHeld = stream.holdsBytes
         while true {
-            if let forwarder, sentAny, !observer.finished, request.inFlight.scratch.isEmpty {
-                forwarder.observer = observer
-                defer { observer = forwarder.observer }
+            if let forwarder, stream.isBetweenEvents {
                 do throws(TransportError) { try await forwarder.run(source) } catch { return .clientGone }
             }
-            let part: UnsafeRawBufferPointer?
-            do throws(TransportError) {
-                part =
-                    isHeld
-                    ? UnsafeRawBufferPointer(start: nil, count: 0) : try await source.nextBodyPart(deadline: nextDeadline)
-            } catch { return await interrupt(after: error, observer) }
-            guard let part else { return await endEvents(observer, isValidated: watch != nil) }
-            do throws(TransportError) {
-                if !isHeld, request.inFlight.scratch.isEmpty, boundaries.wholeEvents(part) == part.count {
-                    boundaries.consumed(part.count)
-                    let good = UnsafeRawBufferPointer(rebasing: part[..<(watch?.look(part) ?? part.count)])
-                    let others = observer.otherData
-                    observer.observe(good)
-                    if observer.finished { source.didReceiveLastChunk() }
-                    try await write(events: good, haveText: observer.otherData == others)
-                    if let watch, watch.hasFault { return await interrupt(after: watch, observer) }
-                    sentAny = true
-                    continue
+            var part: UnsafeRawBufferPointer?
+            if !isHeld {
+                do throws(TransportError) { part = try await source.nextBodyPart(deadline: nextDeadline) } catch {
+                    return await interrupt(stream, after: error)
                 }
-            } catch { return .clientGone }
-            // `wholeEvents` remembers how much of the tail it has scanned, and only the tail is kept.
-            if isHeld || request.inFlight.scratch.isEmpty { boundaries = EventBoundaryScanner() }
-            isHeld = false
-            request.inFlight.scratch.append(part)
-            let whole = boundaries.wholeEvents(request.inFlight.scratch.readable)
-            if whole > 0 {
-                var events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole])
-                if let good = watch?.look(events) { events = UnsafeRawBufferPointer(rebasing: events[..<good]) }
-                observer.observe(events)
-                if observer.finished { source.didReceiveLastChunk() }
-                do throws(TransportError) { try await write(events: events) } catch { return .clientGone }
-                if let watch, watch.hasFault { return await interrupt(after: watch, observer) }
-                request.inFlight.scratch.consume(whole)
-                if request.inFlight.scratch.isEmpty { request.inFlight.scratch.release() }
-                boundaries.consumed(whole)
-                sentAny = true
-            } else if !sentAny {
-                // Flush the head, so that the client sees that the response has started.
-                do throws(TransportError) { try await request.sink.flush() } catch { return .clientGone }
+                if part == nil { return await endEvents(stream) }
             }
-            if request.inFlight.scratch.count > request.route.eventBytes { return await interruptAtLargeEvent(observer) }
+            isHeld = false
+            if let end = await relay(part, of: stream) { return end }
         }
+    }
+
+    /// Waits for the beginning of a stream and ends the head. Returns nil unless the attempt ends there.
+    @inline(never)
+    private func begin(_ stream: EventCutter, _ decorate: (any ResponseSink) -> Void) async -> Attempt? {
+        request.inFlight.scratch.removeAll()
+        let early = if let watch = stream.watch { await holdFirstEvent(watch, decorate) } else { await holdFirstPart() }
+        if let early { return early }
+        do throws(TransportError) { try await beginEvents() } catch { return .clientGone }
+        return nil
+    }
+
+    /// Sends the events that a part completes. Returns nil unless the stream ends there.
+    ///
+    /// - Parameter part: nil for the bytes that were held back with the head.
+    @inline(never)
+    private func relay(_ part: UnsafeRawBufferPointer?, of stream: EventCutter) async -> Attempt? {
+        do throws(TransportError) {
+            if stream.cut(part) {
+                if stream.observer.finished { source.didReceiveLastChunk() }
+                try await write(events: stream.events, haveText: stream.haveText)
+                if stream.watch?.hasFault == true { return await interrupt(stream, after: nil) }
+                stream.didSend()
+            } else if !stream.hasSent {
+                // Flush the head, so that the client sees that the response has started.
+                try await request.sink.flush()
+            }
+        } catch { return .clientGone }
+        return request.inFlight.scratch.count > request.route.eventBytes ? await interruptAtLargeEvent(stream) : nil
     }
 
     /// Ends a stream whose upstream has ended it.
     @inline(never)
-    private func endEvents(_ observer: StreamObserver, isValidated: Bool) async -> Attempt {
+    private func endEvents(_ stream: EventCutter) async -> Attempt {
+        let observer = stream.observer
         // The server or another node may already have reported an error in the stream.
         let saidError =
             switch dialect {
@@ -260,39 +247,37 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             case .openAI, .first: observer.hadErrorObject
             }
         guard observer.finished || saidError else {
-            let code = isValidated ? "upstream_truncated" : "upstream_incomplete"
+            let code = stream.watch != nil ? "upstream_truncated" : "upstream_incomplete"
             return await interrupt("the stream ended without its last event", code: code, observer)
         }
         if !saidError { wrote(observer.tokens) }
         return await finish()
     }
 
+    /// - Parameter error: nil if the stream's validator found the fault.
     @inline(never)
-    private func interrupt(after error: TransportError, _ observer: StreamObserver) async -> Attempt {
+    private func interrupt(_ stream: EventCutter, after error: TransportError?) async -> Attempt {
+        let (observer, fault) = (stream.observer, stream.watch?.fault)
+        guard let error else { return await interrupt(fault?.message ?? "", code: fault?.code ?? "", observer) }
         if request.isAbandoned { return .clientGone }
         if let failure = ended(error) { return await interrupt(failure.message, code: failure.kind.rawValue, observer) }
         return await interrupt(error.message, code: code(of: error), observer)
     }
 
     @inline(never)
-    private func interrupt(after watch: StreamValidator, _ observer: StreamObserver) async -> Attempt {
-        await interrupt(watch.fault?.message ?? "", code: watch.fault?.code ?? "", observer)
-    }
-
-    @inline(never)
-    private func interruptAtLargeEvent(_ observer: StreamObserver) async -> Attempt {
+    private func interruptAtLargeEvent(_ stream: EventCutter) async -> Attempt {
         await interrupt(
-            "an event is larger than \(request.route.eventBytes) bytes", code: "upstream_event_too_large", observer)
+            "an event is larger than \(request.route.eventBytes) bytes", code: "upstream_event_too_large", stream.observer)
     }
 
     /// Returns nil unless the client has its own connection and receives the events unchanged.
     @inline(never)
-    private func makeForwarder() -> EventForwarder? {
+    private func makeForwarder(_ stream: EventCutter) -> EventForwarder? {
         guard request.wording.rewriters.isEmpty, let client = request.sink as? HTTPExchange else { return nil }
         // The request stays in this buffer until the stream ends, and nothing points into it now.
         client.stream.input.shrinkToFit()
         return EventForwarder(
-            to: client, notes: request.inFlight.notes, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
+            stream, to: client, notes: request.inFlight.notes, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
     }
 
     /// The error code for the last event of a broken stream.

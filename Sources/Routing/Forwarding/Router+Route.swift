@@ -77,7 +77,7 @@ extension Router {
     }
 
     /// The candidate and options of one attempt.
-    private struct Plan: ~Copyable {
+    private struct Plan {
         let index: Int
         /// Whether route selection wants the request to queue there.
         let choiceQueues: Bool
@@ -178,7 +178,7 @@ extension Router {
     /// Records how an attempt ended, and decides what follows.
     @inline(never)
     private func next(
-        after attempt: Attempt, _ plan: borrowing Plan, _ request: InferenceRequest, _ routes: ModelRoutes,
+        after attempt: Attempt, _ plan: Plan, _ request: InferenceRequest, _ routes: ModelRoutes,
         _ progress: inout Progress
     ) -> Next {
         var attempt = attempt
@@ -230,7 +230,7 @@ extension Router {
     /// Decides what follows a failure before any response reached the client.
     @inline(never)
     private func next(
-        after failure: RoutingFailure, at index: Int, _ candidate: Candidate, _ plan: borrowing Plan,
+        after failure: RoutingFailure, at index: Int, _ candidate: Candidate, _ plan: Plan,
         _ request: InferenceRequest,
         _ progress: inout Progress
     ) -> Next {

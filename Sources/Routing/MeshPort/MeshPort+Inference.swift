@@ -14,6 +14,7 @@ extension MeshPort {
     ) async {
         // Queueing or reasoning may take minutes, during which proxies between the sites must not drop the connection.
         exchange.startKeepAlives(every: keepAlive)
+        exchange.sendsDate = false
         let fields: PeerFields
         do throws(PeerFieldError) {
             fields = try PeerFields(exchange.request.head, in: exchange.headBytes)

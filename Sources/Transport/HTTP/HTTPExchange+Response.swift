@@ -18,7 +18,7 @@ extension HTTPExchange {
         stream.output.append("HTTP/1.1 ")
         stream.output.append(decimal: status)
         stream.output.append(HTTPStatus.reason(status))
-        worker.dateHeader.append(to: &stream.output)
+        if sendsDate { worker.dateHeader.append(to: &stream.output) }
     }
 
     public func field(_ name: StaticString, _ value: StaticString) {

@@ -27,6 +27,8 @@ public final class HTTPExchange {
     public var attachment: AnyObject?
     /// The keep-alive timer; created on first use.
     var interim: InterimTimer?
+    /// Whether responses on this connection have a `Date` header. Other nodes do not read it.
+    public var sendsDate = true
     /// Whether the connection closes after this response.
     public var closesAfter = false
     /// The response status; 0 until a response is started.

@@ -66,6 +66,11 @@ enum EightBytes {
             if controls(word) | equal(word, 0x7F) != 0 { return true }
             at &+= 8
         }
+        if at > 0 {
+            // The last word overlaps the one before it.
+            let word = load(base + (bytes.count &- 8))
+            return controls(word) | equal(word, 0x7F) != 0
+        }
         while at < bytes.count {
             if base[at] < 0x20 || base[at] == 0x7F { return true }
             at &+= 1

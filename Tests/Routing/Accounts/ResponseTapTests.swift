@@ -70,3 +70,40 @@ import Testing
         #expect(told(130_000, 130_000) == long)
     }
 }
+
+extension ResponseTapTests {
+    private static let answer = Array(
+        (#"{"choices":[{"finish_reason":"stop","message":{"content":"\#(text)"}}],"usage":{"completion_tokens":812,"prompt_tokens":31}}"#)
+            .utf8)
+
+    /// The head is read before the tail overwrites it, wherever the parts end.
+    @Test(arguments: [1, 7, 500, 1023, 1024, 2048, 2049, 2560, 2561, 100_000])
+    func partsOfAnySize(size: Int) {
+        let (tap, whole) = (ResponseTap(), ResponseTap())
+        Self.answer.withUnsafeBytes { bytes in
+            whole.saw(whole: bytes, now: 1)
+            for start in stride(from: 0, to: bytes.count, by: size) {
+                tap.saw(UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(size)), now: 1)
+            }
+        }
+        #expect(whole.told == ResponseTap.Told(inputTokens: 31, outputTokens: 812, finish: "stop"))
+        #expect(tap.told == whole.told && tap.bytes == whole.bytes)
+    }
+
+    /// The input tokens come first, the finish reason with the last text, and the output tokens after it.
+    @Test(arguments: [0, 3, 500])
+    func aStreamKeepsItsBeginningAndItsLastText(chunks: Int) {
+        let tap = ResponseTap()
+        for _ in 0..<2 {
+            tap.begin()
+            func see(_ text: String, isText: Bool) {
+                Array(text.utf8).withUnsafeBytes { if isText { tap.saw(text: $0, now: 1) } else { tap.saw($0, now: 1) } }
+            }
+            see(#"data: {"message":{"usage":{"input_tokens":25}}}"#, isText: false)
+            for number in 0..<chunks { see(Self.chunk + String(repeating: " ", count: number * 37 % 3000), isText: true) }
+            see(#"data: {"choices":[{"delta":{"content":"end"},"finish_reason":"length"}]}"#, isText: true)
+            see(String(repeating: ":\n\n", count: 400) + #"data: {"usage":{"output_tokens":9}}"#, isText: false)
+            #expect(tap.told == ResponseTap.Told(inputTokens: 25, outputTokens: 9, finish: "length"))
+        }
+    }
+}
