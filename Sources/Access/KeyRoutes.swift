@@ -140,7 +140,7 @@ extension AccessCapability {
                     item.field("id", name)
                     item.field("object", "project")
                     item.field("name", name)
-                    item.field("default", name == own.usual)
+                    item.field("default", name == own.defaultProject)
                 }
             })
     }

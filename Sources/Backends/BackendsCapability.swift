@@ -169,9 +169,9 @@ package final class BackendsCapability: Capability {
         for model in models {
             let (id, router, log) = (model.id, router, log)
             model.installHooks(
-                changed: { Task { await mesh.publishCatalog() } }, spawn: { worker.spawn($0) }, tells: { log.info($0) },
+                changed: { Task { await mesh.publishCatalog() } }, spawn: { worker.spawn($0) }, log: { log.info($0) },
                 mayStart: { router.mayStart(id) }, others: startsForOthers, remembered: starts.memory(of: id),
-                keeps: { starts.keep($0, of: id) })
+                saveStartState: { starts.keep($0, of: id) })
         }
     }
 

@@ -34,18 +34,18 @@ extension BatchesCapability {
 
     /// `/v1/batches`: lists the caller's batches on this node, or creates one.
     package func batches(_ call: HTTPCall) async throws(APIError) {
-        let desk = try batchDesk()
+        let manager = try requireManager()
         guard call.exchange.request.head.method == .post else {
             let asker = api.asker(call)
-            let page = try ListPage(call, usual: 20, most: 100)
-            let own = desk.all.filter { asker.owns($0.manifest.owner) }
+            let page = try ListPage(call, defaultLimit: 20, most: 100)
+            let own = manager.all.filter { asker.owns($0.manifest.owner) }
                 .sorted { ($0.manifest.createdAt, $0.id) < ($1.manifest.createdAt, $1.id) }
             return await call.json(try page.json(own, id: \.id) { $0.write(to: &$1) })
         }
         let body = try await call.body(limit: CreateBatchRequest.bytesAllowed)
         let order = try CreateBatchRequest(body)
-        let job = try await begin(try manifest(of: order, call), call, desk) { (manifest) throws(APIError) in
-            try await self.make(manifest, of: order, call, desk)
+        let job = try await begin(try manifest(of: order, call), call, manager) { (manifest) throws(APIError) in
+            try await self.make(manifest, of: order, call, manager)
         }
         await call.json(JSONWriter.text(job.write))
     }
@@ -54,28 +54,29 @@ extension BatchesCapability {
     ///
     /// - Parameter make: writes the batch and its input to disk.
     func begin(
-        _ manifest: BatchManifest, _ call: HTTPCall, _ desk: BatchManager,
+        _ manifest: BatchManifest, _ call: HTTPCall, _ manager: BatchManager,
         make: (BatchManifest) async throws(APIError) -> Void
     ) async throws(APIError) -> BatchJob {
         let job = BatchJob(manifest, BatchState(), api.keys)
-        if let oldest = try desk.reserve(job.manifest) { await desk.remove(oldest) }
+        if let oldest = try manager.reserve(job.manifest) { await manager.remove(oldest) }
         do throws(APIError) {
-            try await stored { () async throws(StorageError) in try await desk.files.checkRoom(1, of: job.manifest.owner) }
+            try await stored { () async throws(StorageError) in try await manager.files.checkRoom(1, of: job.manifest.owner)
+            }
             try await make(job.manifest)
         } catch {
-            desk.release(job.manifest)
+            manager.release(job.manifest)
             throw error
         }
-        desk.add(job)
-        desk.work(on: job, api)
+        manager.add(job)
+        manager.work(on: job, api)
         return job
     }
 
-    func batchDesk() throws(APIError) -> BatchManager {
-        guard let desk = self.desk else {
+    func requireManager() throws(APIError) -> BatchManager {
+        guard let manager = self.manager else {
             throw APIError(404, code: "no_batches", "files and batches are disabled at this site")
         }
-        return desk
+        return manager
     }
 
     func manifest(of order: CreateBatchRequest, _ call: HTTPCall) throws(APIError) -> BatchManifest {
@@ -134,8 +135,8 @@ extension BatchesCapability {
     func answerOnBatch(_ question: StoredObjectQuery, _: StoredObjectID, _ asker: StoredObjectRequester) async
         -> MeshResponse
     {
-        guard let job = self.desk?.find(question.id), asker.owns(job.manifest.owner) else {
-            if self.desk?.isLoaded == false {
+        guard let job = self.manager?.find(question.id), asker.owns(job.manifest.owner) else {
+            if self.manager?.isLoaded == false {
                 return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
             }
             return .refusal(404, "batch_not_found", "you have no batch \(question.id): it does not exist or has expired")
@@ -148,12 +149,12 @@ extension BatchesCapability {
                     400, "batch_has_ended", "cannot cancel a batch with the status '\(job.state.status.rawValue)'")
             }
             // Persist now, so that a crash cannot undo the cancellation. If this fails, the batch's worker writes it shortly after.
-            try? await self.desk?.shelf.write(question.id, job.state)
+            try? await self.manager?.store.write(question.id, job.state)
         case .delete:
             guard job.state.status.isFinal else {
                 return .refusal(400, "batch_has_not_ended", "only a batch that has ended can be deleted: cancel it first")
             }
-            await self.desk?.remove(job)
+            await self.manager?.remove(job)
             return MeshResponse(
                 200, "application/json", Array(#"{"id":"\#(question.id)","object":"batch","deleted":true}"#.utf8))
         default: return .refusal(400, "bad_question", "a batch can be read, cancelled and deleted")
@@ -168,77 +169,78 @@ extension BatchesCapability {
 
     /// Creates a batch on disk from its input file.
     func make(
-        _ manifest: BatchManifest, of order: CreateBatchRequest, _ call: HTTPCall, _ desk: BatchManager
+        _ manifest: BatchManifest, of order: CreateBatchRequest, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) {
-        let (input, isCopy) = try await input(of: order, for: manifest.owner, call, desk)
-        do throws(StorageError) { try await desk.shelf.make(manifest, of: input) } catch {
-            if isCopy { await desk.files.delete(input) }
+        let (input, isCopy) = try await input(of: order, for: manifest.owner, call, manager)
+        do throws(StorageError) { try await manager.store.make(manifest, of: input) } catch {
+            if isCopy { await manager.files.delete(input) }
             throw APIError(error)
         }
-        if isCopy { await desk.files.delete(input) }
+        if isCopy { await manager.files.delete(input) }
     }
 
     /// The batch's input file on this node. A file stored on another node is copied, so that the batch does not depend on that node.
     ///
     /// - Parameter owner: the user whose storage a copy counts against.
     private func input(
-        of order: CreateBatchRequest, for owner: ResourceOwner, _ call: HTTPCall, _ desk: BatchManager
+        of order: CreateBatchRequest, for owner: ResourceOwner, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) -> (id: String, isCopy: Bool) {
         let id = try fileID(order.file)
-        let told = try await told(of: id, call)
-        guard told["purpose"]?.text == "batch", case .integer(let bytes)? = told["bytes"] else {
+        let metadata = try await fetchMetadata(of: id, call)
+        guard metadata["purpose"]?.text == "batch", case .integer(let bytes)? = metadata["bytes"] else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: "input_file_id",
                 "\(id) was not uploaded with the purpose `batch`, so its lines were not validated")
         }
-        if id.keeper == router.me { return ("\(id)", false) }
+        if id.storingNode == router.me { return ("\(id)", false) }
         let copy = StoredObjectID(.file, at: router.me)
-        try await keep(copy, for: owner, desk) { (file) throws(APIError) in
-            try await self.fetch(id, bytes: Int(bytes), to: file, desk, call)
+        try await keep(copy, for: owner, manager) { (file) throws(APIError) in
+            try await self.fetch(id, bytes: Int(bytes), to: file, manager, call)
         }
         return ("\(copy)", true)
     }
 
     /// Creates a batch from inline input.
     func make(
-        _ manifest: BatchManifest, ofLines lines: [UInt8], in id: StoredObjectID, _ call: HTTPCall, _ desk: BatchManager
+        _ manifest: BatchManifest, ofLines lines: [UInt8], in id: StoredObjectID, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) {
-        try await keep(id, for: manifest.owner, desk) { (file) throws(APIError) in
+        try await keep(id, for: manifest.owner, manager) { (file) throws(APIError) in
             for start in stride(from: 0, to: lines.count, by: Self.pieceBytes) {
-                try await self.write(Array(lines[start..<min(start + Self.pieceBytes, lines.count)]), to: file, desk, call)
+                try await self.write(
+                    Array(lines[start..<min(start + Self.pieceBytes, lines.count)]), to: file, manager, call)
             }
         }
         do throws(APIError) {
-            try await stored { () async throws(StorageError) in try await desk.shelf.make(manifest, of: "\(id)") }
+            try await stored { () async throws(StorageError) in try await manager.store.make(manifest, of: "\(id)") }
         } catch {
-            await desk.files.delete("\(id)")
+            await manager.files.delete("\(id)")
             throw error
         }
-        await desk.files.delete("\(id)")
+        await manager.files.delete("\(id)")
     }
 
     /// Stores a temporary file to create a batch from.
     private func keep(
-        _ id: StoredObjectID, for owner: ResourceOwner, _ desk: BatchManager,
+        _ id: StoredObjectID, for owner: ResourceOwner, _ manager: BatchManager,
         fill: (StoredFile) async throws(APIError) -> Void
     ) async throws(APIError) {
         let copy = StoredFile(
             id: "\(id)", owner: owner, name: "", purpose: StoredFile.copyPurpose, createdAt: wallSeconds(),
             expiresAt: wallSeconds() + Self.copySeconds, bytes: 0)
         try await stored { () async throws(StorageError) in
-            try await desk.files.begin(copy.id, of: copy.owner, isCopy: true)
+            try await manager.files.begin(copy.id, of: copy.owner, isCopy: true)
         }
         do throws(APIError) {
             try await fill(copy)
-            _ = try await stored { () async throws(StorageError) in try await desk.files.finish(copy) }
+            _ = try await stored { () async throws(StorageError) in try await manager.files.finish(copy) }
         } catch {
-            await desk.files.giveUp(copy.id, of: copy.owner)
+            await manager.files.giveUp(copy.id, of: copy.owner)
             throw error
         }
     }
 
     private func fetch(
-        _ id: StoredObjectID, bytes: Int, to copy: StoredFile, _ desk: BatchManager, _ call: HTTPCall
+        _ id: StoredObjectID, bytes: Int, to copy: StoredFile, _ manager: BatchManager, _ call: HTTPCall
     ) async throws(APIError) {
         var at = 0
         while at < bytes {
@@ -246,7 +248,7 @@ extension BatchesCapability {
             guard !piece.isEmpty else {
                 throw APIError(502, type: "server_error", code: "keeper_failed", "\(id) is shorter than its recorded size")
             }
-            try await write(piece, to: copy, desk, call)
+            try await write(piece, to: copy, manager, call)
             at += piece.count
         }
     }

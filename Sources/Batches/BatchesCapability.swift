@@ -10,11 +10,12 @@ import Transport
 package struct BatchesCapability: Capability {
     package let node: NodeContext
     /// The file and batch service; nil if file storage is disabled or its directory is unusable.
-    package let desk: BatchManager?
+    package let manager: BatchManager?
 
     package init(_ node: NodeContext) {
         self.node = node
-        desk = Self.batchDesk(node.environment.configuration, workers: node.environment.workers, log: node.environment.log)
+        manager = Self.makeManager(
+            node.environment.configuration, workers: node.environment.workers, log: node.environment.log)
     }
 
     package func register(in registry: inout Registry) {
@@ -25,19 +26,19 @@ package struct BatchesCapability: Capability {
         registry.resources[.batch] = answerOnBatch
         registry.metrics.append(addBatches)
         // Batches first: their results are files too.
-        if let desk { registry.personalData += [desk, desk.files] }
+        if let manager { registry.personalData += [manager, manager.files] }
     }
 
-    package func start() { desk?.start(api) }
+    package func start() { manager?.start(api) }
 
     /// Stops sending lines: they would only have to run again. The batches resume at the next start.
-    package func beginShutdown() { desk?.end() }
+    package func beginShutdown() { manager?.end() }
 
-    package var isIdle: Bool { desk?.isQuiet ?? true }
+    package var isIdle: Bool { manager?.isQuiet ?? true }
 
     /// Adds the batch backlog metrics.
     private func addBatches(to page: inout MetricsPage) {
-        guard let jobs = desk?.all else { return }
+        guard let jobs = manager?.all else { return }
         var counts: [BatchStatus: Int] = [:]
         var left = 0
         for job in jobs {
@@ -59,7 +60,7 @@ package struct BatchesCapability: Capability {
 
     /// Opens the file and batch storage of this node's users, on its own thread so that uploads cannot delay the audit log. Returns nil if it is
     /// disabled or cannot be opened.
-    private static func batchDesk(_ configuration: NodeConfiguration, workers: [Worker], log: Logger) -> BatchManager? {
+    private static func makeManager(_ configuration: NodeConfiguration, workers: [Worker], log: Logger) -> BatchManager? {
         let settings = configuration.batches
         guard settings.store else { return nil }
         let directory = folder(of: configuration)

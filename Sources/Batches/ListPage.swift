@@ -10,11 +10,11 @@ struct ListPage {
     private let isDescending: Bool
 
     /// - Throws: 400 for an invalid parameter.
-    init(_ call: HTTPCall, usual: Int, most: Int) throws(APIError) {
+    init(_ call: HTTPCall, defaultLimit: Int, most: Int) throws(APIError) {
         let exchange = call.exchange
         after = exchange.query("after").flatMap { $0.isEmpty ? nil : $0 }
         let order = exchange.query("order") ?? "desc"
-        guard let limit = Int(exchange.query("limit") ?? "\(usual)"), (1...most).contains(limit) else {
+        guard let limit = Int(exchange.query("limit") ?? "\(defaultLimit)"), (1...most).contains(limit) else {
             throw APIError(400, code: "invalid_parameter", parameter: "limit", "`limit` is a number from 1 to \(most)")
         }
         guard order == "asc" || order == "desc" else {

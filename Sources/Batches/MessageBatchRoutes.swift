@@ -54,10 +54,10 @@ extension BatchesCapability {
 
     /// `/v1/messages/batches`: lists the caller's batches on this node, or creates one.
     func messageBatches(_ call: HTTPCall) async throws(APIError) {
-        let desk = try batchDesk()
+        let manager = try requireManager()
         guard call.exchange.request.head.method == .post else {
             let asker = api.asker(call)
-            let own = desk.all.filter { asker.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint }
+            let own = manager.all.filter { asker.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint }
                 .sorted { ($0.manifest.createdAt, $0.id) > ($1.manifest.createdAt, $1.id) }
             return await call.json(try MessageBatchPage(call).json(own))
         }
@@ -66,7 +66,7 @@ extension BatchesCapability {
             throw APIError(error)
         }
         let lines = try MessageBatch.Lines(
-            UnsafeRawBufferPointer(rebasing: call.exchange.headBytes[body]), desk.settings.input)
+            UnsafeRawBufferPointer(rebasing: call.exchange.headBytes[body]), manager.settings.input)
         let file = StoredObjectID(.file, at: router.me)
         var manifest = try manifest(of: CreateBatchRequest(messagesIn: file), call)
         manifest.requests = lines.count
@@ -75,8 +75,8 @@ extension BatchesCapability {
         if let fault = lines.models.compactMap({ api.fault(of: $0, for: planned) }).first {
             throw APIError(400, code: fault.code, parameter: "model", fault.message)
         }
-        let job = try await begin(manifest, call, desk) { (manifest) throws(APIError) in
-            try await self.make(manifest, ofLines: lines.text, in: file, call, desk)
+        let job = try await begin(manifest, call, manager) { (manifest) throws(APIError) in
+            try await self.make(manifest, ofLines: lines.text, in: file, call, manager)
         }
         await call.json(MessageBatch(job).json)
     }
@@ -91,7 +91,7 @@ extension BatchesCapability {
         let batch = try await messageBatch(.read, id, call)
         switch (call.exchange.request.head.method, parts.count > 1 ? parts[1] : nil) {
         case (.delete, _):
-            _ = try told(by: try await api.ask(.delete, id, call))
+            _ = try parseMetadata(from: try await api.ask(.delete, id, call))
             await call.json(
                 JSONWriter.object {
                     $0.field("id", "\(id)")
@@ -106,7 +106,7 @@ extension BatchesCapability {
     private func messageBatch(_ verb: StoredObjectQuery.Verb, _ id: StoredObjectID, _ call: HTTPCall) async throws(APIError)
         -> MessageBatch
     {
-        guard let batch = MessageBatch(try told(by: try await api.ask(verb, id, call))) else {
+        guard let batch = MessageBatch(try parseMetadata(from: try await api.ask(verb, id, call))) else {
             throw APIError(404, code: "batch_not_found", "\(id) is not a message batch: see /v1/batches/\(id)")
         }
         return batch
@@ -122,7 +122,7 @@ extension BatchesCapability {
         var rest: [UInt8] = []
         for name in batch.files {
             let id = try fileID(name)
-            guard let bytes = try await told(of: id, call)["bytes"]?.integer else {
+            guard let bytes = try await fetchMetadata(of: id, call)["bytes"]?.integer else {
                 throw APIError(502, type: "server_error", code: "keeper_failed", "the file \(id) has no length")
             }
             for start in stride(from: 0, to: bytes, by: Self.pieceBytes) {

@@ -10,7 +10,7 @@ import Transport
 /// The node's membership in its federation: invitations, joins, renewal of its certificate, and revocations.
 package struct FederationCapability: Capability {
     package let node: NodeContext
-    package let keeper: TrustService
+    package let trustService: TrustService
     package let role: FederationRole
     private let reachability: Reachability
     private let meshPort: UInt16
@@ -24,13 +24,13 @@ package struct FederationCapability: Capability {
     ) throws(CommandFailure) {
         let environment = node.environment
         (self.node, self.meshPort) = (node, meshPort)
-        keeper = TrustService(
+        trustService = TrustService(
             trust: node.trust, router: node.api.router, mesh: node.mesh, workers: environment.workers, store: store,
             issuer: issuer,
             recovery: recovery, audit: environment.audit, log: environment.log)
-        reachability = Reachability(mesh: node.mesh, keeper: keeper)
+        reachability = Reachability(mesh: node.mesh, trustService: trustService)
         role = try Self.role(
-            environment.configuration, keeper, issuer, environment.disk, environment.audit, node.api.router,
+            environment.configuration, trustService, issuer, environment.disk, environment.audit, node.api.router,
             meshURL: meshURL,
             log: environment.log)
     }
@@ -38,26 +38,26 @@ package struct FederationCapability: Capability {
     package func register(in registry: inout Registry) {
         registerFederation(in: &registry)
         registerInvites(in: &registry)
-        registry.peerRoutes += keeper.routes
-        registry.metrics.append { await keeper.addMetrics(to: &$0) }
+        registry.peerRoutes += trustService.routes
+        registry.metrics.append { await trustService.addMetrics(to: &$0) }
         registry.healthReports.append { $0.isUnreachable = reachability.isUnreachable }
-        registry.readinessChecks.append { keeper.ownRevocation.map { "this node was revoked: \($0)" } }
+        registry.readinessChecks.append { trustService.ownRevocation.map { "this node was revoked: \($0)" } }
     }
 
     /// Starts gossip too: the node's first record needs what its certificate says.
     package func start() {
-        mesh.start(keeper.describe)
-        keeper.start()
+        mesh.start(trustService.describe)
+        trustService.start()
         reachability.start(on: workers[0], port: meshPort)
     }
 
     private static func role(
-        _ configuration: NodeConfiguration, _ keeper: TrustService, _ issuer: RegistrationAuthority?,
+        _ configuration: NodeConfiguration, _ trustService: TrustService, _ issuer: RegistrationAuthority?,
         _ thread: StorageThread, _ audit: AuditLog, _ router: Router, meshURL: String, log: Logger
     ) throws(CommandFailure) -> FederationRole {
         try FederationRole(
-            configuration, issuer: issuer, ledger: keeper.ledger, meshURL: meshURL, thread: thread, log: log,
-            mesh: { router.view.mesh }, publish: { _ = await keeper.take([$0], from: nil) },
+            configuration, issuer: issuer, ledger: trustService.ledger, meshURL: meshURL, thread: thread, log: log,
+            mesh: { router.view.mesh }, publish: { _ = await trustService.take([$0], from: nil) },
             note: { kind, actor, subject, detail in
                 audit.record(kind, actor: actor, subject: subject, detail: detail)
                 let line = "\(kind.rawValue): \(subject), by \(actor): \(detail)"

@@ -43,7 +43,7 @@ extension FederationCapability {
 
     /// `GET /mesh/federation`.
     func showFederation(_ call: HTTPCall) async throws(APIError) {
-        await call.json(await keeper.describeFederation())
+        await call.json(await trustService.describeFederation())
     }
 
     /// `POST /mesh/federation/statements`: signed statements, one per line.
@@ -54,7 +54,7 @@ extension FederationCapability {
             throw APIError(400, code: "no_statements", "send the signed statements, one per line")
         }
         do throws(FederationRefusal) {
-            let taken = try await keeper.takeStatements(tokens)
+            let taken = try await trustService.takeStatements(tokens)
             log.warning("\(taken) statements of the federation's operator brought by \(call.actor)")
             await call.json(#"{"taken":\#(taken),"known":\#(tokens.count - taken)}"#)
         } catch { throw APIError(error) }
@@ -68,7 +68,7 @@ extension FederationCapability {
                 400, code: "invalid_json", #"send {"site":"NAME","node":"NAME" or null,"reason":"TEXT"}"#)
         }
         do throws(FederationRefusal) {
-            try await keeper.revoke(site: order.site, node: order.node, reason: order.reason)
+            try await trustService.revoke(site: order.site, node: order.node, reason: order.reason)
         } catch { throw APIError(error) }
         audit.record(
             .operator, actor: call.actor, subject: "\(order.site)\(order.node.map { "/\($0)" } ?? "")",
@@ -85,7 +85,7 @@ extension FederationCapability {
     /// `POST /mesh/federation/renew`.
     func renewCertificate(_ call: HTTPCall) async throws(APIError) {
         do throws(FederationRefusal) {
-            let renewed = try await keeper.renewCertificate()
+            let renewed = try await trustService.renewCertificate()
             log.info("renewal of this node's certificate by \(call.actor)")
             await call.json(
                 JSONWriter.object {

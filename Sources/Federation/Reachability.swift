@@ -13,12 +13,12 @@ final class Reachability: Sendable {
     private static let retryNanoseconds: UInt64 = 60_000_000_000
 
     private let mesh: MeshShell
-    private let keeper: TrustService
+    private let trustService: TrustService
     private let hasFailed = Locked(false)
 
-    init(mesh: MeshShell, keeper: TrustService) {
+    init(mesh: MeshShell, trustService: TrustService) {
         self.mesh = mesh
-        self.keeper = keeper
+        self.trustService = trustService
     }
 
     /// Whether peers have tried to connect to this node and none has succeeded.
@@ -40,19 +40,21 @@ final class Reachability: Sendable {
                 askAt = now + Self.retryNanoseconds
                 Task { await self.askPeers(port: port) }
             }
-            let isStarting = now &- keeper.startedAt < Self.retryNanoseconds
+            let isStarting = now &- trustService.startedAt < Self.retryNanoseconds
             await alarm.sleep(nanoseconds: isStarting ? 50_000_000 : 1_000_000_000)
         }
-        if hasFailed.withLock({ exchange(&$0, with: false) }) { keeper.log.info("other nodes reach this one now") }
+        if hasFailed.withLock({ exchange(&$0, with: false) }) { trustService.log.info("other nodes reach this one now") }
         await mesh.offerModels()
     }
 
     private var isReached: Bool {
-        keeper.trust.gate.wasCalled(byOtherThan: keeper.me)
-            || keeper.router.view.mesh[keeper.me]?.identity?.via?.isEmpty == false
+        trustService.trust.gate.wasCalled(byOtherThan: trustService.me)
+            || trustService.router.view.mesh[trustService.me]?.identity?.via?.isEmpty == false
     }
 
-    private var peers: [NodeView] { keeper.router.view.mesh.nodes.filter { $0.id != keeper.me && $0.state == .alive } }
+    private var peers: [NodeView] {
+        trustService.router.view.mesh.nodes.filter { $0.id != trustService.me && $0.state == .alive }
+    }
 
     private func askPeers(port: UInt16) async {
         for peer in peers.shuffled().prefix(3) where !isReached {
@@ -63,7 +65,7 @@ final class Reachability: Sendable {
                 let said = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body), !isReached
             else { continue }
             hasFailed.withLock { $0 = true }
-            keeper.log.warnThrottled(
+            trustService.log.warnThrottled(
                 "unreachable",
                 "other nodes cannot reach this one, so they are not offered its models: \(DialBack.advice); peer=\(peer.id) address=\(Quoting.cut(said.dialled))"
             )

@@ -32,7 +32,7 @@ package struct FirstCapability: Capability {
                 .callbacks, "Receive the progress of a batch that runs on a site's own files", body: .init(schema: [:]),
                 answer: ["stop": .boolean]))
         registry.resources[.siteBatch] = answerOnSiteBatch
-        if let siteBatches { registry.personalData.append(siteBatches.shelf) }
+        if let siteBatches { registry.personalData.append(siteBatches.store) }
     }
 
     package func start() { siteBatches?.start() }

@@ -43,7 +43,7 @@ package enum StateDirectory {
     }
 
     /// Whether a file is part of the node's state, and so is backed up and restored. Other files are set-aside copies, temporary files or logs.
-    package static func keeps(_ name: String) -> Bool {
+    package static func isStateFile(_ name: String) -> Bool {
         guard name != lockName, !name.contains(".damaged"), MigrationBackup(path: name) == nil else { return false }
         return !transientSuffixes.contains { name.hasSuffix($0) }
     }
@@ -52,7 +52,7 @@ package enum StateDirectory {
     package static func files(among names: [String]) -> [String] {
         names.filter { name in
             let side = auxiliaryFileSuffixes.first { name.hasSuffix($0) }
-            return keeps(side.map { String(name.dropLast($0.count)) } ?? name)
+            return isStateFile(side.map { String(name.dropLast($0.count)) } ?? name)
         }
     }
 

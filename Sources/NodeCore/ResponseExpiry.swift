@@ -10,15 +10,15 @@ extension ResponseStore {
     package static func open(
         _ configuration: NodeConfiguration, on thread: StorageThread, loop: Loop, log: Logger
     ) -> ResponseStore? {
-        guard let limits = configuration.responses.shelf else { return nil }
+        guard let limits = configuration.responses.storeLimits else { return nil }
         do throws(StorageError) {
             let opened = try ResponseStore.open(
                 configuration.stateDirectory + "/" + fileName, thread: thread, limits: limits, now: wallSeconds())
             if let aside = opened.damagedFile {
                 log.warning("the stored responses were damaged; they are set aside as \(aside)")
             }
-            ResponseExpiry(opened.shelf, loop: loop, log: log).start()
-            return opened.shelf
+            ResponseExpiry(opened.store, loop: loop, log: log).start()
+            return opened.store
         } catch {
             log.warning("responses cannot be stored: \(error.message)")
             return nil
@@ -31,14 +31,14 @@ actor ResponseExpiry {
     nonisolated let loop: Loop
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
 
-    private let shelf: ResponseStore
+    private let store: ResponseStore
     private let log: Logger
     private lazy var alarm = Alarm(loop: loop)
 
     private static let tickNanoseconds: UInt64 = 600_000_000_000
 
-    init(_ shelf: ResponseStore, loop: Loop, log: Logger) {
-        self.shelf = shelf
+    init(_ store: ResponseStore, loop: Loop, log: Logger) {
+        self.store = store
         self.loop = loop
         self.log = log
     }
@@ -50,7 +50,7 @@ actor ResponseExpiry {
         while true {
             await alarm.sleep(nanoseconds: Self.tickNanoseconds)
             do throws(StorageError) {
-                try await shelf.expire(now: wallSeconds())
+                try await store.expire(now: wallSeconds())
             } catch { log.warnThrottled("expired responses", "old responses cannot be deleted: \(error.message)") }
         }
     }

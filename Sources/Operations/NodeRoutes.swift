@@ -63,16 +63,16 @@ extension OperationsCapability {
         audit.record(
             .operator, actor: call.actor, subject: "node", detail: draining ? "drain" : "undrain")
         log.warning("\(draining ? "drain" : "undrain") by \(call.actor)")
-        await tell(call, draining: draining)
+        await respondWithDrainState(call, draining: draining)
     }
 
     private func showDraining(_ call: HTTPCall) async {
-        await tell(call, draining: router.view.mesh[router.me]?.identity?.draining ?? false)
+        await respondWithDrainState(call, draining: router.view.mesh[router.me]?.identity?.draining ?? false)
     }
 
     /// Responds with the drain status. The in-flight count covers this node's users' requests, wherever they run, and requests run for other
     /// nodes, but not this call.
-    private func tell(_ call: HTTPCall, draining: Bool) async {
+    private func respondWithDrainState(_ call: HTTPCall, draining: Bool) async {
         let others = router.counters.runningForOthers.load(ordering: .relaxed)
         await call.json(#"{"draining":\#(draining),"inFlight":\#(max(0, api.inFlightCount - 1) + max(0, others))}"#)
     }

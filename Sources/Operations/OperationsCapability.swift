@@ -7,7 +7,7 @@ import Routing
 package struct OperationsCapability: Capability {
     package let node: NodeContext
     package let state: StateMetrics
-    package let desk: HealthExchange
+    package let healthExchange: HealthExchange
     let historyFile: HistoryFile
     let process = ProcessMetrics()
     let scrapedFindings = ScrapedFindings()
@@ -16,7 +16,7 @@ package struct OperationsCapability: Capability {
         let directory = node.environment.configuration.stateDirectory
         self.node = node
         state = StateMetrics(directory: directory, api: node.api)
-        desk = HealthExchange(
+        healthExchange = HealthExchange(
             mesh: node.mesh, router: node.api.router, state: state, api: node.api, clocks: node.trust.clocks)
         historyFile = HistoryFile(stateDirectory: directory, log: node.environment.log)
     }
@@ -30,7 +30,7 @@ package struct OperationsCapability: Capability {
         registerMetrics(in: &registry)
         registerConsole(in: &registry)
         registerNodeRoutes(in: &registry)
-        registry.peerRoutes += desk.routes
+        registry.peerRoutes += healthExchange.routes
     }
 
     package func start() {

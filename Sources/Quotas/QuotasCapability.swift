@@ -10,11 +10,11 @@ import Transport
 /// Reports quotas, shares them with other nodes, and stores their counts. The router enforces them.
 package struct QuotasCapability: Capability {
     package let node: NodeContext
-    package let keeper: QuotaService
+    package let service: QuotaService
 
-    package init(node: NodeContext, keeper: QuotaService) {
+    package init(node: NodeContext, service: QuotaService) {
         self.node = node
-        self.keeper = keeper
+        self.service = service
     }
 
     package func register(in registry: inout Registry) {
@@ -24,15 +24,15 @@ package struct QuotasCapability: Capability {
                 .mesh, "Quota usage, fullest first",
                 text: "Quotas that this node has used, lent or borrowed in the current minute or day; 500 at most.",
                 answer: .quotas))
-        registry.peerRoutes.append(keeper.route(node.trust))
+        registry.peerRoutes.append(service.route(node.trust))
         registry.metrics.append(addQuotas)
     }
 
-    package func start() { keeper.start(mesh, router, node.trust) }
+    package func start() { service.start(mesh, router, node.trust) }
 
     package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { router.quotas?.replace(with: next.quotas) } }
 
-    package func stop() { keeper.end() }
+    package func stop() { service.end() }
 
     private func showQuotas(_ call: HTTPCall) async { await call.json(quotas()) }
 
@@ -44,7 +44,7 @@ package struct QuotasCapability: Capability {
         JSONWriter.object { root in
             root.field("at", Timestamp.now)
             root.array("quotas") { list in
-                for report in keeper.ledger.reports(atMost: Self.quotaLimit) {
+                for report in service.ledger.reports(atMost: Self.quotaLimit) {
                     list.object { describe(report, &$0) }
                 }
             }
@@ -78,7 +78,7 @@ extension QuotasCapability {
                 for refusal in quotas.refusals { series.add(["quota": refusal.rule], refusal.count) }
             }
         }
-        let counts = keeper.ledger.statistics
+        let counts = service.ledger.statistics
         page.counter("meshnode_quota_waits_total", "Requests that waited for a lease of another node.", counts.waited)
         page.counter("meshnode_quota_questions_total", "Lease requests sent to other nodes.", counts.questions)
         page.counter("meshnode_quota_questions_failed_total", "Lease requests that got no reply.", counts.failures)

@@ -35,20 +35,20 @@ final class TraceExporter: Sendable {
     private let configuration: TracingConfiguration
     private let document: TraceDocument
     private let web: WebClient
-    private let tell: @Sendable (String) -> Void
+    private let log: @Sendable (String) -> Void
     private let state = Locked(State())
 
-    /// - Parameter tell: Receives every error.
+    /// - Parameter log: Receives every error.
     /// - Throws: Exit code 1 if the headers file cannot be used.
     init(
         _ configuration: TracingConfiguration, of me: NodeID, federation: String, proxy: HTTPProxy? = nil,
-        tell: @escaping @Sendable (String) -> Void
+        log: @escaping @Sendable (String) -> Void
     ) throws(CommandFailure) {
         do throws(TrustError) { _ = try TraceHeaders(file: configuration.headersFile) } catch {
             throw CommandFailure(exitCode: 1, message: "tracing.headersFile: \(error.message)")
         }
         self.configuration = configuration
-        self.tell = tell
+        self.log = log
         document = TraceDocument(
             resource: [
                 ("service.name", "meshnode"), ("service.namespace", federation), ("service.version", Version.text),
@@ -127,7 +127,7 @@ final class TraceExporter: Sendable {
     private func rejected(_ body: [UInt8], of count: Int) -> Int {
         guard let part = (try? WireJSON.parse(body))?["partialSuccess"] else { return 0 }
         if let message = part["errorMessage"]?.text, !message.isEmpty {
-            tell("the trace collector reported: \(message.prefix(300))")
+            log("the trace collector reported: \(message.prefix(300))")
         }
         // OTLP's JSON allows both a number and a string here.
         return min(max(part["rejectedSpans"]?.integer ?? 0, 0), count)
@@ -135,7 +135,7 @@ final class TraceExporter: Sendable {
 
     private func failed(_ why: String) {
         state.withLock { $0.failures += 1 }
-        tell("traces cannot be sent to \(configuration.url): \(why)")
+        log("traces cannot be sent to \(configuration.url): \(why)")
     }
 
     private func next() -> [RecordedTrace] {

@@ -18,12 +18,12 @@ package struct UsageCapability: Capability {
     package init(_ node: NodeContext, _ recorder: UsageRecorder) {
         let (mesh, router, me) = (node.mesh, node.api.router, node.environment.me)
         (self.node, self.recorder) = (node, recorder)
-        requests = RequestLookup(mesh: mesh, router: router, accounts: recorder.accounts, receipts: recorder.receipts?.shelf)
-        provenance = recorder.requests.map { ProvenanceSigner(keeper: $0, trust: node.trust, mesh: mesh, router: router) }
+        requests = RequestLookup(mesh: mesh, router: router, accounts: recorder.accounts, receipts: recorder.receipts?.store)
+        provenance = recorder.requests.map { ProvenanceSigner(writer: $0, trust: node.trust, mesh: mesh, router: router) }
         reconciler = AccountReconciler(
             recorder.accounts, me: me, mesh: mesh, router: router, trust: node.trust,
             settings: node.environment.configuration.accounts)
-        recorder.journal.bring { [recent = router.recent] records, _ in
+        recorder.journal.addReader { [recent = router.recent] records, _ in
             recent.take(records, at: me, now: mesh_monotonic_ns())
         }
     }
@@ -34,7 +34,7 @@ package struct UsageCapability: Capability {
         registerProvenance(in: &registry)
         registry.peerRoutes += [reconciler.route, requests.route, provenance?.route].compactMap(\.self)
         registry.metrics.append(addMetrics)
-        registry.personalData += [ReceiptHistory(ring: recorder.ring, keeper: recorder.receipts), recorder.accounts]
+        registry.personalData += [ReceiptHistory(ring: recorder.ring, writer: recorder.receipts), recorder.accounts]
         if let requests = recorder.requests { registry.personalData.append(requests) }
         let writers: [(any DatabaseWriter)?] = [recorder.receipts, recorder.requests, recorder.accounts]
         registry.databaseWriters += writers.compactMap(\.self)

@@ -25,12 +25,12 @@ package struct UsageRecorder: Sendable {
         let (configuration, me, disk, log) = (environment.configuration, environment.me, environment.disk, environment.log)
         (ring, receipts) = ReceiptWriter.open(
             configuration.receipts, directory: configuration.stateDirectory, choice: choice, thread: disk,
-            tell: { log.log($0, $1) })
-        accounts = try Self.accountKeeper(configuration, journal, on: disk, log: log)
+            log: { log.log($0, $1) })
+        accounts = try Self.openAccountWriter(configuration, journal, on: disk, log: log)
         requests = Self.provenanceWriter(configuration, journal, on: disk, log: log)
         let (metrics, requestLog) = (ModelMetrics(me: me), RequestLog(configuration.log, me: me, log: log))
         (self.metrics, self.requestLog) = (metrics, requestLog)
-        journal.bring { records, _ in
+        journal.addReader { records, _ in
             metrics.take(records)
             requestLog.take(records)
         }
@@ -56,7 +56,7 @@ package struct UsageRecorder: Sendable {
             return try ProvenanceWriter(
                 path: configuration.stateDirectory + "/" + ProvenanceWriter.fileName, limits: configuration.receipts.records,
                 federation: configuration.federation, me: NodeID(site: configuration.site, node: configuration.node),
-                journal: journal, thread: thread, tell: { log.warnThrottled("records of requests", $0) })
+                journal: journal, thread: thread, log: { log.warnThrottled("records of requests", $0) })
         } catch {
             log.warning("provenance records are unavailable: \(error.message)")
             return nil
@@ -64,13 +64,13 @@ package struct UsageRecorder: Sendable {
     }
 
     /// Opens the node's usage accounts. The node does not start without them, because its usage would go unrecorded.
-    private static func accountKeeper(
+    private static func openAccountWriter(
         _ configuration: NodeConfiguration, _ journal: RequestJournal, on thread: StorageThread, log: Logger
     ) throws(CommandFailure) -> AccountWriter {
         do throws(StorageError) {
             return try AccountWriter(
                 directory: configuration.stateDirectory, me: "\(configuration.site)/\(configuration.node)",
-                limits: configuration.accounts.shelf, journal: journal, thread: thread, tell: { log.log($0, $1) })
+                limits: configuration.accounts.storeLimits, journal: journal, thread: thread, log: { log.log($0, $1) })
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
     }
 }

@@ -210,13 +210,13 @@ func aNodeCannotSayMoreThanItMay(_ claims: String, _ groups: String, _ subject: 
     let world = try World.shared.get()
     let asserter = world.asserter()
     let verifier = world.verifier()
-    func told(_ token: [UInt8]) throws -> String? {
+    func asserted(_ token: [UInt8]) throws -> String? {
         try token.withUnsafeBytes { try verifier.verify($0, from: world.entry.id, nowSeconds: World.now) }.project
     }
     for project in ["climate", nil, "fusion", "climate"] {
         let token = try #require(
             asserter.assertion(of: alice, for: "beta", rules: [], project: project, nowSeconds: World.now))
-        for _ in 0..<2 { #expect(try told(token) == project) }
+        for _ in 0..<2 { #expect(try asserted(token) == project) }
     }
     #expect(asserter.signatures == 3)
     let hostile = try #require(
@@ -238,8 +238,8 @@ func aNodeCannotSayMoreThanItMay(_ claims: String, _ groups: String, _ subject: 
     let rules = [NamedRule(name: "site beta", rule: AccessRule(groups: [user.groups[7], "another"]))]
     let asserter = world.asserter()
     let token = try #require(asserter.assertion(of: user, for: "beta", rules: rules, nowSeconds: World.now))
-    let told = try verify(token, world.verifier(), from: world.entry.id).get()
-    #expect(told.groups == [user.groups[7]])
+    let asserted = try verify(token, world.verifier(), from: world.entry.id).get()
+    #expect(asserted.groups == [user.groups[7]])
     // Other rules, other groups: not the statement kept for the first.
     let other = try #require(asserter.assertion(of: user, for: "beta", rules: [], nowSeconds: World.now))
     #expect(try verify(other, world.verifier(), from: world.entry.id).get().groups == [])

@@ -14,8 +14,8 @@ private let alice = UserIdentity(
     private let b2 = SiteScope(site: "b", scope: "B", apis: ["https://b2"])
 
     @Test func nodesOfOneSiteStandTogether() {
-        let told = SiteScope.credible([a, b, b2, b], site: "a", scope: "A", isShared: false)
-        #expect(told == [a, SiteScope(site: "b", scope: "B", apis: ["https://b1", "https://b2"])])
+        let credible = SiteScope.credible([a, b, b2, b], site: "a", scope: "A", isShared: false)
+        #expect(credible == [a, SiteScope(site: "b", scope: "B", apis: ["https://b1", "https://b2"])])
     }
 
     @Test func aScopeThatTwoSitesClaimIsNobodys() {

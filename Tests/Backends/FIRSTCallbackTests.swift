@@ -50,10 +50,10 @@ import Testing
         async let answer = node.answer(callback)
         let text =
             "API request failed with status code: 400\nResponse text: {\"error\":{\"message\":\"too long\",\"code\":{\"a\":1}}}"
-        let told = await node.post(
+        let reply = await node.post(
             Self.base + "error/", fields: Self.fields(callback),
             body: Array(#"{"task_id":"\#(callback.name)","error":"\#(jsonEscaped(text))","type":"error"}"#.utf8))
-        #expect(told.hasPrefix("200 "))
+        #expect(reply.hasPrefix("200 "))
         #expect(await answer == #"400 {"error":{"message":"too long","code":{"a":1}}}"#)
     }
 
@@ -72,10 +72,10 @@ import Testing
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
-        let told = await node.post(
+        let reply = await node.post(
             Self.base + kind, fields: Self.fields(callback, secret: secret, token: token),
             body: Self.data(callback, "data: x"))
-        #expect(told.hasPrefix("\(status) "), "\(name): \(told)")
+        #expect(reply.hasPrefix("\(status) "), "\(name): \(reply)")
         #expect(!callback.answer.hasBegun)
     }
 
@@ -91,8 +91,8 @@ import Testing
             Self.base + "done/", fields: Self.fields(callback), body: Array(String(repeating: " ", count: 15_001).utf8))
         #expect(note.hasPrefix("413 "))
         for body in ["", "[", "{}", #"{"task_id":7}"#] {
-            let told = await node.post(Self.base + "data/", fields: Self.fields(callback), body: Array(body.utf8))
-            #expect(told.hasPrefix("400 "), "\(body): \(told)")
+            let reply = await node.post(Self.base + "data/", fields: Self.fields(callback), body: Array(body.utf8))
+            #expect(reply.hasPrefix("400 "), "\(body): \(reply)")
         }
         let unknown = await node.post(
             Self.base + "done/", fields: Self.fields(callback), body: Array(#"{"task_id":"no such"}"#.utf8))
@@ -104,7 +104,7 @@ import Testing
         defer { node.stop() }
         let callback = node.callbacks.make()
         callback.answer.abandon()
-        let told = await node.post(Self.base + "data/", fields: Self.fields(callback), body: Self.data(callback, "data: x"))
-        #expect(told.hasPrefix("410 "))
+        let reply = await node.post(Self.base + "data/", fields: Self.fields(callback), body: Self.data(callback, "data: x"))
+        #expect(reply.hasPrefix("410 "))
     }
 }

@@ -28,8 +28,8 @@ import Testing
             Self.frame(.end, #"{"bytes":18}"#),
         ]
         async let answer = node.answer(callback)
-        let told = await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: chunks)
-        #expect(told == #"200 {"status":"ok"}"#)
+        let reply = await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: chunks)
+        #expect(reply == #"200 {"status":"ok"}"#)
         #expect(await answer == "200 data: a\n\ndata: b\n\n")
         #expect(callback.hasStarted)
     }
@@ -47,8 +47,8 @@ import Testing
         for wrong in [
             "Bearer \(short)", "Bearer \(callback.secret)x", "Bearer ", "Basic \(callback.secret)", callback.secret,
         ] {
-            let told = await node.post(Self.path(callback.name), fields: [("Authorization", wrong)], chunks: body)
-            #expect(told.hasPrefix("401 "), "\(wrong.prefix(8))")
+            let reply = await node.post(Self.path(callback.name), fields: [("Authorization", wrong)], chunks: body)
+            #expect(reply.hasPrefix("401 "), "\(wrong.prefix(8))")
         }
         #expect(await node.post(Self.path(callback.name), fields: [], chunks: body).hasPrefix("401 "))
         #expect(!callback.answer.hasBegun)
@@ -85,9 +85,9 @@ import Testing
         defer { node.stop() }
         let callback = node.callbacks.make()
         async let answer = node.answer(callback)
-        let told = await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: chunks)
-        #expect(told.hasPrefix("400 "), "\(name): \(told)")
-        #expect(told.contains(reason), "\(name): \(told)")
+        let reply = await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: chunks)
+        #expect(reply.hasPrefix("400 "), "\(name): \(reply)")
+        #expect(reply.contains(reason), "\(name): \(reply)")
         #expect(await answer.hasSuffix("<protocolViolation>"), "\(name)")
     }
 
@@ -123,8 +123,8 @@ import Testing
         defer { node.stop() }
         let callback = node.callbacks.make()
         callback.answer.abandon()
-        let told = await node.post(
+        let reply = await node.post(
             Self.path(callback.name), fields: Self.token(callback), chunks: [Self.start, Self.frame(.data, "abc")])
-        #expect(!told.hasPrefix("200 "))
+        #expect(!reply.hasPrefix("200 "))
     }
 }

@@ -104,7 +104,7 @@ private let token = SHA256Digest.of("the token ci")
         let files = try FileStore(
             directory: folder + "/files", thread: thread,
             limits: FileStore.Limits(fileBytes: 1, bytesPerUser: 1, countPerUser: 1))
-        let desk = BatchManager(
+        let manager = BatchManager(
             BatchManager.Settings(lines: 1, lineBytes: 1, perUser: 3, keptDays: 1),
             try BatchStore(directory: folder + "/batches", files: files), files: files, workers: [])
         let alice = UserIdentity(subject: "9c8f", username: "alice@anl.gov")
@@ -112,18 +112,18 @@ private let token = SHA256Digest.of("the token ci")
         let taken = await withTaskGroup(of: BatchManifest?.self) { group in
             for manifest in asked {
                 group.addTask {
-                    do { _ = try desk.reserve(manifest) } catch { return nil }
+                    do { _ = try manager.reserve(manifest) } catch { return nil }
                     return manifest
                 }
             }
             return await group.reduce(into: [BatchManifest]()) { if let one = $1 { $0.append(one) } }
         }
         try #require(taken.count == 3)
-        _ = try desk.reserve(try manifest(of: UserIdentity(subject: "other", username: "bob@anl.gov")))
+        _ = try manager.reserve(try manifest(of: UserIdentity(subject: "other", username: "bob@anl.gov")))
         // One that was not made gives its place back, one that was keeps it until it ends.
-        desk.release(taken[0])
-        desk.add(BatchJob(taken[1], BatchState(), nil))
-        _ = try desk.reserve(try manifest(of: alice))
-        #expect(throws: APIError.self) { _ = try desk.reserve(try manifest(of: alice)) }
+        manager.release(taken[0])
+        manager.add(BatchJob(taken[1], BatchState(), nil))
+        _ = try manager.reserve(try manifest(of: alice))
+        #expect(throws: APIError.self) { _ = try manager.reserve(try manifest(of: alice)) }
     }
 }

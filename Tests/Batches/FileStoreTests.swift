@@ -6,7 +6,7 @@ import Testing
 
 private let limits = FileStore.Limits(fileBytes: 100, bytesPerUser: 150, countPerUser: 3)
 
-private func shelf(_ folder: Folder) throws -> FileStore {
+private func store(_ folder: Folder) throws -> FileStore {
     let thread = StorageThread()
     try thread.start()
     return try FileStore(directory: folder.path + "/files", thread: thread, limits: limits)
@@ -14,28 +14,28 @@ private func shelf(_ folder: Folder) throws -> FileStore {
 
 private func owner(_ user: String) -> ResourceOwner { ResourceOwner(subject: user, username: "\(user)@x.org") }
 
-private func keep(_ shelf: FileStore, _ id: String, of user: String = "u", bytes: Int = 10, until: UInt64? = nil)
+private func keep(_ store: FileStore, _ id: String, of user: String = "u", bytes: Int = 10, until: UInt64? = nil)
     async throws
 {
-    try await shelf.begin(id, of: owner(user))
+    try await store.begin(id, of: owner(user))
     do {
-        try await shelf.append(id, of: owner(user), [UInt8](repeating: 7, count: bytes))
+        try await store.append(id, of: owner(user), [UInt8](repeating: 7, count: bytes))
     } catch {
-        await shelf.giveUp(id, of: owner(user))
+        await store.giveUp(id, of: owner(user))
         throw error
     }
-    _ = try await shelf.finish(
+    _ = try await store.finish(
         StoredFile(id: id, owner: owner(user), name: "n", purpose: "batch", createdAt: 5, expiresAt: until, bytes: 0))
 }
 
 @Suite struct FileStoreTests {
     @Test func aFileIsThereAfterARestartOrNotAtAll() async throws {
         let folder = try Folder()
-        let first = try shelf(folder)
+        let first = try store(folder)
         try await keep(first, "a", bytes: 60)
         try await first.begin("half", of: owner("u"))
         try await first.append("half", of: owner("u"), [1, 2, 3])
-        let again = try shelf(folder)
+        let again = try store(folder)
         #expect(await again.list(now: 6) { _ in true }.map(\.id) == ["a"])
         #expect(try await again.read("a", 50..<1000) == [UInt8](repeating: 7, count: 10))
         // What was half there takes up nothing.
@@ -47,53 +47,53 @@ private func keep(_ shelf: FileStore, _ id: String, of user: String = "u", bytes
 
     @Test func uploadsAtOncePassNoLimit() async throws {
         let folder = try Folder()
-        let shelf = try shelf(folder)
-        for id in ["a", "b", "c"] { try await shelf.begin(id, of: owner("u")) }
-        await #expect(throws: StorageError.self) { try await shelf.begin("d", of: owner("u")) }
-        await shelf.giveUp("a", of: owner("u"))
-        try await shelf.begin("d", of: owner("u"))
+        let store = try store(folder)
+        for id in ["a", "b", "c"] { try await store.begin(id, of: owner("u")) }
+        await #expect(throws: StorageError.self) { try await store.begin("d", of: owner("u")) }
+        await store.giveUp("a", of: owner("u"))
+        try await store.begin("d", of: owner("u"))
     }
 
     @Test func aCopyForABatchTakesUpItsUsersRoomAndNoPlace() async throws {
         let folder = try Folder()
-        let shelf = try shelf(folder)
-        for id in ["a", "b", "c"] { try await keep(shelf, id, bytes: 30) }
-        try await shelf.begin("copy", of: owner("u"), isCopy: true)
-        try await shelf.append("copy", of: owner("u"), [UInt8](repeating: 7, count: 60))
-        await #expect(throws: StorageError.self) { try await shelf.append("copy", of: owner("u"), [7]) }
-        _ = try await shelf.finish(
+        let store = try store(folder)
+        for id in ["a", "b", "c"] { try await keep(store, id, bytes: 30) }
+        try await store.begin("copy", of: owner("u"), isCopy: true)
+        try await store.append("copy", of: owner("u"), [UInt8](repeating: 7, count: 60))
+        await #expect(throws: StorageError.self) { try await store.append("copy", of: owner("u"), [7]) }
+        _ = try await store.finish(
             StoredFile(id: "copy", owner: owner("u"), name: "", purpose: StoredFile.copyPurpose, createdAt: 5, bytes: 0))
-        #expect(await shelf.list(now: 6) { _ in true }.map(\.id) == ["a", "b", "c"])
-        await shelf.delete("copy")
-        try await shelf.checkRoom(60, of: owner("u"))
+        #expect(await store.list(now: 6) { _ in true }.map(\.id) == ["a", "b", "c"])
+        await store.delete("copy")
+        try await store.checkRoom(60, of: owner("u"))
     }
 
     @Test func eachUserHasRoomForSome() async throws {
         let folder = try Folder()
-        let shelf = try shelf(folder)
-        await #expect(throws: StorageError.self) { try await keep(shelf, "long", bytes: 101) }
-        for id in ["a", "b"] { try await keep(shelf, id, bytes: 70) }
-        try await shelf.checkRoom(10, of: owner("u"))
-        await #expect(throws: StorageError.self) { try await shelf.checkRoom(11, of: owner("u")) }
-        await #expect(throws: StorageError.self) { try await keep(shelf, "c", bytes: 11) }
-        try await keep(shelf, "c", bytes: 10)
-        await #expect(throws: StorageError.self) { try await keep(shelf, "d", bytes: 0) }
+        let store = try store(folder)
+        await #expect(throws: StorageError.self) { try await keep(store, "long", bytes: 101) }
+        for id in ["a", "b"] { try await keep(store, id, bytes: 70) }
+        try await store.checkRoom(10, of: owner("u"))
+        await #expect(throws: StorageError.self) { try await store.checkRoom(11, of: owner("u")) }
+        await #expect(throws: StorageError.self) { try await keep(store, "c", bytes: 11) }
+        try await keep(store, "c", bytes: 10)
+        await #expect(throws: StorageError.self) { try await keep(store, "d", bytes: 0) }
         // Another user's are not counted, and what is deleted makes room.
-        try await keep(shelf, "e", of: "v", bytes: 100)
-        #expect(await shelf.purge(user: "v@x.org") == 1)
-        await shelf.delete("a")
-        try await keep(shelf, "d", bytes: 70)
+        try await keep(store, "e", of: "v", bytes: 100)
+        #expect(await store.purge(user: "v@x.org") == 1)
+        await store.delete("a")
+        try await keep(store, "d", bytes: 70)
         withExtendedLifetime(folder) {}
     }
 
     @Test func whatIsOverIsGone() async throws {
         let folder = try Folder()
-        let shelf = try shelf(folder)
-        try await keep(shelf, "a", until: 100)
-        #expect(await shelf.find("a", now: 99) != nil)
-        #expect(await shelf.find("a", now: 100) == nil)
-        await shelf.expire(now: 100)
-        #expect(await shelf.list(now: 0) { _ in true }.isEmpty)
+        let store = try store(folder)
+        try await keep(store, "a", until: 100)
+        #expect(await store.find("a", now: 99) != nil)
+        #expect(await store.find("a", now: 100) == nil)
+        await store.expire(now: 100)
+        #expect(await store.list(now: 0) { _ in true }.isEmpty)
         withExtendedLifetime(folder) {}
     }
 }

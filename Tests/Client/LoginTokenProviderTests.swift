@@ -53,7 +53,7 @@ private final class Counter: Sendable {
     }
 }
 
-@Suite struct TokenKeeperTests {
+@Suite struct LoginTokenProviderTests {
     private static let renewed = [
         "server-a": StoredToken(accessToken: "A2", refreshToken: "RA2", scope: "scope-a", expires: 272_201)
     ]
@@ -65,7 +65,7 @@ private final class Counter: Sendable {
         try scratch.keep(["f": .twoSites(expires: 100_000)])
     }
 
-    private func keeper(_ server: ScriptedServer, now: Int64) -> LoginTokenProvider {
+    private func provider(_ server: ScriptedServer, now: Int64) -> LoginTokenProvider {
         LoginTokenProvider(
             store: scratch.store, now: { now },
             refresh: { (_, token, _) throws(AuthorizationServer.Failure) in try server.refresh(token) },
@@ -79,25 +79,25 @@ private final class Counter: Sendable {
     @Test("while there is time the stored one is given, and nobody is asked")
     func fresh() throws {
         let server = ScriptedServer.silent
-        let issued = try keeper(server, now: 99_400).token(node: "https://b.example", federation: nil)
+        let issued = try provider(server, now: 99_400).token(node: "https://b.example", federation: nil)
         #expect(issued.token.accessToken == "B" && issued.warning == nil && server.shown.isEmpty)
     }
 
     @Test("near its end it is renewed, stored, and the other site's left alone")
     func renews() throws {
         let server = ScriptedServer(Self.renewed)
-        let keeper = keeper(server, now: 99_401)
-        let issued = try keeper.token(node: nil, federation: nil)
+        let provider = provider(server, now: 99_401)
+        let issued = try provider.token(node: nil, federation: nil)
         #expect(issued.token == StoredToken(accessToken: "A2", refreshToken: "RA2", scope: "scope-a", expires: 272_201))
         #expect(try stored() == issued.token && stored("server-b")?.accessToken == "B")
-        #expect(try keeper.token(node: nil, federation: nil).token.accessToken == "A2")
+        #expect(try provider.token(node: nil, federation: nil).token.accessToken == "A2")
         #expect(server.shown == ["RA"])
     }
 
     @Test("renewed on demand")
     func forced() throws {
         let server = ScriptedServer(Self.renewed)
-        #expect(try keeper(server, now: 0).token(node: nil, federation: nil, renewed: true).token.accessToken == "A2")
+        #expect(try provider(server, now: 0).token(node: nil, federation: nil, renewed: true).token.accessToken == "A2")
     }
 
     @Test("many at once renew once")
@@ -122,10 +122,10 @@ private final class Counter: Sendable {
                                 isFirst = false
                                 return Int64(99_500)
                             }
-                            let keeper = LoginTokenProvider(
+                            let provider = LoginTokenProvider(
                                 store: store, now: now,
                                 refresh: { (_, token, _) throws(AuthorizationServer.Failure) in try server.refresh(token) })
-                            let issued = try? keeper.token(node: nil, federation: nil)
+                            let issued = try? provider.token(node: nil, federation: nil)
                             continuation.resume(returning: issued?.token.accessToken)
                         }
                     }
@@ -141,7 +141,7 @@ private final class Counter: Sendable {
         let server = ScriptedServer([
             "server-a": StoredToken(accessToken: "A2", refreshToken: nil, scope: "", expires: 100_500)
         ])
-        _ = try keeper(server, now: 99_500).token(node: nil, federation: nil)
+        _ = try provider(server, now: 99_500).token(node: nil, federation: nil)
         #expect(try stored() == StoredToken(accessToken: "A2", refreshToken: "RA", scope: "scope-a", expires: 100_500))
     }
 
@@ -157,7 +157,7 @@ private final class Counter: Sendable {
             return ["server-a": token]
         }
         let failure = #expect(throws: CommandFailure.self) {
-            try keeper(server, now: 99_500).token(node: nil, federation: nil)
+            try provider(server, now: 99_500).token(node: nil, federation: nil)
         }
         #expect(failure?.message.contains("run: meshnode login --node https://a.example") == true)
         #expect(failure?.message.contains(words) == true && failure?.exitCode == 1)
@@ -168,7 +168,7 @@ private final class Counter: Sendable {
         "while the authorization server is away the old one does, to its end", arguments: [(99_999, true), (100_000, false)])
     func away(now: Int64, isGiven: Bool) throws {
         let server = ScriptedServer { (_) throws(AuthorizationServer.Failure) in throw .unavailable("no route") }
-        let issued = try? keeper(server, now: now).token(node: nil, federation: nil)
+        let issued = try? provider(server, now: now).token(node: nil, federation: nil)
         #expect((issued != nil) == isGiven)
         #expect(issued?.warning?.contains("no route") ?? !isGiven)
     }
@@ -178,7 +178,7 @@ private final class Counter: Sendable {
         var login = FederationLogin.twoSites(expires: 100_000)
         login.tokens["server-a"]?.refreshToken = nil
         try scratch.keep(["f": login])
-        let issued = try? keeper(ScriptedServer.silent, now: now).token(node: nil, federation: nil)
+        let issued = try? provider(ScriptedServer.silent, now: now).token(node: nil, federation: nil)
         #expect((issued != nil) == isGiven)
     }
 
@@ -188,7 +188,7 @@ private final class Counter: Sendable {
         login.tokens["server-b"] = nil
         try scratch.keep(["f": login])
         let failure = #expect(throws: CommandFailure.self) {
-            try keeper(ScriptedServer.silent, now: 0).token(node: "https://b.example", federation: nil)
+            try provider(ScriptedServer.silent, now: 0).token(node: "https://b.example", federation: nil)
         }
         #expect(failure?.message.contains("not for site b") == true)
     }
@@ -207,26 +207,26 @@ private final class Counter: Sendable {
 
     @Test("a new node is learnt from a known one")
     func learns() throws {
-        var keeper = keeper(ScriptedServer.silent, now: 0)
-        let told = discovery(["https://a.example", "https://new.example"])
-        keeper.discover = { (node) throws(CommandFailure) in
+        var provider = provider(ScriptedServer.silent, now: 0)
+        let discovered = discovery(["https://a.example", "https://new.example"])
+        provider.discover = { (node) throws(CommandFailure) in
             guard node == "https://a.example" else { throw CommandFailure(exitCode: 1, message: "asked \(node)") }
-            return told
+            return discovered
         }
-        #expect(try keeper.token(node: "https://new.example", federation: nil).token.accessToken == "A")
+        #expect(try provider.token(node: "https://new.example", federation: nil).token.accessToken == "A")
         #expect(try scratch.store.read().federations["f"]?.site(of: "https://new.example") != nil)
     }
 
     @Test("a node is not believed about itself: it could ask for another site's token")
     func impostor() throws {
-        var keeper = keeper(ScriptedServer.silent, now: 0)
+        var provider = provider(ScriptedServer.silent, now: 0)
         let lie = discovery(["https://evil.example"])
-        keeper.discover = { (node) throws(CommandFailure) in
+        provider.discover = { (node) throws(CommandFailure) in
             guard node == "https://evil.example" else { throw CommandFailure(exitCode: 1, message: "away") }
             return lie
         }
         let failure = #expect(throws: CommandFailure.self) {
-            try keeper.token(node: "https://evil.example", federation: nil)
+            try provider.token(node: "https://evil.example", federation: nil)
         }
         #expect(failure?.message.contains("run: meshnode login --node https://evil.example") == true)
     }
@@ -235,10 +235,10 @@ private final class Counter: Sendable {
         "a known node that speaks of another federation or login teaches nothing",
         arguments: [("https://auth.example", "g"), ("https://other.example", "f")])
     func changed(server: String, federation: String) throws {
-        var keeper = keeper(ScriptedServer.silent, now: 0)
-        let told = discovery(["https://new.example"], server: server, federation: federation)
-        keeper.discover = { (_) throws(CommandFailure) in told }
-        #expect(throws: CommandFailure.self) { try keeper.token(node: "https://new.example", federation: nil) }
+        var provider = provider(ScriptedServer.silent, now: 0)
+        let discovered = discovery(["https://new.example"], server: server, federation: federation)
+        provider.discover = { (_) throws(CommandFailure) in discovered }
+        #expect(throws: CommandFailure.self) { try provider.token(node: "https://new.example", federation: nil) }
         #expect(try scratch.store.read().federations["f"] == .twoSites(expires: 100_000))
     }
 }

@@ -20,13 +20,13 @@ import Testing
         trail.begin(
             requestID: RequestID("req_7"), user: "alice@example.org", entry: NodeID(site: "home", node: "h1"),
             needs: RequestNeeds(model: "m"), candidates: candidates, at: 1_764_083_176_123_000_000, now: 3_000_000_000)
-        var journey = AttemptPlan()
+        var attemptPlan = AttemptPlan()
         var random = SplitMix64(seed: 3)
         let first = try #require(
-            trail.next(&journey, Choice(), for: RequestNeeds(model: "m"), now: 3_000_000_000, random: &random))
+            trail.next(&attemptPlan, Choice(), for: RequestNeeds(model: "m"), now: 3_000_000_000, random: &random))
         trail.ended(.failed(RoutingFailure(.unreachable, status: 502, "site beta could not be reached")), now: 3_250_000_000)
-        journey.failed(first.index)
-        let second = trail.next(&journey, Choice(), for: RequestNeeds(model: "m"), now: 3_250_000_000, random: &random)
+        attemptPlan.failed(first.index)
+        let second = trail.next(&attemptPlan, Choice(), for: RequestNeeds(model: "m"), now: 3_250_000_000, random: &random)
         trail.tries = 2
         trail.site = "alpha"
         trail.reason = second?.reason

@@ -127,14 +127,16 @@ import Trust
     }
 
     /// A node that names an impossible end can be revoked like any other.
-    @Test(arguments: [UInt64.max, UInt64(Int64.max), 0]) func aRevocationEndsByTheCertificatesThemselves(_ told: UInt64)
+    @Test(arguments: [UInt64.max, UInt64(Int64.max), 0]) func aRevocationEndsByTheCertificatesThemselves(
+        _ claimedExpiry: UInt64
+    )
         throws
     {
         var liar = identity(try leaf())
-        liar.certificateExpires = told
+        liar.certificateExpires = claimedExpiry
         let end = TrustService.expiry(of: [liar], now: now)
-        let usual = now + Int64(Issuer.validSeconds) + Int64(TrustConfiguration.maximumRenewalDays) * 86_400
-        #expect((usual...usual + 1000).contains(end))
+        let expectedEnd = now + Int64(Issuer.validSeconds) + Int64(TrustConfiguration.maximumRenewalDays) * 86_400
+        #expect((expectedEnd...expectedEnd + 1000).contains(end))
         let long = try authority.issuer.issue(
             id: try SPIFFEID(federation: "demo", site: "alpha", node: "a1"),
             publicKey: try PrivateKey.generate().publicKey(), validSeconds: 2 * Issuer.validSeconds)

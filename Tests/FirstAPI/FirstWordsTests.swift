@@ -50,9 +50,9 @@ import Transport
 
     @Test func aServersOwnWordsComeInFIRSTsShape() throws {
         let body = #"{"error":{"message":"too long {9000}","type":"BadRequestError","param":"messages","code":400}}"#
-        let told = try WireJSON.parse(Dialect.first.reshaped(Array(body.utf8), status: 400))
-        #expect(told["error"]?["message"]?.text?.contains("too long {9000}") == true)
-        #expect(told["error"]?["code"]?.text == "internal_endpoint_error")
+        let reshaped = try WireJSON.parse(Dialect.first.reshaped(Array(body.utf8), status: 400))
+        #expect(reshaped["error"]?["message"]?.text?.contains("too long {9000}") == true)
+        #expect(reshaped["error"]?["code"]?.text == "internal_endpoint_error")
     }
 }
 

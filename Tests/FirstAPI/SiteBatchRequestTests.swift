@@ -25,8 +25,8 @@ import Testing
     func refusesAllElse(_ body: String, _ fields: [String]) throws {
         let error = #expect(throws: APIError.self) { try SiteBatchRequest(Array(body.utf8)) }
         #expect(error?.status == 422 && error?.code == "invalid_request")
-        let told = try WireJSON.parse(error?.info ?? "")["errors"]?.items?.compactMap { $0["field"]?.text }
-        #expect(told == fields)
+        let reportedFields = try WireJSON.parse(error?.info ?? "")["errors"]?.items?.compactMap { $0["field"]?.text }
+        #expect(reportedFields == fields)
     }
 }
 

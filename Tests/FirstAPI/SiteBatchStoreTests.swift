@@ -19,66 +19,66 @@ private func batch(
 private func open(_ folder: Folder) throws -> SiteBatchStore {
     let thread = StorageThread()
     try thread.start()
-    return try SiteBatchStore.open(folder.path + "/site-batches.db", thread: thread, now: 10_000_000).shelf
+    return try SiteBatchStore.open(folder.path + "/site-batches.db", thread: thread, now: 10_000_000).store
 }
 
-@Suite struct SiteBatchShelfTests {
+@Suite struct SiteBatchStoreTests {
     @Test func itIsThereAfterARestart() async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
-        #expect(try await shelf.begin(batch("a"), maxActivePerUser: 2) == .begun)
-        #expect(try await shelf.submitted("a", task: "t1"))
-        #expect(try await shelf.running("a", progress: "{}", at: 10_000_007))
+        let store = try open(folder)
+        #expect(try await store.begin(batch("a"), maxActivePerUser: 2) == .begun)
+        #expect(try await store.submitted("a", task: "t1"))
+        #expect(try await store.running("a", progress: "{}", at: 10_000_007))
         let again = try open(folder)
         var expected = batch("a")
         (expected.task, expected.state, expected.startedAt, expected.progress) = ("t1", .running, 10_000_007, "{}")
-        #expect(try await again.underWay() == [expected])
+        #expect(try await again.activeBatches() == [expected])
         #expect(try await again.ended("a", .completed, result: "{\"n\":1}", at: 10_000_009))
         #expect(try await again.find("a")?.result == "{\"n\":1}")
-        #expect(try await again.underWay().isEmpty)
+        #expect(try await again.activeBatches().isEmpty)
         #expect(folder.mode(folder.path + "/site-batches.db") == 0o600)
     }
 
     @Test func whatHasEndedStaysAsItIs() async throws {
-        let shelf = try open(try Folder())
-        _ = try await shelf.begin(batch("a"), maxActivePerUser: 2)
-        #expect(try await shelf.ended("a", .cancelled, at: 10_000_001))
-        #expect(try await shelf.running("a", at: 10_000_002) == false)
-        #expect(try await shelf.ended("a", .completed, at: 10_000_003) == false)
-        #expect(try await shelf.submitted("b", task: "t") == false)
-        #expect(try await shelf.find("a")?.state == .cancelled)
+        let store = try open(try Folder())
+        _ = try await store.begin(batch("a"), maxActivePerUser: 2)
+        #expect(try await store.ended("a", .cancelled, at: 10_000_001))
+        #expect(try await store.running("a", at: 10_000_002) == false)
+        #expect(try await store.ended("a", .completed, at: 10_000_003) == false)
+        #expect(try await store.submitted("b", task: "t") == false)
+        #expect(try await store.find("a")?.state == .cancelled)
     }
 
     @Test func aUserHasSoManyUnderWayAndEachFileOnce() async throws {
-        let shelf = try open(try Folder())
-        #expect(try await shelf.begin(batch("a", input: "/f"), maxActivePerUser: 2) == .begun)
-        #expect(try await shelf.begin(batch("a", input: "/f"), maxActivePerUser: 2) == .known)
-        #expect(try await shelf.begin(batch("b", input: "/f"), maxActivePerUser: 2) == .sameInput(id: "a"))
-        #expect(try await shelf.begin(batch("c", of: "v", input: "/f"), maxActivePerUser: 2) == .begun)
-        #expect(try await shelf.begin(batch("d"), maxActivePerUser: 2) == .begun)
-        #expect(try await shelf.begin(batch("e"), maxActivePerUser: 2) == .tooMany)
-        _ = try await shelf.ended("a", .failed, at: 10_000_001)
-        #expect(try await shelf.begin(batch("e", input: "/f"), maxActivePerUser: 2) == .begun)
-        #expect(try await shelf.list(subject: "u", username: "u@x.org", proof: nil).map(\.id) == ["e", "d", "a"])
+        let store = try open(try Folder())
+        #expect(try await store.begin(batch("a", input: "/f"), maxActivePerUser: 2) == .begun)
+        #expect(try await store.begin(batch("a", input: "/f"), maxActivePerUser: 2) == .known)
+        #expect(try await store.begin(batch("b", input: "/f"), maxActivePerUser: 2) == .sameInput(id: "a"))
+        #expect(try await store.begin(batch("c", of: "v", input: "/f"), maxActivePerUser: 2) == .begun)
+        #expect(try await store.begin(batch("d"), maxActivePerUser: 2) == .begun)
+        #expect(try await store.begin(batch("e"), maxActivePerUser: 2) == .tooMany)
+        _ = try await store.ended("a", .failed, at: 10_000_001)
+        #expect(try await store.begin(batch("e", input: "/f"), maxActivePerUser: 2) == .begun)
+        #expect(try await store.list(subject: "u", username: "u@x.org", proof: nil).map(\.id) == ["e", "d", "a"])
     }
 
     @Test func oldOnesAreForgottenAndThoseUnderWayAreNot() async throws {
-        let shelf = try open(try Folder())
-        _ = try await shelf.begin(batch("a"), maxActivePerUser: 9)
-        _ = try await shelf.begin(batch("b"), maxActivePerUser: 9)
-        _ = try await shelf.ended("a", .completed, at: 10_000_000)
+        let store = try open(try Folder())
+        _ = try await store.begin(batch("a"), maxActivePerUser: 9)
+        _ = try await store.begin(batch("b"), maxActivePerUser: 9)
+        _ = try await store.ended("a", .completed, at: 10_000_000)
         let later = 10_000_001 + SiteBatchStore.keptDays * 86_400
-        _ = try await shelf.begin(batch("c", at: later), maxActivePerUser: 9)
-        #expect(try await shelf.find("a") == nil)
-        #expect(try await shelf.find("b") != nil)
+        _ = try await store.begin(batch("c", at: later), maxActivePerUser: 9)
+        #expect(try await store.find("a") == nil)
+        #expect(try await store.find("b") != nil)
     }
 
     @Test func aUserIsForgotten() async throws {
-        let shelf = try open(try Folder())
-        _ = try await shelf.begin(batch("a"), maxActivePerUser: 9)
-        _ = try await shelf.begin(batch("b", of: "v"), maxActivePerUser: 9)
-        #expect(try await shelf.purge(user: "u@x.org") == 1)
-        #expect(try await shelf.find("a") == nil)
-        #expect(try await shelf.find("b") != nil)
+        let store = try open(try Folder())
+        _ = try await store.begin(batch("a"), maxActivePerUser: 9)
+        _ = try await store.begin(batch("b", of: "v"), maxActivePerUser: 9)
+        #expect(try await store.purge(user: "u@x.org") == 1)
+        #expect(try await store.find("a") == nil)
+        #expect(try await store.find("b") != nil)
     }
 }

@@ -20,7 +20,7 @@ private func variant(_ classes: [String], _ path: DataPath?) -> Variant {
     Variant(id: "m", state: .running, backend: "openai", dataClasses: classes, path: path)
 }
 
-struct AttemptPlan: Sendable, CustomTestStringConvertible {
+struct PolicyCase: Sendable, CustomTestStringConvertible {
     var classes: [String]
     var accepts: [String]
     var path: DataPath?
@@ -38,31 +38,32 @@ struct AttemptPlan: Sendable, CustomTestStringConvertible {
 }
 
 private let all = ["phi", "export-controlled", "cloud"]
-private let journeys: [AttemptPlan] = [
-    AttemptPlan([], [], .globusCloud, away: true, nil),
-    AttemptPlan([], [], nil, away: true, nil),
-    AttemptPlan(["phi"], all, .onSite, nil),
-    AttemptPlan(["phi"], [], .onSite, .classNotAccepted("phi")),
-    AttemptPlan(["phi"], all, .onSite, away: true, .path(.peer, ["phi"])),
-    AttemptPlan(["phi"], all, .globusCloud, .path(.globusCloud, ["phi"])),
-    AttemptPlan(["phi"], all, nil, .pathUnknown(["phi"])),
-    AttemptPlan(["phi"], all, .peer, .path(.peer, ["phi"])),
-    AttemptPlan(["export-controlled"], all, .onSite, away: true, nil),
-    AttemptPlan(["export-controlled"], all, .globusCloud, away: true, .path(.globusCloud, ["export-controlled"])),
-    AttemptPlan(["cloud"], all, .globusCloud, away: true, nil),
+private let testCases: [PolicyCase] = [
+    PolicyCase([], [], .globusCloud, away: true, nil),
+    PolicyCase([], [], nil, away: true, nil),
+    PolicyCase(["phi"], all, .onSite, nil),
+    PolicyCase(["phi"], [], .onSite, .classNotAccepted("phi")),
+    PolicyCase(["phi"], all, .onSite, away: true, .path(.peer, ["phi"])),
+    PolicyCase(["phi"], all, .globusCloud, .path(.globusCloud, ["phi"])),
+    PolicyCase(["phi"], all, nil, .pathUnknown(["phi"])),
+    PolicyCase(["phi"], all, .peer, .path(.peer, ["phi"])),
+    PolicyCase(["export-controlled"], all, .onSite, away: true, nil),
+    PolicyCase(["export-controlled"], all, .globusCloud, away: true, .path(.globusCloud, ["export-controlled"])),
+    PolicyCase(["cloud"], all, .globusCloud, away: true, nil),
     // Each label must be accepted, and allow the way.
-    AttemptPlan(["cloud", "phi"], ["cloud"], .onSite, .classNotAccepted("phi")),
-    AttemptPlan(["cloud", "phi"], all, .globusCloud, .path(.globusCloud, ["cloud", "phi"])),
-    AttemptPlan(["cloud", "phi"], all, .onSite, nil),
+    PolicyCase(["cloud", "phi"], ["cloud"], .onSite, .classNotAccepted("phi")),
+    PolicyCase(["cloud", "phi"], all, .globusCloud, .path(.globusCloud, ["cloud", "phi"])),
+    PolicyCase(["cloud", "phi"], all, .onSite, nil),
 ]
 
-@Test(arguments: journeys) func dataGoesWhereItsClassesAllow(_ journey: AttemptPlan) throws {
-    let model = variant(journey.accepts, journey.path)
-    let demands = try policy.demands(of: user(), asked: journey.classes, nowSeconds: 1)
-    #expect(demands.refusal(by: model, at: "gamma", isAway: journey.isAway) == journey.expected)
+@Test(arguments: testCases) func dataGoesWhereItsClassesAllow(_ testCase: PolicyCase) throws {
+    let model = variant(testCase.accepts, testCase.path)
+    let demands = try policy.demands(of: user(), asked: testCase.classes, nowSeconds: 1)
+    #expect(demands.refusal(by: model, at: "gamma", isAway: testCase.isAway) == testCase.expected)
     // The serving site comes to the same by what it is told.
     #expect(
-        policy.demands(told: journey.classes).refusal(by: model, at: "gamma", isAway: journey.isAway) == journey.expected)
+        policy.demands(forwarded: testCase.classes).refusal(by: model, at: "gamma", isAway: testCase.isAway)
+            == testCase.expected)
 }
 
 @Test func aClassThatIsNotKnownIsAnError() {
@@ -76,9 +77,9 @@ private let journeys: [AttemptPlan] = [
 
 /// A peer may tell any label: what this site does not know its models do not take, whatever their catalog says.
 @Test func aServingSiteRefusesClassesThatItDoesNotKnow() {
-    let told = policy.demands(told: ["secret"])
-    #expect(told.refusal(by: variant([], .onSite), at: "beta", isAway: true) == .classNotAccepted("secret"))
-    #expect(told.refusal(by: variant(["secret"], .onSite), at: "beta", isAway: false) == .path(.onSite, ["secret"]))
+    let restrictions = policy.demands(forwarded: ["secret"])
+    #expect(restrictions.refusal(by: variant([], .onSite), at: "beta", isAway: true) == .classNotAccepted("secret"))
+    #expect(restrictions.refusal(by: variant(["secret"], .onSite), at: "beta", isAway: false) == .path(.onSite, ["secret"]))
 }
 
 @Test func usersDataStaysWhereTheirSiteLetsItGo() throws {

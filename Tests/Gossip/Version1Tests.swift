@@ -59,7 +59,7 @@ import Testing
     }
     private static let largest = DigestEntry(
         origin: .max, generation: (1 << 40) - 1, identity: (1 << 24) - 1, catalog: (1 << 32) - 1, load: (1 << 32) - 1)
-    private static let usual = DigestEntry(
+    private static let typical = DigestEntry(
         origin: 0x0123_4567_89ab_cdef, generation: 1_700_000_000, identity: 3, catalog: 258, load: 65_537)
     private static let items = [
         DeltaItem(
@@ -95,14 +95,14 @@ import Testing
             d57514ecb338013354bf9101516f7aecd40a0d16efa6f4a65354892b
             """),
         Vector(
-            .digest(mask: 0x8000_0000_0000_0001, [usual, largest]), claims: doubts,
+            .digest(mask: 0x8000_0000_0000_0001, [typical, largest]), claims: doubts,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040380000000\
             0000000100020123456789abcdef006553f1000000030000010200010001ffffffffffffffffffffffffffffffffffff\
             ffffffffffff
             """),
         Vector(
-            .delta(Delta(items: items, wants: [usual, largest], isNews: true)), claims: doubts,
+            .delta(Delta(items: items, wants: [typical, largest], isNews: true)), claims: doubts,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040401000003\
             0123456789abcdef01006553f100000000030000000d6f6e652e74776f2e746872656500000000000000070200000000\
@@ -111,7 +111,7 @@ import Testing
             """),
         Vector(.delta(Delta(hasMore: true)), "01000004000100000000"),
         Vector(
-            .announce([largest, usual]), claims: doubts,
+            .announce([largest, typical]), claims: doubts,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff04050002ffff\
             ffffffffffffffffffffffffffffffffffffffffffff0123456789abcdef006553f1000000030000010200010001

@@ -5,7 +5,7 @@ import Transport
 @testable import Operations
 
 @Suite struct EventBookTests {
-    private func book(changes: Int = 4, requests: Int = 2, readers: Int = 2) -> EventBuffer {
+    private func buffer(changes: Int = 4, requests: Int = 2, readers: Int = 2) -> EventBuffer {
         var limits = EventBuffer.Limits()
         limits.changes = changes
         limits.requests = requests
@@ -13,17 +13,17 @@ import Transport
         return EventBuffer(limits: limits, firstID: 100)
     }
 
-    private func events(_ book: EventBuffer, after id: UInt64, _ reader: UInt64) -> [MeshEvent] {
-        if case .events(let found) = book.read(after: id, reader) { found } else { [] }
+    private func events(_ buffer: EventBuffer, after id: UInt64, _ reader: UInt64) -> [MeshEvent] {
+        if case .events(let found) = buffer.read(after: id, reader) { found } else { [] }
     }
 
     @Test func idsCountWhatWasLeftOut() throws {
-        let book = book()
-        let reader = try #require(book.join())
-        #expect(book.latest == 99)
-        book.add([(.node, "{}")])
-        book.add([(.route, "{}")], leftOut: 3)
-        let found = events(book, after: 99, reader)
+        let buffer = buffer()
+        let reader = try #require(buffer.join())
+        #expect(buffer.latest == 99)
+        buffer.add([(.node, "{}")])
+        buffer.add([(.route, "{}")], leftOut: 3)
+        let found = events(buffer, after: 99, reader)
         #expect(found.map(\.id) == [100, 104])
         #expect(
             OperationsCapability.text(found, after: 99)
@@ -31,33 +31,33 @@ import Transport
     }
 
     @Test func requestsDriveNoChangeOut() throws {
-        let book = book()
-        let reader = try #require(book.join())
-        book.add([(.model, "{}")])
-        for _ in 0..<100 { book.add([(.route, "{}")]) }
-        #expect(events(book, after: 0, reader).map(\.id) == [100, 199, 200])
-        for _ in 0..<100 { book.add([(.node, "{}")]) }
-        #expect(events(book, after: 0, reader).map(\.id) == [199, 200, 297, 298, 299, 300])
+        let buffer = buffer()
+        let reader = try #require(buffer.join())
+        buffer.add([(.model, "{}")])
+        for _ in 0..<100 { buffer.add([(.route, "{}")]) }
+        #expect(events(buffer, after: 0, reader).map(\.id) == [100, 199, 200])
+        for _ in 0..<100 { buffer.add([(.node, "{}")]) }
+        #expect(events(buffer, after: 0, reader).map(\.id) == [199, 200, 297, 298, 299, 300])
     }
 
     @Test func whoWaitsIsWokenOnceThereIsSomething() throws {
-        let book = book()
-        let reader = try #require(book.join())
-        guard case .wait(let parking) = book.read(after: book.latest, reader) else {
+        let buffer = buffer()
+        let reader = try #require(buffer.join())
+        guard case .wait(let parking) = buffer.read(after: buffer.latest, reader) else {
             Issue.record("there was something to read")
             return
         }
-        book.add([(.operator, "{}")])
+        buffer.add([(.operator, "{}")])
         #expect(!parking.grant(), "its wait was over already")
-        #expect(events(book, after: 99, reader).map(\.kind) == [.operator])
+        #expect(events(buffer, after: 99, reader).map(\.kind) == [.operator])
     }
 
     @Test func onlySoManyListen() throws {
-        let book = book()
-        #expect(!book.hasReaders)
-        let first = try #require(book.join())
-        #expect(book.join() != nil && book.join() == nil)
-        book.leave(first)
-        #expect(book.hasReaders && book.join() != nil)
+        let buffer = buffer()
+        #expect(!buffer.hasReaders)
+        let first = try #require(buffer.join())
+        #expect(buffer.join() != nil && buffer.join() == nil)
+        buffer.leave(first)
+        #expect(buffer.hasReaders && buffer.join() != nil)
     }
 }

@@ -13,8 +13,8 @@ private func witness(_ sequence: UInt64, _ mark: Character = "0", at: UInt64 = 0
     arguments: [
         (witness(5), nil), (witness(9), nil), (witness(3), "cut or set back"), (witness(5, "f"), "written anew"),
     ] as [(AuditWitness, String?)])
-func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ told: AuditWitness, _ words: String?) {
-    let found = told.contradiction(to: [witness(2), witness(5)])
+func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ reported: AuditWitness, _ words: String?) {
+    let found = reported.contradiction(to: [witness(2), witness(5)])
     if let words { #expect(found?.contains(words) == true) } else { #expect(found == nil) }
 }
 
@@ -35,8 +35,8 @@ func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ told: AuditWitness, _ words:
     let kept = (0..<10).map { witness(5, Character("\($0)")) }
     #expect(AuditWitness.evictionIndex(kept) == 1)
     // Two words on one entry are evidence: another goes first.
-    let told = [witness(1), witness(2), witness(2, "f"), witness(3), witness(4), witness(5)]
-    #expect(told[AuditWitness.evictionIndex(told)].head.sequence != 2)
+    let reported = [witness(1), witness(2), witness(2, "f"), witness(3), witness(4), witness(5)]
+    #expect(reported[AuditWitness.evictionIndex(reported)].head.sequence != 2)
 }
 
 @Test func aDatabaseKeepsNoMoreThanItShould() throws {
@@ -50,6 +50,6 @@ func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ told: AuditWitness, _ words:
 
 @Test func aHeadIsTakenOnceASecond() {
     var heads = WitnessedHeads()
-    let told = [witness(1, at: 1000), witness(1, at: 9000), witness(2, at: 1500), witness(2, at: 2000)]
-    #expect(told.map { heads.takes($0) } == [true, false, false, true])
+    let reported = [witness(1, at: 1000), witness(1, at: 9000), witness(2, at: 1500), witness(2, at: 2000)]
+    #expect(reported.map { heads.takes($0) } == [true, false, false, true])
 }

@@ -15,14 +15,14 @@ private let limits = ResponseStore.Limits(days: 2, countPerUser: 3, bytesPerUser
 private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) throws -> ResponseStore {
     let thread = StorageThread()
     try thread.start()
-    return try ResponseStore.open(folder.path + "/responses.db", thread: thread, limits: limits, now: 1_000_000).shelf
+    return try ResponseStore.open(folder.path + "/responses.db", thread: thread, limits: limits, now: 1_000_000).store
 }
 
-@Suite struct ResponseShelfTests {
+@Suite struct ResponseStoreTests {
     @Test func whatIsKeptIsThereUntilItIsDeleted() async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
-        #expect(try await shelf.keep(response("a"), now: 1_000_000))
+        let store = try open(folder)
+        #expect(try await store.keep(response("a"), now: 1_000_000))
         let again = try open(folder)
         #expect(try await again.find("a", now: 1_000_000) == response("a"))
         #expect(try await again.find("b", now: 1_000_000) == nil)
@@ -34,60 +34,60 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
 
     @Test func anIDIsKeptOnce() async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
-        #expect(try await shelf.keep(response("a"), now: 1_000_000))
-        await #expect(throws: StorageError.self) { try await shelf.keep(response("a", of: "v"), now: 1_000_000) }
-        #expect(try await shelf.find("a", now: 1_000_000)?.owner.subject == "u")
+        let store = try open(folder)
+        #expect(try await store.keep(response("a"), now: 1_000_000))
+        await #expect(throws: StorageError.self) { try await store.keep(response("a", of: "v"), now: 1_000_000) }
+        #expect(try await store.find("a", now: 1_000_000)?.owner.subject == "u")
     }
 
     @Test func eachUserHasRoomForSome() async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
-        for id in ["a", "b", "c", "d"] { #expect(try await shelf.keep(response(id), now: 1_000_000)) }
-        #expect(try await shelf.keep(response("e", of: "v"), now: 1_000_000))
+        let store = try open(folder)
+        for id in ["a", "b", "c", "d"] { #expect(try await store.keep(response(id), now: 1_000_000)) }
+        #expect(try await store.keep(response("e", of: "v"), now: 1_000_000))
         var left: [String] = []
-        for id in ["a", "b", "c", "d", "e"] where try await shelf.find(id, now: 1_000_000) != nil { left.append(id) }
+        for id in ["a", "b", "c", "d", "e"] where try await store.find(id, now: 1_000_000) != nil { left.append(id) }
         #expect(left == ["b", "c", "d", "e"])
         // The oldest make room for a large one, and one that is larger than all that the user may have is not kept.
-        #expect(try await shelf.keep(response("f", text: String(repeating: "x", count: 997)), now: 1_000_000))
-        #expect(try await shelf.find("d", now: 1_000_000) == nil)
-        #expect(try await shelf.keep(response("g", text: String(repeating: "x", count: 999)), now: 1_000_000) == false)
-        #expect(try await shelf.find("f", now: 1_000_000) != nil)
+        #expect(try await store.keep(response("f", text: String(repeating: "x", count: 997)), now: 1_000_000))
+        #expect(try await store.find("d", now: 1_000_000) == nil)
+        #expect(try await store.keep(response("g", text: String(repeating: "x", count: 999)), now: 1_000_000) == false)
+        #expect(try await store.find("f", now: 1_000_000) != nil)
     }
 
     @Test func aFullFileTakesNothingMore() async throws {
         let folder = try Folder()
-        let shelf = try open(
+        let store = try open(
             folder, ResponseStore.Limits(days: 2, countPerUser: 9, bytesPerUser: 1 << 20, bytes: 200_000))
         let large = String(repeating: "x", count: 100_000)
-        #expect(try await shelf.keep(response("a", text: large), now: 1_000_000))
-        #expect(try await shelf.keep(response("b", of: "v", text: large), now: 1_000_000) == false)
-        #expect(try await shelf.find("a", now: 1_000_000) != nil)
-        #expect(try await shelf.delete("a"))
-        #expect(try await shelf.keep(response("b", of: "v", text: large), now: 1_000_000))
+        #expect(try await store.keep(response("a", text: large), now: 1_000_000))
+        #expect(try await store.keep(response("b", of: "v", text: large), now: 1_000_000) == false)
+        #expect(try await store.find("a", now: 1_000_000) != nil)
+        #expect(try await store.delete("a"))
+        #expect(try await store.keep(response("b", of: "v", text: large), now: 1_000_000))
     }
 
     @Test func whatIsTooOldIsNotThere() async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
-        #expect(try await shelf.keep(response("a"), now: 1_000_000))
+        let store = try open(folder)
+        #expect(try await store.keep(response("a"), now: 1_000_000))
         let days: UInt64 = 2 * 86_400
-        #expect(try await shelf.find("a", now: 1_000_000 + days) != nil)
-        #expect(try await shelf.find("a", now: 1_000_001 + days) == nil)
-        try await shelf.expire(now: 1_000_001 + days)
-        #expect(try await shelf.find("a", now: 1_000_000) == nil)
+        #expect(try await store.find("a", now: 1_000_000 + days) != nil)
+        #expect(try await store.find("a", now: 1_000_001 + days) == nil)
+        try await store.expire(now: 1_000_001 + days)
+        #expect(try await store.find("a", now: 1_000_000) == nil)
     }
 
     @Test(arguments: ["u", "u@x.org"])
     func allOfAUserGo(_ name: String) async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
+        let store = try open(folder)
         for (id, user) in [("a", "u"), ("b", "u"), ("c", "v")] {
-            #expect(try await shelf.keep(response(id, of: user, text: "a secret of \(user)"), now: 1_000_000))
+            #expect(try await store.keep(response(id, of: user, text: "a secret of \(user)"), now: 1_000_000))
         }
-        #expect(try await shelf.purge(user: name) == 2)
-        #expect(try await shelf.purge(user: name) == 0)
-        #expect(try await shelf.find("c", now: 1_000_000) != nil)
+        #expect(try await store.purge(user: name) == 2)
+        #expect(try await store.purge(user: name) == 0)
+        #expect(try await store.find("c", now: 1_000_000) != nil)
         var left = ""
         for file in try FileManager.default.contentsOfDirectory(atPath: folder.path) {
             left += String(decoding: FileManager.default.contents(atPath: folder.path + "/" + file) ?? Data(), as: UTF8.self)

@@ -125,7 +125,7 @@ func aDamagedFileIsSetAside(_ kind: String) throws {
     #expect(try names(database) == ["plum"])
 }
 
-private actor Shelf {
+private actor Store {
     private let thread: StorageThread
     nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
 
@@ -142,8 +142,8 @@ private actor Shelf {
     let thread = StorageThread()
     try thread.start()
     try thread.start()
-    let shelf = Shelf(thread)
-    try await shelf.fill(folder.file, 10)
+    let store = Store(thread)
+    try await store.fill(folder.file, 10)
     let database = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1)
     #expect(try names(database).count == 10)
 }

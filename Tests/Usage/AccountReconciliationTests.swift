@@ -22,14 +22,14 @@ private struct Pair {
     static func open(_ folder: Folder, _ me: String, now: UInt64) throws -> AccountStore {
         let thread = StorageThread()
         try thread.start()
-        return try AccountStore.open(folder.path + "/usage.db", me: me, thread: thread, now: now).shelf
+        return try AccountStore.open(folder.path + "/usage.db", me: me, thread: thread, now: now).store
     }
 
     /// One tells the other of all that is open between them.
     @discardableResult
-    func tell(
+    func sendReport(
         _ from: AccountStore, _ name: String, _ to: AccountStore, now: UInt64, losesAnswer: Bool = false
-    ) async throws -> (teller: AccountTally, told: AccountTally) {
+    ) async throws -> (sender: AccountTally, receiver: AccountTally) {
         let open = try await from.rowsToReport(name, served: now, entered: now, after: 0, limit: 100)
         let found = try await to.answer(open.rows, now: now, patience: minute)
         if losesAnswer { return (AccountTally(), found.tally) }
@@ -53,13 +53,13 @@ private func row(
 }
 
 /// What a node's books have of a request, as others are told.
-private func found(_ id: String, in shelf: AccountStore) async throws -> AccountRow? {
-    try await shelf.all().first { $0.requestID == id }
+private func found(_ id: String, in store: AccountStore) async throws -> AccountRow? {
+    try await store.all().first { $0.requestID == id }
 }
 
 extension AccountStore {
     fileprivate func all() throws -> [AccountRow] {
-        var rows = try database.prepare("SELECT \(Self.told) FROM accounts ORDER BY id")
+        var rows = try database.prepare("SELECT \(Self.reportedColumns) FROM accounts ORDER BY id")
         var found: [AccountRow] = []
         while try rows.step() { found.append(Self.row(rows, from: 0)) }
         return found
@@ -82,8 +82,8 @@ extension AccountStore {
         cut.outcome = "clientGone"
         try await pair.a.keep([cut, row("whole")], now: noon + 2000)
         try await pair.b.keep([row("cut"), row("whole")], now: noon + 2000)
-        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000)
-        #expect(came.teller == tally(agreed: 2) && came.told == tally(agreed: 2))
+        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
+        #expect(came.sender == tally(agreed: 2) && came.receiver == tally(agreed: 2))
         let (a, b) = (try await pair.a.all(), try await pair.b.all())
         #expect(a == b)
         #expect(a[0].inputTokens == 10 && a[0].outputTokens == 20 && a[0].outcome == "clientGone")
@@ -95,10 +95,10 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.keep([row("x", input: 3, output: 5, estimated: true)], now: noon + 2000)
         try await pair.b.keep([row("x")], now: noon + 2000)
-        try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000, losesAnswer: true)
+        try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000, losesAnswer: true)
         #expect(try await pair.b.unreconciledPeers() == ["a/a1"])
-        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 9000)
-        #expect(came.teller == tally(agreed: 1))
+        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 9000)
+        #expect(came.sender == tally(agreed: 1))
         #expect(try await pair.a.all() == pair.b.all())
     }
 
@@ -110,7 +110,7 @@ extension AccountStore {
         var served = row("c", input: 300)
         served.isContinuation = true
         try await pair.b.keep([served], now: noon + 2000)
-        try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000)
+        try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
         #expect(try await pair.a.all() == pair.b.all())
         #expect(try await found("c", in: pair.b)?.inputTokens == 0)
     }
@@ -122,7 +122,7 @@ extension AccountStore {
         claimed.isContinuation = true
         try await pair.a.keep([claimed], now: noon + 2000)
         try await pair.b.keep([row("c", input: 300)], now: noon + 2000)
-        #expect(try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000).teller == tally(disputed: 1))
+        #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).sender == tally(disputed: 1))
         #expect(try await found("c", in: pair.b)?.inputTokens == 300)
     }
 
@@ -137,8 +137,8 @@ extension AccountStore {
         #expect(
             try await pair.b.answer(open.rows, now: noon + 5000, patience: minute).answers == [ReconciliationReply(.later)])
         try await pair.b.keep([row(id, output: 900)], now: noon + 6000)
-        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 7000)
-        #expect(came.told.files.map(\.outputTokens) == [900] && came.teller.files.isEmpty)
+        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 7000)
+        #expect(came.receiver.files.map(\.outputTokens) == [900] && came.sender.files.isEmpty)
         // An answer that was on its way meanwhile.
         let late = try await pair.b.answer(open.rows, now: noon + 7000, patience: minute)
         let settled = try await pair.a.settle(open.rows, by: late.answers, now: noon + 7000, patience: minute)
@@ -153,26 +153,26 @@ extension AccountStore {
         var own = row(id, input: 0, output: 0, estimated: true)
         own.project = "climate"
         try await pair.a.keep([own], now: noon + 2000)
-        var told = row(id, output: 900)
-        (told.user, told.subject, told.project, told.model) = ("bob@anl.gov", "2", "fusion", "other")
-        let came = try await pair.a.answer([told], now: noon + 7000, patience: minute)
+        var reported = row(id, output: 900)
+        (reported.user, reported.subject, reported.project, reported.model) = ("bob@anl.gov", "2", "fusion", "other")
+        let came = try await pair.a.answer([reported], now: noon + 7000, patience: minute)
         let file = try #require(came.tally.files.first)
         #expect(file.user == "alice@anl.gov" && file.subject == "1" && file.project == "climate" && file.model == "m")
         #expect(file.inputTokens == 10 && file.outputTokens == 900)
     }
 
     @Test("A file cannot have taken more than servers can read since it began", arguments: [true, false])
-    func aFileHasACeiling(isTold: Bool) async throws {
+    func aFileHasACeiling(isReported: Bool) async throws {
         let pair = try Pair()
         let id = "sitebatch_b_b1_1"
         let open = row(id, input: 0, output: 0, estimated: true)
         try await pair.a.keep([open], now: noon + 2000)
-        let told = row(id, output: 1 << 40)
-        func tally(of told: AccountRow, now: UInt64) async throws -> AccountTally {
-            if isTold { return try await pair.a.answer([told], now: now, patience: minute).tally }
-            return try await pair.a.settle([open], by: [ReconciliationReply(.known, told)], now: now, patience: minute)
+        let reported = row(id, output: 1 << 40)
+        func tally(of reported: AccountRow, now: UInt64) async throws -> AccountTally {
+            if isReported { return try await pair.a.answer([reported], now: now, patience: minute).tally }
+            return try await pair.a.settle([open], by: [ReconciliationReply(.known, reported)], now: now, patience: minute)
         }
-        #expect(try await tally(of: told, now: noon + 60 * minute) == self.tally(disputed: 1))
+        #expect(try await tally(of: reported, now: noon + 60 * minute) == self.tally(disputed: 1))
         #expect(try await found(id, in: pair.a)?.outputTokens == 0)
         // The largest that honest books have, a day later.
         let large = try await tally(of: row(id, input: 1 << 32, output: 1 << 32), now: noon + 1440 * minute)
@@ -194,9 +194,9 @@ extension AccountStore {
         var own = row("t", at: "a/a1")
         own.project = "climate"
         try await pair.a.keep([own], now: noon + 2000)
-        var told = row("t", output: 4, time: noon + 500)
-        (told.user, told.subject, told.project) = ("bob@anl.gov", "2", "fusion")
-        #expect(try await pair.a.answer([told], now: noon + 3000, patience: minute).tally == tally(adopted: 1))
+        var reported = row("t", output: 4, time: noon + 500)
+        (reported.user, reported.subject, reported.project) = ("bob@anl.gov", "2", "fusion")
+        #expect(try await pair.a.answer([reported], now: noon + 3000, patience: minute).tally == tally(adopted: 1))
         let rows = try await pair.a.all()
         #expect(rows.map(\.user) == ["alice@anl.gov", "alice@anl.gov"] && rows.map(\.subject) == ["1", "1"])
         #expect(rows.map(\.project) == ["climate", "climate"] && rows.map(\.at) == [own.at, own.at])
@@ -207,8 +207,8 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.extendSpan(now: noon + 900)
         let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 120 * minute)
-        let told = row("invented", time: noon + 1000 + minutes * minute)
-        let came = try await back.answer([told], now: noon + 150 * minute, patience: minute)
+        let reported = row("invented", time: noon + 1000 + minutes * minute)
+        let came = try await back.answer([reported], now: noon + 150 * minute, patience: minute)
         #expect(came.tally == (isAdopted ? tally(adopted: 1) : tally(disputed: 1)))
         #expect(try await back.all().count == (isAdopted ? 1 : 0))
     }
@@ -218,8 +218,8 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.keep([row("first")], now: noon + 2000)
         try await pair.a.keep([row("later", time: noon + 120 * minute)], now: noon + 121 * minute, .begin)
-        let told = row("lost", time: noon + 60 * minute)
-        let came = try await pair.a.answer([told], now: noon + 150 * minute, patience: minute)
+        let reported = row("lost", time: noon + 60 * minute)
+        let came = try await pair.a.answer([reported], now: noon + 150 * minute, patience: minute)
         #expect(came.tally == tally(adopted: 1))
     }
 
@@ -227,7 +227,7 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.keep([row("x")], now: noon + 2000)
         try await pair.b.keep([row("x")], now: noon + 2000)
-        try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000)
+        try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
         var less = row("x")
         less.requests = 0
         let came = try await pair.b.answer([less], now: noon + 4000, patience: minute)
@@ -279,10 +279,10 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.b.keep([row("invented")], now: noon + 2000)
         // It may still be on its way into the other's books.
-        #expect(try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000).told == tally())
+        #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).receiver == tally())
         #expect(try await pair.b.unreconciledPeers() == ["a/a1"])
-        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 2 * minute)
-        #expect(came.teller == tally(disputed: 1) && came.told == tally(disputed: 1))
+        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 2 * minute)
+        #expect(came.sender == tally(disputed: 1) && came.receiver == tally(disputed: 1))
         #expect(try await pair.a.all().isEmpty, "it is not booked on their word")
         let theirs = try #require(try await pair.a.disputes(limit: 9).first)
         #expect(theirs.reason == .notInOurs && theirs.ours == nil)
@@ -290,7 +290,7 @@ extension AccountStore {
         #expect(try await pair.b.disputes(limit: 9).map(\.reason) == [.notInTheirs])
         // It was true after all: a long answer to a slow client.
         try await pair.a.keep([row("invented")], now: noon + 3 * minute)
-        try await pair.tell(pair.a, "b/b1", pair.b, now: noon + 4 * minute)
+        try await pair.sendReport(pair.a, "b/b1", pair.b, now: noon + 4 * minute)
         #expect(try await pair.a.disputes(limit: 9).isEmpty)
         #expect(try await pair.b.disputes(limit: 9).isEmpty)
     }
@@ -300,8 +300,8 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.keep([row("x")], now: noon + 2000)
         try await pair.b.keep([row("x", input: input, output: output)], now: noon + 2000)
-        let came = try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000)
-        #expect(came.teller == tally(disputed: 1) && came.told == tally(disputed: 1))
+        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
+        #expect(came.sender == tally(disputed: 1) && came.receiver == tally(disputed: 1))
         #expect(try await found("x", in: pair.a)?.outputTokens == 20)
         #expect(try await found("x", in: pair.b)?.outputTokens == output)
         #expect(try await pair.a.disputes(limit: 9).map(\.reason) == [.tokens])
@@ -311,7 +311,7 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.keep([row("x", output: 50, estimated: true)], now: noon + 2000)
         try await pair.b.keep([row("x", output: 100_000)], now: noon + 2000)
-        #expect(try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000).told == tally(disputed: 1))
+        #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).receiver == tally(disputed: 1))
         #expect(try await found("x", in: pair.a)?.outputTokens == 50)
     }
 
@@ -320,7 +320,7 @@ extension AccountStore {
         // It was answered at home in the end.
         try await pair.a.keep([row("t", at: "a/a1")], now: noon + 2000)
         try await pair.b.keep([row("t", output: 4)], now: noon + 2000)
-        #expect(try await pair.tell(pair.b, "a/a1", pair.a, now: noon + 3000).told == tally(adopted: 1))
+        #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).receiver == tally(adopted: 1))
         let theirs = try await found("t", in: pair.b)
         #expect(theirs?.requests == 0 && theirs?.outputTokens == 4)
         #expect(try await pair.a.all().last == theirs)

@@ -17,20 +17,20 @@ private func open(
 ) throws -> ProvenanceStore {
     let thread = StorageThread()
     try thread.start()
-    return try ProvenanceStore.open(folder.path + "/provenance.db", thread: thread, limits: limits, now: now).shelf
+    return try ProvenanceStore.open(folder.path + "/provenance.db", thread: thread, limits: limits, now: now).store
 }
 
 extension String {
     fileprivate var leftPadded: String { String(repeating: "0", count: 16 - utf8.count) + self }
 }
 
-@Suite struct RequestShelfTests {
+@Suite struct ProvenanceStoreTests {
     @Test func whatIsKeptIsThereAtTheNextStart() async throws {
         let folder = try Folder()
         #expect(try await open(folder).keep({ [row(1), row(2)] }, now: 1_000_000))
-        let shelf = try open(folder)
-        #expect(try await shelf.find(requestID: "req_1", entry: "a/a1") == row(1))
-        #expect(try await shelf.find(requestID: "req_3", entry: "a/a1") == nil)
+        let store = try open(folder)
+        #expect(try await store.find(requestID: "req_1", entry: "a/a1") == row(1))
+        #expect(try await store.find(requestID: "req_3", entry: "a/a1") == nil)
         #expect(folder.mode(folder.path + "/provenance.db") == 0o600)
     }
 
@@ -51,36 +51,36 @@ extension String {
     /// An id is of the node that the request came to: another node cannot put a request of its own in its place.
     @Test func nodesHaveTheirOwnIDs() async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
+        let store = try open(folder)
         let other = row(1, entry: "b/b1", user: "mallory")
-        try await shelf.keep({ [row(1), other] }, now: 1_000_000)
-        #expect(try await shelf.find(requestID: "req_1", entry: "a/a1") == row(1))
-        #expect(try await shelf.find(requestID: "req_1", entry: "b/b1") == other)
+        try await store.keep({ [row(1), other] }, now: 1_000_000)
+        #expect(try await store.find(requestID: "req_1", entry: "a/a1") == row(1))
+        #expect(try await store.find(requestID: "req_1", entry: "b/b1") == other)
     }
 
     /// What ran here and went on elsewhere is told in halves, in either order.
     @Test(arguments: [false, true]) func halvesBecomeOne(isReversed: Bool) async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
+        let store = try open(folder)
         var rest = row(1)
         rest.record = nil
         rest.nodes = ["a/a1", "south:b/b1"]
         let halves = isReversed ? [rest, row(1)] : [row(1), rest]
-        for half in halves { try await shelf.keep({ [half] }, now: 1_000_000) }
+        for half in halves { try await store.keep({ [half] }, now: 1_000_000) }
         rest.record = row(1).record
-        #expect(try await shelf.find(requestID: "req_1", entry: "a/a1") == rest)
+        #expect(try await store.find(requestID: "req_1", entry: "a/a1") == rest)
     }
 
     @Test func theOldestMakesRoom() async throws {
         let folder = try Folder()
-        let shelf = try open(folder, ProvenanceStore.Limits(count: 10, days: 1))
-        try await shelf.keep({ (1...25).map { row($0) } }, now: 1_000_000)
-        #expect(try await shelf.find(requestID: "req_15", entry: "a/a1") == nil)
-        #expect(try await shelf.find(requestID: "req_16", entry: "a/a1") != nil)
+        let store = try open(folder, ProvenanceStore.Limits(count: 10, days: 1))
+        try await store.keep({ (1...25).map { row($0) } }, now: 1_000_000)
+        #expect(try await store.find(requestID: "req_15", entry: "a/a1") == nil)
+        #expect(try await store.find(requestID: "req_16", entry: "a/a1") != nil)
         let later: UInt64 = 1_000_001 + 86_400_000
-        try await shelf.keep({ [row(26, at: later)] }, now: later)
-        #expect(try await shelf.find(requestID: "req_25", entry: "a/a1") == nil, "older than a day")
-        #expect(try await shelf.find(requestID: "req_26", entry: "a/a1") != nil)
+        try await store.keep({ [row(26, at: later)] }, now: later)
+        #expect(try await store.find(requestID: "req_25", entry: "a/a1") == nil, "older than a day")
+        #expect(try await store.find(requestID: "req_26", entry: "a/a1") != nil)
     }
 
     /// Earlier versions wrote a row for each request: what they wrote is found, joined with what is written now, and purged.
@@ -96,32 +96,32 @@ extension String {
                 ('req_2', 'a/a1', 1000000, 'bob', 'static:bob', NULL, 'b/b1 c/c1')
                 """)
         }
-        let shelf = try open(folder, ProvenanceStore.Limits(count: 4, days: 1))
-        #expect(try await shelf.find(requestID: "req_1", entry: "a/a1") == row(1))
-        #expect(try await shelf.find(requestID: "req_2", entry: "a/a1")?.nodes == ["b/b1", "c/c1"])
+        let store = try open(folder, ProvenanceStore.Limits(count: 4, days: 1))
+        #expect(try await store.find(requestID: "req_1", entry: "a/a1") == row(1))
+        #expect(try await store.find(requestID: "req_2", entry: "a/a1")?.nodes == ["b/b1", "c/c1"])
         var rest = row(1)
         rest.record = nil
         rest.nodes = ["a/a1", "b/b1"]
-        try await shelf.keep({ [rest] in [rest] }, now: 1_000_000)
+        try await store.keep({ [rest] in [rest] }, now: 1_000_000)
         rest.record = row(1).record
-        #expect(try await shelf.find(requestID: "req_1", entry: "a/a1") == rest)
-        #expect(try await shelf.purge(user: "alice") == 2)
-        #expect(try await shelf.find(requestID: "req_1", entry: "a/a1") == nil)
+        #expect(try await store.find(requestID: "req_1", entry: "a/a1") == rest)
+        #expect(try await store.purge(user: "alice") == 2)
+        #expect(try await store.find(requestID: "req_1", entry: "a/a1") == nil)
         // They count among all, as the oldest.
-        try await shelf.keep({ (10...13).map { row($0) } }, now: 1_000_000)
-        #expect(try await shelf.find(requestID: "req_2", entry: "a/a1") == nil)
+        try await store.keep({ (10...13).map { row($0) } }, now: 1_000_000)
+        #expect(try await store.find(requestID: "req_2", entry: "a/a1") == nil)
     }
 
     /// Groups come and go as a whole; ids of this program's own form are found as any other.
     @Test func manyGroupsAreKeptWithinTheLimit() async throws {
         let folder = try Folder()
-        let shelf = try open(folder, ProvenanceStore.Limits(count: 100, days: 1))
+        let store = try open(folder, ProvenanceStore.Limits(count: 100, days: 1))
         // Three of them begin alike.
         @Sendable func id(_ number: Int) -> String {
             "req_" + String(0x019b_0000_0000_0000 + number / 3, radix: 16).leftPadded + String(number, radix: 16).leftPadded
         }
         for group in 0..<50 {
-            try await shelf.keep(
+            try await store.keep(
                 {
                     (0..<7).map { index in
                         var one = row(group * 7 + index)
@@ -131,7 +131,7 @@ extension String {
                 }, now: 1_000_000)
         }
         for number in 0..<350 {
-            let found = try await shelf.find(requestID: id(number), entry: "a/a1")
+            let found = try await store.find(requestID: id(number), entry: "a/a1")
             #expect((found != nil) == (number >= 250), "\(number)")
         }
     }
@@ -139,31 +139,31 @@ extension String {
     /// Not even the file remembers the name.
     @Test func whoIsPurgedIsGone() async throws {
         let folder = try Folder()
-        let shelf = try open(folder)
-        try await shelf.keep({ (1...200).map { row($0, user: $0 % 2 == 0 ? "alice" : "bob-7291") } }, now: 1_000_000)
-        #expect(try await shelf.purge(user: "bob-7291") == 100)
-        #expect(try await shelf.purge(user: "bob-7291") == 0)
-        #expect(try await shelf.find(requestID: "req_1", entry: "a/a1") == nil)
-        #expect(try await shelf.find(requestID: "req_2", entry: "a/a1") != nil)
+        let store = try open(folder)
+        try await store.keep({ (1...200).map { row($0, user: $0 % 2 == 0 ? "alice" : "bob-7291") } }, now: 1_000_000)
+        #expect(try await store.purge(user: "bob-7291") == 100)
+        #expect(try await store.purge(user: "bob-7291") == 0)
+        #expect(try await store.find(requestID: "req_1", entry: "a/a1") == nil)
+        #expect(try await store.find(requestID: "req_2", entry: "a/a1") != nil)
         for side in ["", "-wal"] {
             let bytes = (try? Data(contentsOf: URL(filePath: folder.path + "/provenance.db" + side))) ?? Data()
             #expect(bytes.firstRange(of: Data("bob-7291".utf8)) == nil)
         }
-        #expect(try await shelf.purge(user: "static:alice") == 100, "by the subject")
+        #expect(try await store.purge(user: "static:alice") == 100, "by the subject")
     }
 
     @Test func receiptsArePurgedToo() async throws {
         let folder = try Folder()
         let thread = StorageThread()
         try thread.start()
-        let shelf = try ReceiptStore.open(folder.path + "/receipts.db", thread: thread, now: 1_000_000).shelf
+        let store = try ReceiptStore.open(folder.path + "/receipts.db", thread: thread, now: 1_000_000).store
         func receipt(_ id: UInt64, _ user: String) -> ReceiptStore.Row {
             ReceiptStore.Row(
                 id: id, requestID: "req_\(id)", at: 1_000_000, model: "m", sites: [], reason: nil, outcome: "answered",
                 json: #"{"id":\#(id),"user":"\#(user)"}"#)
         }
-        try await shelf.keep([receipt(1, "alice"), receipt(2, "bob"), receipt(3, "alice")], now: 1_000_000)
-        #expect(try await shelf.purge(user: "alice") == [1, 3])
-        #expect(try await shelf.list(ReceiptStore.Filter(), limit: 9) == [#"{"id":2,"user":"bob"}"#])
+        try await store.keep([receipt(1, "alice"), receipt(2, "bob"), receipt(3, "alice")], now: 1_000_000)
+        #expect(try await store.purge(user: "alice") == [1, 3])
+        #expect(try await store.list(ReceiptStore.Filter(), limit: 9) == [#"{"id":2,"user":"bob"}"#])
     }
 }

@@ -11,7 +11,7 @@ import Testing
 @testable import Storage
 @testable import Usage
 
-@Suite struct ReceiptKeeperTests {
+@Suite struct ReceiptWriterTests {
     private let choice = Choice()
     private let said = Said()
 
@@ -20,7 +20,7 @@ import Testing
         let now = Atomic<UInt64>(1_000_000_000)
     }
 
-    private func tell(_ level: LogLevel, _ line: String) { said.lines.withLock { $0.append("\(level) \(line)") } }
+    private func log(_ level: LogLevel, _ line: String) { said.lines.withLock { $0.append("\(level) \(line)") } }
     private var lines: [String] { said.lines.withLock { $0 } }
 
     private func thread() throws -> StorageThread {
@@ -46,8 +46,8 @@ import Testing
         trail.begin(
             requestID: RequestID("req_\(number)"), user: "alice", entry: NodeID(site: "a", node: "a1"), needs: needs,
             candidates: candidates, at: mesh_realtime_ns() + number * 1_000_000, now: 60_000_000_000)
-        var journey = AttemptPlan()
-        while let step = trail.next(&journey, choice, for: needs, now: 60_000_000_000, random: &random) {
+        var attemptPlan = AttemptPlan()
+        while let step = trail.next(&attemptPlan, choice, for: needs, now: 60_000_000_000, random: &random) {
             trail.tries += 1
             trail.reason = step.reason
             trail.site = candidates[step.index].node.siteName
@@ -56,7 +56,7 @@ import Testing
                 break
             }
             trail.ended(.failed(RoutingFailure(.unreachable, status: 502, "it died")), now: 60_500_000_000)
-            journey.failed(step.index)
+            attemptPlan.failed(step.index)
         }
         trail.outcome = "answered"
         return trail
@@ -67,48 +67,48 @@ import Testing
         let thread = try thread()
         let open = {
             ReceiptWriter.open(
-                ReceiptConfiguration(), directory: directory.path, choice: choice, thread: thread, tell: tell)
+                ReceiptConfiguration(), directory: directory.path, choice: choice, thread: thread, log: log)
         }
         var given: [UInt64: Receipt] = [:]
         do {
-            let (ring, keeper) = open()
+            let (ring, writer) = open()
             for number in UInt64(0)..<300 {
                 _ = ring.add(TrailSlot(trail(number)))
             }
             for trail in ring.latest(1000).trails { given[trail.id] = trail.receipt(choice) }
-            await keeper?.flush(seconds: 120)
+            await writer?.flush(seconds: 120)
         }
         #expect(given.count == 300)
-        let (ring, keeper) = open()
-        let shelf = try #require(keeper?.shelf)
+        let (ring, writer) = open()
+        let store = try #require(writer?.store)
         for (id, receipt) in given {
-            let text = try #require(try await shelf.find(id: id))
+            let text = try #require(try await store.find(id: id))
             let read = try Receipt(json: Array(text.utf8))
             #expect(read == receipt)
             #expect(read.decision?.replaysTheSame == true && read.decision?.steps.count == 2)
-            #expect(try await shelf.find(requestID: receipt.requestID) == text)
+            #expect(try await store.find(requestID: receipt.requestID) == text)
         }
         // Later ids are above all of them, whatever the clock says.
         #expect(ring.latest(1).oldest > given.keys.max() ?? .max)
         var filter = ReceiptStore.Filter()
         filter.reason = "failover"
-        let listed = try await shelf.list(filter, limit: 1000)
+        let listed = try await store.list(filter, limit: 1000)
         #expect(listed.count == given.values.count { $0.reason == .failover } && listed.count > 200)
         #expect(!listed.contains { $0.contains("decision") })
     }
 
     @Test func aFloodIsNotWritten() async throws {
         let directory = try TemporaryDirectory()
-        let (ring, keeper) = ReceiptWriter.open(
-            ReceiptConfiguration(), directory: directory.path, choice: choice, thread: try thread(), tell: tell,
+        let (ring, writer) = ReceiptWriter.open(
+            ReceiptConfiguration(), directory: directory.path, choice: choice, thread: try thread(), log: log,
             clock: { [said] in said.now.load(ordering: .relaxed) })
-        let shelf = try #require(keeper?.shelf)
+        let store = try #require(writer?.store)
         let one = trail(5)
         for _ in 0..<5000 {
             _ = ring.add(TrailSlot(one))
         }
-        await keeper?.flush(seconds: 120)
-        let kept = try await shelf.list(ReceiptStore.Filter(), limit: 10_000).count
+        await writer?.flush(seconds: 120)
+        let kept = try await store.list(ReceiptStore.Filter(), limit: 10_000).count
         #expect(kept == ReceiptWriter.burst)
         #expect(ring.size.count == ReceiptConfiguration().recentCount)
         #expect(lines.count == 1 && lines[0].contains("receipts exceeded the write limit"), "\(lines)")
@@ -117,8 +117,8 @@ import Testing
         for _ in 0..<300 {
             _ = ring.add(TrailSlot(one))
         }
-        await keeper?.flush(seconds: 120)
-        let later = try await shelf.list(ReceiptStore.Filter(), limit: 10_000).count
+        await writer?.flush(seconds: 120)
+        let later = try await store.list(ReceiptStore.Filter(), limit: 10_000).count
         #expect(later == ReceiptWriter.burst + 2 * Int(ReceiptWriter.perSecond))
     }
 
@@ -126,34 +126,34 @@ import Testing
     @Test func aDiskThatHangsHoldsNobodyUp() throws {
         let directory = try TemporaryDirectory()
         // Its thread does not run.
-        let (ring, keeper) = ReceiptWriter.open(
-            ReceiptConfiguration(), directory: directory.path, choice: choice, thread: StorageThread(), tell: tell)
+        let (ring, writer) = ReceiptWriter.open(
+            ReceiptConfiguration(), directory: directory.path, choice: choice, thread: StorageThread(), log: log)
         let one = trail(5)
         for _ in 0..<3000 {
             _ = ring.add(TrailSlot(one))
         }
         #expect(ring.size.count == ReceiptConfiguration().recentCount)
-        #expect(try #require(keeper).waiting <= ReceiptWriter.queueLimit)
+        #expect(try #require(writer).waiting <= ReceiptWriter.queueLimit)
     }
 
     @Test func aFullDiskIsSaidOnceAndSoIsItsEnd() async throws {
         let directory = try TemporaryDirectory()
-        let (ring, keeper) = ReceiptWriter.open(
-            ReceiptConfiguration(), directory: directory.path, choice: choice, thread: try thread(), tell: tell,
+        let (ring, writer) = ReceiptWriter.open(
+            ReceiptConfiguration(), directory: directory.path, choice: choice, thread: try thread(), log: log,
             clock: { [said] in said.now.load(ordering: .relaxed) })
-        let shelf = try #require(keeper?.shelf)
+        let store = try #require(writer?.store)
         func add(_ number: UInt64) async {
             _ = ring.add(TrailSlot(trail(number)))
-            await keeper?.flush(seconds: 120)
+            await writer?.flush(seconds: 120)
         }
         await add(1)
         #expect(lines == [])
-        try await shelf.stopGrowing()
+        try await store.stopGrowing()
         for number in UInt64(2)...60 { await add(number) }
         #expect(lines.count == 1 && lines[0].hasPrefix("warning cannot store receipts at the moment"), "\(lines)")
         #expect(ring.size.count == 60)
-        #expect(try #require(keeper).waitingCount > 50)
-        try await shelf.growAgain()
+        #expect(try #require(writer).waitingCount > 50)
+        try await store.growAgain()
         await add(61)
         // Not at once: it may fail again in a moment.
         #expect(lines.count == 1)
@@ -162,26 +162,26 @@ import Testing
         await add(63)
         #expect(lines.count == 2 && lines[1] == "info receipts are being stored again")
         // What could not be written waited.
-        for trail in ring.latest(100).trails { #expect(try await shelf.find(id: trail.id) != nil, "\(trail.requestID)") }
-        #expect(keeper?.waitingCount == 0)
+        for trail in ring.latest(100).trails { #expect(try await store.find(id: trail.id) != nil, "\(trail.requestID)") }
+        #expect(writer?.waitingCount == 0)
     }
 
     @Test func nothingIsKeptWhereNothingIsAskedFor() throws {
         let directory = try TemporaryDirectory()
         var configuration = ReceiptConfiguration()
         configuration.keptCount = 0
-        let (ring, keeper) = ReceiptWriter.open(
-            configuration, directory: directory.path, choice: choice, thread: try thread(), tell: tell)
-        #expect(keeper == nil)
+        let (ring, writer) = ReceiptWriter.open(
+            configuration, directory: directory.path, choice: choice, thread: try thread(), log: log)
+        #expect(writer == nil)
         _ = ring.add(TrailSlot(trail(1)))
         #expect(ring.latest(10).trails.count == 1)
     }
 
     /// A state directory that is away costs the receipts on disk, and nothing else.
     @Test func aDiskThatFailsIsNoReasonNotToStart() throws {
-        let (ring, keeper) = ReceiptWriter.open(
-            ReceiptConfiguration(), directory: "/nonexistent", choice: choice, thread: try thread(), tell: tell)
-        #expect(keeper == nil)
+        let (ring, writer) = ReceiptWriter.open(
+            ReceiptConfiguration(), directory: "/nonexistent", choice: choice, thread: try thread(), log: log)
+        #expect(writer == nil)
         _ = ring.add(TrailSlot(trail(1)))
         #expect(ring.latest(10).trails.count == 1)
     }

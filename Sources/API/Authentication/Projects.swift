@@ -10,11 +10,11 @@ package final class ProjectList: Sendable {
         /// In the configuration's order.
         package var names: [String] = []
         /// The default project for requests that name none, if any.
-        package var usual: String?
+        package var defaultProject: String?
 
-        package init(names: [String] = [], usual: String? = nil) {
+        package init(names: [String] = [], defaultProject: String? = nil) {
             self.names = names
-            self.usual = usual
+            self.defaultProject = defaultProject
         }
     }
 
@@ -33,7 +33,7 @@ package final class ProjectList: Sendable {
     package func membership(of user: UserIdentity) -> Membership {
         if let found = known.withLock({ $0[user.subject] }), found.user == user { return found.membership }
         let own = projects.filter { $0.members.refusal(of: user, rule: $0.name, nowSeconds: 0) == nil }
-        let membership = Membership(names: own.map(\.name), usual: own.first(where: \.isDefault)?.name)
+        let membership = Membership(names: own.map(\.name), defaultProject: own.first(where: \.isDefault)?.name)
         known.withLock {
             if $0.count >= Self.maxCachedUsers { $0.removeAll() }
             $0[user.subject] = (user, membership)
@@ -52,7 +52,7 @@ extension NodeAPI {
         // The SDKs send an empty header if their environment variable is empty.
         let named = call.client.text(.openAIProject).flatMap { $0.isEmpty ? nil : $0 }
         let ofKey = caller.key?.limits.project
-        guard let wanted = named ?? ofKey else { return own.usual }
+        guard let wanted = named ?? ofKey else { return own.defaultProject }
         try check(wanted, own)
         if let ofKey, ofKey != wanted {
             throw APIError(

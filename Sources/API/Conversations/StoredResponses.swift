@@ -80,7 +80,7 @@ extension NodeAPI {
     {
         let id = question.id
         do throws(StorageError) {
-            guard let shelf = self.responses, let found = try await shelf.find(id, now: wallSeconds()),
+            guard let store = self.responses, let found = try await store.find(id, now: wallSeconds()),
                 asker.owns(found.owner)
             else {
                 return .refusal(404, "response_not_found", "you have no response \(id): it was deleted, or has expired")
@@ -94,9 +94,9 @@ extension NodeAPI {
             switch question.verb {
             case .read: return MeshResponse(200, "application/json", Array(found.response.utf8))
             case .delete:
-                _ = try await shelf.delete(id)
-                let told = WireValue.members(["id": .string(id), "object": .string("response"), "deleted": .bool(true)])
-                return MeshResponse(200, "application/json", told.json)
+                _ = try await store.delete(id)
+                let deletion = WireValue.members(["id": .string(id), "object": .string("response"), "deleted": .bool(true)])
+                return MeshResponse(200, "application/json", deletion.json)
             case .inputItems:
                 guard let page = InputItems.page(Self.read(found.input).items ?? [], question.arguments) else {
                     return .refusal(
@@ -118,7 +118,7 @@ extension NodeAPI {
 
     /// The first of these data classes that forbids sending data to another site.
     private func siteBoundClass(_ classes: [String]) -> String? {
-        classes.first { settings.data.demands(told: [$0]).paths?.contains(.peer) == false }
+        classes.first { settings.data.demands(forwarded: [$0]).paths?.contains(.peer) == false }
     }
 
     /// Parses JSON that this node wrote, without a size limit.
@@ -177,24 +177,24 @@ extension NodeAPI {
         -> [WireValue]
     {
         let answer = try await ask(.context, try responseID(name), call)
-        let told = try? WireJSON.parse(answer.body, limits: ParseLimits(bytes: answer.body.count))
-        guard answer.status == 200, let told else {
+        let json = try? WireJSON.parse(answer.body, limits: ParseLimits(bytes: answer.body.count))
+        guard answer.status == 200, let json else {
             throw APIError(
-                answer.status == 200 ? 502 : answer.status, code: told?["error"]?["code"]?.text ?? "keeper_failed",
-                parameter: "previous_response_id", told?["error"]?["message"]?.text ?? "the previous response cannot be read"
+                answer.status == 200 ? 502 : answer.status, code: json?["error"]?["code"]?.text ?? "keeper_failed",
+                parameter: "previous_response_id", json?["error"]?["message"]?.text ?? "the previous response cannot be read"
             )
         }
         // The earlier data classes still apply to the conversation.
-        let classes = (told["dataClasses"]?.items ?? []).compactMap(\.text) + draft.needs.data.classes
+        let classes = (json["dataClasses"]?.items ?? []).compactMap(\.text) + draft.needs.data.classes
         if !classes.isEmpty { draft.needs.data = try demands(of: call.caller?.user.identity, classes) }
-        return told["items"]?.items ?? []
+        return json["items"]?.items ?? []
     }
 
     /// Returns a closure that stores the completed response.
     private func makeSaver(
         _ id: StoredObjectID, _ call: Call, input: WireValue?, _ dataClasses: [String]
     ) -> (@Sendable (WireValue) async -> Bool)? {
-        guard let shelf = self.responses, let user = call.caller?.user.identity else { return nil }
+        guard let store = self.responses, let user = call.caller?.user.identity else { return nil }
         let owner = ResourceOwner(subject: user.subject, username: user.username, proof: proof(call, id))
         let log = log
         return { response in
@@ -203,7 +203,7 @@ extension NodeAPI {
             let stored = StoredResponse(
                 id: "\(id)", owner: owner, createdAt: now, dataClasses: dataClasses,
                 input: String(decoding: items.json, as: UTF8.self), response: String(decoding: response.json, as: UTF8.self))
-            do throws(StorageError) { return try await shelf.keep(stored, now: now) } catch {
+            do throws(StorageError) { return try await store.keep(stored, now: now) } catch {
                 log.warning("a response could not be stored: \(error.message)")
                 return false
             }

@@ -22,7 +22,7 @@ extension NodeAPI {
         let proof = proof(call, id)
         let question = StoredObjectQuery(
             verb: verb, id: "\(id)", arguments: arguments, proof: proof.map { Digest.hex($0) })
-        if id.keeper == router.me {
+        if id.storingNode == router.me {
             let own = await answer(
                 question, id,
                 StoredObjectRequester(
@@ -33,20 +33,20 @@ extension NodeAPI {
         }
         let answer: BufferedHTTPResponse
         do throws(TransportError) {
-            answer = try await ask(id.keeper, question, caller.user, call.worker)
+            answer = try await ask(id.storingNode, question, caller.user, call.worker)
         } catch {
             log.info("cannot query the node that stores \(id): \(error.message)")
             if let answer = await querySiblings(of: id, question, caller.user, call.worker) { return answer }
             throw APIError(
                 503, type: "server_error", code: "keeper_unreachable",
-                "\(id) is stored on the node \(id.keeper.node) of site \(id.keeper.site), which is currently unreachable",
+                "\(id) is stored on the node \(id.storingNode.node) of site \(id.storingNode.site), which is currently unreachable",
                 retryAfterSeconds: 30)
         }
         // The user's token is valid; the problem is between the two nodes.
         guard answer.status != 401 else {
             throw APIError(
                 502, type: "server_error", code: "keeper_refused",
-                "site \(id.keeper.site), which stores \(id), rejected this node's assertion of your identity")
+                "site \(id.storingNode.site), which stores \(id), rejected this node's assertion of your identity")
         }
         if answer.status == 404, let heir = await querySiblings(of: id, question, caller.user, call.worker) {
             return heir
@@ -70,7 +70,7 @@ extension NodeAPI {
     ) async -> MeshResponse? {
         guard id.kind.isInherited else { return nil }
         let others = router.view.mesh.nodes.filter {
-            $0.id.site == id.keeper.site && $0.id != id.keeper && $0.state == .alive
+            $0.id.site == id.storingNode.site && $0.id != id.storingNode && $0.state == .alive
         }
         for other in others.prefix(Self.maxSiblingQueries) {
             var answer: MeshResponse?
@@ -79,8 +79,8 @@ extension NodeAPI {
                     question, id,
                     StoredObjectRequester(
                         user: user.identity, entry: router.me, isOurs: true, proof: OwnershipProof.decode(question.proof)))
-            } else if let told = try? await ask(other.id, question, user, worker) {
-                answer = MeshResponse(told.status, "application/json", told.body)
+            } else if let reply = try? await ask(other.id, question, user, worker) {
+                answer = MeshResponse(reply.status, "application/json", reply.body)
             }
             if let answer, answer.status < 400 { return answer }
         }
@@ -98,7 +98,7 @@ extension NodeAPI {
         MeshRoute(StoredObjectQuery.path, bodyLimit: StoredObjectQuery.bytesAllowed, isForUsers: true) { call in
             guard let user = call.user, let question = StoredObjectQuery.decode(call.body),
                 let id = StoredObjectID(question.id),
-                id.keeper == self.router.me || (id.keeper.site == self.router.me.site && id.kind.isInherited)
+                id.storingNode == self.router.me || (id.storingNode.site == self.router.me.site && id.kind.isInherited)
             else { return .refusal(400, "bad_question", "not a valid query for an object stored on this node") }
             let asker = StoredObjectRequester(
                 user: user.identity, entry: call.peer, isOurs: call.peer.site == self.router.me.site,
@@ -162,7 +162,7 @@ package struct StoredObjectRequester: Sendable {
 enum OwnershipProof {
     /// - Parameter me: the holder's entry node.
     static func of(_ token: [UInt8], for id: StoredObjectID, from me: NodeID) -> [UInt8] {
-        id.keeper.site == me.site ? of(token, for: id) : forOtherSite(token, for: id)
+        id.storingNode.site == me.site ? of(token, for: id) : forOtherSite(token, for: id)
     }
 
     /// The proof for nodes of this site, which know the tokens' digests anyway.

@@ -55,12 +55,12 @@ package enum StoredObjectKind: String, Sendable, CaseIterable {
 /// names never contain an underscore.
 package struct StoredObjectID: Sendable, Equatable, CustomStringConvertible {
     package let kind: StoredObjectKind
-    package let keeper: NodeID
+    package let storingNode: NodeID
     /// 32 hexadecimal digits: the creation time in milliseconds, then 84 random bits. One node's IDs therefore sort by creation time.
     private let digits: String
 
     /// What an ownership proof covers: this object or, for site batches, all of them on the node, so that they can be listed.
-    var proven: String { kind == .siteBatch ? "batches at \(keeper)" : description }
+    var proven: String { kind == .siteBatch ? "batches at \(storingNode)" : description }
 
     /// The ID as a version 4 UUID (RFC 9562 §5.4), for functions that require one.
     package var uuid: String {
@@ -69,14 +69,14 @@ package struct StoredObjectID: Sendable, Equatable, CustomStringConvertible {
         return "\(part(0..<8))-\(part(8..<12))-4\(part(13..<16))-8\(part(17..<20))-\(part(20..<32))"
     }
 
-    package var description: String { "\(kind.rawValue)\(keeper.site)_\(keeper.node)_\(digits)" }
+    package var description: String { "\(kind.rawValue)\(storingNode.site)_\(storingNode.node)_\(digits)" }
 
     private static let timeDigits = 11
 
     /// Generates a new ID.
-    package init(_ kind: StoredObjectKind, at keeper: NodeID) {
+    package init(_ kind: StoredObjectKind, at storingNode: NodeID) {
         self.kind = kind
-        self.keeper = keeper
+        self.storingNode = storingNode
         let time = String(mesh_realtime_ns() / 1_000_000, radix: 16)
         digits =
             String(repeating: "0", count: max(0, Self.timeDigits - time.utf8.count)) + time.suffix(Self.timeDigits)
@@ -95,7 +95,7 @@ package struct StoredObjectID: Sendable, Equatable, CustomStringConvertible {
             Self.isLabel(parts[2])
         else { return nil }
         self.kind = kind
-        keeper = NodeID(site: parts[0], node: parts[1])
+        storingNode = NodeID(site: parts[0], node: parts[1])
         digits = parts[2]
     }
 

@@ -11,7 +11,7 @@ package final class BlockStore: Sendable {
     private let state: Locked<[Block]>
     /// The active blocks, as the rest of the node reads them.
     package let blocks: Blocks
-    private let shelf: BlockDatabase
+    private let storage: BlockDatabase
     private let log: @Sendable (LogLevel, String) -> Void
 
     /// Opens the database. If it is damaged, its blocks are lost, so the node isolates itself until the operator lifts the isolation.
@@ -35,7 +35,7 @@ package final class BlockStore: Sendable {
         blocks = Blocks()
         blocks.set(found)
         self.log = log
-        shelf = BlockDatabase(database: database, thread: thread)
+        storage = BlockDatabase(database: database, thread: thread)
         for block in found {
             log(.warning, "active block: \(block.kind.rawValue) \(block.subject) is blocked by \(block.by): \(block.reason)")
         }
@@ -99,7 +99,7 @@ package final class BlockStore: Sendable {
 
     private func persist(_ block: Block?, insteadOf gone: [String], _ state: String) async throws(APIError) {
         do throws(StorageError) {
-            try await shelf.write(block, insteadOf: gone)
+            try await storage.write(block, insteadOf: gone)
         } catch {
             log(.error, "cannot save a change to the blocks: \(error)")
             throw APIError(

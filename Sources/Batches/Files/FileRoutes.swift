@@ -44,12 +44,12 @@ extension BatchesCapability {
 
     /// `/v1/files`: lists the caller's files on this node, or uploads one.
     package func files(_ call: HTTPCall) async throws(APIError) {
-        let desk = try batchDesk()
-        if call.exchange.request.head.method == .post { return try await upload(call, desk) }
+        let manager = try requireManager()
+        if call.exchange.request.head.method == .post { return try await upload(call, manager) }
         let asker = api.asker(call)
         let purpose = call.exchange.query("purpose")
-        let page = try ListPage(call, usual: 10_000, most: 10_000)
-        let own = await desk.files.list(now: wallSeconds()) {
+        let page = try ListPage(call, defaultLimit: 10_000, most: 10_000)
+        let own = await manager.files.list(now: wallSeconds()) {
             asker.owns($0.owner) && (purpose == nil || purpose == $0.purpose)
         }
         await call.json(try page.json(own, id: \.id) { $0.write(to: &$1) })
@@ -81,7 +81,7 @@ extension BatchesCapability {
     func answerOnFile(_ question: StoredObjectQuery, _: StoredObjectID, _ asker: StoredObjectRequester) async -> MeshResponse
     {
         let id = question.id
-        guard let files = self.desk?.files, let file = await files.find(id, now: wallSeconds()), asker.owns(file.owner)
+        guard let files = self.manager?.files, let file = await files.find(id, now: wallSeconds()), asker.owns(file.owner)
         else { return .refusal(404, "file_not_found", "you have no file \(id): it was deleted, or has expired") }
         switch question.verb {
         case .read:
@@ -104,15 +104,15 @@ extension BatchesCapability {
     }
 
     /// The file object, from the node that stores the file.
-    func told(of id: StoredObjectID, _ call: HTTPCall) async throws(APIError) -> WireValue {
-        try told(by: try await api.ask(.read, id, call))
+    func fetchMetadata(of id: StoredObjectID, _ call: HTTPCall) async throws(APIError) -> WireValue {
+        try parseMetadata(from: try await api.ask(.read, id, call))
     }
 
     /// Parses the storing node's response, or throws the error that it holds.
-    func told(by answer: MeshResponse) throws(APIError) -> WireValue {
-        let told = try? WireJSON.parse(answer.body)
-        guard answer.status == 200, let told else { throw Self.refused(answer, told) }
-        return told
+    func parseMetadata(from answer: MeshResponse) throws(APIError) -> WireValue {
+        let metadata = try? WireJSON.parse(answer.body)
+        guard answer.status == 200, let metadata else { throw Self.refused(answer, metadata) }
+        return metadata
     }
 
     /// A chunk of a file, from the node that stores it.
@@ -123,16 +123,16 @@ extension BatchesCapability {
         return answer.body
     }
 
-    private static func refused(_ answer: MeshResponse, _ told: WireValue?) -> APIError {
+    private static func refused(_ answer: MeshResponse, _ metadata: WireValue?) -> APIError {
         APIError(
-            answer.status == 200 ? 502 : answer.status, code: told?["error"]?["code"]?.text ?? "keeper_failed",
-            told?["error"]?["message"]?.text ?? "the node that stores it returned an invalid response")
+            answer.status == 200 ? 502 : answer.status, code: metadata?["error"]?["code"]?.text ?? "keeper_failed",
+            metadata?["error"]?["message"]?.text ?? "the node that stores it returned an invalid response")
     }
 
     /// Sends a file, or the part of it that `Range` asks for (RFC 9110 §14).
     private func sendContent(of id: StoredObjectID, _ call: HTTPCall) async throws(APIError) {
-        let told = try await told(of: id, call)
-        guard case .integer(let count)? = told["bytes"] else {
+        let metadata = try await fetchMetadata(of: id, call)
+        guard case .integer(let count)? = metadata["bytes"] else {
             throw APIError(502, code: "keeper_failed", "the file has no length")
         }
         let bytes = Int(count)
@@ -208,7 +208,7 @@ extension BatchesCapability {
     private static let diskFullWaitNanoseconds: UInt64 = 300_000_000_000
 
     /// `POST /v1/files`: streams a form's file to disk. With the purpose `batch`, each line is validated as it arrives.
-    func upload(_ call: HTTPCall, _ desk: BatchManager) async throws(APIError) {
+    func upload(_ call: HTTPCall, _ manager: BatchManager) async throws(APIError) {
         let exchange = call.exchange
         let types = exchange.texts(.contentType)
         guard types.count == 1, let boundary = InferenceBody.boundary(of: types[0]) else {
@@ -217,24 +217,24 @@ extension BatchesCapability {
         guard let identity = call.caller?.user.identity else {
             throw APIError(401, code: "missing_token", "this route needs a token")
         }
-        let limit = desk.files.fileBytes
+        let limit = manager.files.fileBytes
         // Reject early, before the client uploads the whole file.
         if let length = exchange.announcedLength, length > limit + Self.formBytes { throw Self.tooLarge(limit) }
         // Read the token now: the body overwrites the head in the buffer.
         let id = StoredObjectID(.file, at: router.me)
         let owner = ResourceOwner(subject: identity.subject, username: identity.username, proof: api.proof(call, id))
-        var form = UploadForm(desk.settings.input)
+        var form = UploadForm(manager.settings.input)
         var file = StoredFile(id: "\(id)", owner: owner, name: "", purpose: "", createdAt: wallSeconds(), bytes: 0)
-        do throws(StorageError) { try await desk.files.begin(file.id, of: owner) } catch { throw APIError(error) }
+        do throws(StorageError) { try await manager.files.begin(file.id, of: owner) } catch { throw APIError(error) }
         do throws(APIError) {
-            try await read(boundary, &form, file, limit: limit, desk, call)
+            try await read(boundary, &form, file, limit: limit, manager, call)
             try form.check()
             file.name = form.name
             file.purpose = form.purpose
-            file.expiresAt = file.createdAt + min(form.expirySeconds ?? .max, desk.settings.keptSeconds)
-            do throws(StorageError) { file = try await desk.files.finish(file) } catch { throw APIError(error) }
+            file.expiresAt = file.createdAt + min(form.expirySeconds ?? .max, manager.settings.keptSeconds)
+            do throws(StorageError) { file = try await manager.files.finish(file) } catch { throw APIError(error) }
         } catch {
-            await desk.files.giveUp(file.id, of: owner)
+            await manager.files.giveUp(file.id, of: owner)
             throw error
         }
         await call.json(JSONWriter.text(file.write))
@@ -245,7 +245,8 @@ extension BatchesCapability {
     }
 
     private func read(
-        _ boundary: String, _ form: inout UploadForm, _ file: StoredFile, limit: Int, _ desk: BatchManager, _ call: HTTPCall
+        _ boundary: String, _ form: inout UploadForm, _ file: StoredFile, limit: Int, _ manager: BatchManager,
+        _ call: HTTPCall
     ) async throws(APIError) {
         var reader = FormReader(boundary: boundary)
         var waiting: [UInt8] = []
@@ -257,12 +258,12 @@ extension BatchesCapability {
             } catch { throw APIError(error) }
             guard form.fileBytes <= limit else { throw Self.tooLarge(limit) }
             if waiting.count >= Self.writeChunkBytes {
-                try await write(waiting, to: file, desk, call)
+                try await write(waiting, to: file, manager, call)
                 waiting.removeAll(keepingCapacity: true)
             }
         }
         guard form.isWhole else { throw APIError(400, code: "invalid_form", "the form is truncated") }
-        try await write(waiting, to: file, desk, call)
+        try await write(waiting, to: file, manager, call)
     }
 
     /// Feeds the next part of the body to the reader. Returns false at the end.
@@ -275,13 +276,14 @@ extension BatchesCapability {
     }
 
     /// Writes a chunk of a file. While the disk is full, the upload pauses, up to a time limit.
-    package func write(_ piece: [UInt8], to file: StoredFile, _ desk: BatchManager, _ call: HTTPCall) async throws(APIError)
+    package func write(_ piece: [UInt8], to file: StoredFile, _ manager: BatchManager, _ call: HTTPCall)
+        async throws(APIError)
     {
         let loop = call.exchange.worker.loop
         let alarm = Alarm(loop: loop)
         let limit = loop.now &+ Self.diskFullWaitNanoseconds
         for seconds in 0... {
-            do throws(StorageError) { return try await desk.files.append(file.id, of: file.owner, piece) } catch {
+            do throws(StorageError) { return try await manager.files.append(file.id, of: file.owner, piece) } catch {
                 guard error.isTransient, loop.now < limit, !call.exchange.clientIsGone else { throw APIError(error) }
                 if seconds % 60 == 0 { log.warning("an upload is paused: \(error.message)") }
                 await alarm.sleep(nanoseconds: 1_000_000_000)

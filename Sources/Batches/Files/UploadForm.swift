@@ -90,13 +90,13 @@ struct UploadForm {
         guard purpose == "batch" else { return }
         input.finish()
         guard let first = input.faults.first else { return }
-        let told = input.faults.prefix(Self.maxReportedFaults).map { fault in
+        let listed = input.faults.prefix(Self.maxReportedFaults).map { fault in
             (fault.line.map { "line \($0): " } ?? "") + fault.message
         }
-        let more = input.faults.count - told.count
+        let more = input.faults.count - listed.count
         throw APIError(
             400, code: first.code, parameter: first.parameter ?? "file",
-            told.joined(separator: "; ") + (more > 0 ? "; and \(more) lines more" : ""))
+            listed.joined(separator: "; ") + (more > 0 ? "; and \(more) lines more" : ""))
     }
 
     private static let maxReportedFaults = 10

@@ -7,7 +7,7 @@ import Transport
 /// Drives one batch from its current state to completion on the loop that started it. Its lines run on all loops.
 struct BatchDriver: Sendable {
     let job: BatchJob
-    let desk: BatchManager
+    let manager: BatchManager
     let api: NodeAPI
 
     /// Interval between progress checks, in nanoseconds.
@@ -19,7 +19,7 @@ struct BatchDriver: Sendable {
 
     func run(_ context: WorkerContext) async {
         do throws(StorageError) {
-            let taken = try await retrying(context) { () async throws(StorageError) in try await desk.shelf.take(job.id) }
+            let taken = try await retrying(context) { () async throws(StorageError) in try await manager.store.take(job.id) }
             job.change { state in
                 // The user may have cancelled the batch while it was being loaded.
                 let isUnwanted = state.status == .cancelling
@@ -31,12 +31,12 @@ struct BatchDriver: Sendable {
             try await live(taken.done, context)
         } catch {
             if !job.isLeft {
-                if error.code == .taken { desk.handOver(job) }
+                if error.code == .taken { manager.handOver(job) }
                 let what = error.code == .taken ? "is no longer this node's" : "is suspended until the node restarts"
                 api.log.error("\(job.id) \(what): \(error.message)")
             }
         }
-        await desk.shelf.releaseOwnership(job.id, isOver: job.state.status.isFinal)
+        await manager.store.releaseOwnership(job.id, isOver: job.state.status.isFinal)
     }
 
     private func live(_ done: LineSet, _ context: WorkerContext) async throws(StorageError) {
@@ -70,11 +70,11 @@ struct BatchDriver: Sendable {
         guard !job.isLeft, !job.state.status.isFinal else { return }
         // Nobody else changes it from here on.
         var state = job.state
-        state.last = try await desk.shelf.segment(job.id)
+        state.last = try await manager.store.segment(job.id)
         state.tally = job.tally
         state.take(state.unanswered ?? 1 == 0 ? .settledWhole : .settledInPart, now: wallSeconds())
         try await write(state, context)
-        await desk.publish(job.manifest, state)
+        await manager.publish(job.manifest, state)
         job.change {
             $0 = state
             return true
@@ -92,17 +92,17 @@ struct BatchDriver: Sendable {
         let route = BatchLine.routes.first { $0.path.description == job.manifest.endpoint }
         // Validated input stays valid even if the limits have changed.
         let known = job.state.lines
-        var input = known == nil ? BatchInput(desk.settings.input, route: route) : BatchInput(route: route)
+        var input = known == nil ? BatchInput(manager.settings.input, route: route) : BatchInput(route: route)
         var plan = BatchPlan()
         let length = try await retrying(context) { () async throws(StorageError) in
-            try await desk.shelf.inputBytes(job.id)
+            try await manager.store.inputBytes(job.id)
         }
         var at = 0
         while at < length {
             guard !job.isLeft, known != nil || job.state.status != .cancelling else { return [] }
             let range = at..<min(at + Self.pieceBytes, length)
             let piece = try await retrying(context) { () async throws(StorageError) in
-                try await desk.shelf.input(job.id, range)
+                try await manager.store.input(job.id, range)
             }
             piece.withUnsafeBytes { input.take($0) { plan.add($0, $1, $2) } }
             at = range.upperBound
@@ -131,7 +131,7 @@ struct BatchDriver: Sendable {
 
     /// Runs the lines until all are done, the window expires or the batch is stopped.
     private func send(_ run: BatchRun, _ context: WorkerContext) async {
-        let lane = BatchLane(job: job, run: run, desk: desk, api: api, caller: BatchCaller(job, api))
+        let lane = BatchLane(job: job, run: run, manager: manager, api: api, caller: BatchCaller(job, api))
         let alarm = Alarm(loop: context.loop)
         // Use a monotonic deadline, so that a clock jump cannot end the batch.
         let (now, end) = (wallSeconds(), job.manifest.expiresAt)
@@ -148,7 +148,7 @@ struct BatchDriver: Sendable {
                 if job.state.status != job.writtenStatus { try? await write(context) }
                 if run.isQuiet { return }
             }
-            while run.begin(now: context.loop.now) { desk.nextWorker().spawn { await lane.run($0) } }
+            while run.begin(now: context.loop.now) { manager.nextWorker().spawn { await lane.run($0) } }
             job.note(now: context.loop.now)
             await alarm.sleep(nanoseconds: Self.tick)
         }
@@ -172,7 +172,7 @@ struct BatchDriver: Sendable {
                 })
             rest = rest.dropFirst(chunk.count)
             let texts = try await retrying(context) { () async throws(StorageError) in
-                try await desk.shelf.input(job.id, chunk.map(\.bytes))
+                try await manager.store.input(job.id, chunk.map(\.bytes))
             }
             var errors: [UInt8] = []
             var tally = job.tally
@@ -184,7 +184,7 @@ struct BatchDriver: Sendable {
                 tally.add(record, isError: true)
             }
             try await retrying(context) { [errors] () async throws(StorageError) in
-                try await desk.shelf.commit(job.id, output: [], errors: errors)
+                try await manager.store.commit(job.id, output: [], errors: errors)
             }
             job.set(tally)
         }
@@ -199,7 +199,7 @@ struct BatchDriver: Sendable {
     }
 
     private func write(_ state: BatchState, _ context: WorkerContext) async throws(StorageError) {
-        try await retrying(context) { () async throws(StorageError) in try await desk.shelf.write(job.id, state) }
+        try await retrying(context) { () async throws(StorageError) in try await manager.store.write(job.id, state) }
         job.written(state.status)
     }
 

@@ -239,12 +239,12 @@ extension BatchJob {
     }
 
     /// The batch's progress event. It omits the owner and the content, which are private.
-    func event(at keeper: NodeID) -> String {
+    func event(at storingNode: NodeID) -> String {
         let (state, tally) = (state, tally)
         return JSONWriter.object {
             $0.field("at", Timestamp.now)
-            $0.field("site", keeper.siteName)
-            $0.field("node", keeper.node)
+            $0.field("site", storingNode.siteName)
+            $0.field("node", storingNode.node)
             $0.field("batch", id)
             $0.field("model", state.model)
             $0.field("state", state.status.rawValue)

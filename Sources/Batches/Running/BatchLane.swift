@@ -11,7 +11,7 @@ import Transport
 struct BatchLane: Sendable {
     let job: BatchJob
     let run: BatchRun
-    let desk: BatchManager
+    let manager: BatchManager
     let api: NodeAPI
     let caller: BatchCaller
 
@@ -25,17 +25,17 @@ struct BatchLane: Sendable {
             case .read(let places):
                 await read(places, context)
                 // Restart the lanes that exited for lack of input.
-                while run.begin(now: context.loop.now) { desk.nextWorker().spawn { await self.run($0) } }
+                while run.begin(now: context.loop.now) { manager.nextWorker().spawn { await self.run($0) } }
             case .send(let work, let queuesWhenFull):
                 await send(work, queuesWhenFull: queuesWhenFull, context)
-                if run.begin(now: context.loop.now) { desk.nextWorker().spawn { await self.run($0) } }
+                if run.begin(now: context.loop.now) { manager.nextWorker().spawn { await self.run($0) } }
             }
         }
     }
 
     private func read(_ places: [BatchInput.Place], _ context: WorkerContext) async {
         do throws(StorageError) {
-            let texts = try await desk.shelf.input(job.id, places.map(\.bytes))
+            let texts = try await manager.store.input(job.id, places.map(\.bytes))
             run.ready(places, texts, now: context.loop.now)
         } catch {
             api.log.warning("lines of \(job.id) cannot currently be read: \(error.message)")
@@ -74,7 +74,7 @@ struct BatchLane: Sendable {
                 line: work.place.line, customID: Array("null".utf8), tag: job.tag, code: error.code, error.message)
         }
         if run.settle(work, verdict, wasQueued: queuesWhenFull, result, now: context.loop.now) {
-            desk.nextWorker().spawn { await write($0) }
+            manager.nextWorker().spawn { await write($0) }
         }
     }
 
@@ -86,7 +86,7 @@ struct BatchLane: Sendable {
             var hasLogged = false
             while true {
                 do throws(StorageError) {
-                    try await desk.shelf.commit(job.id, output: results.output, errors: results.errors)
+                    try await manager.store.commit(job.id, output: results.output, errors: results.errors)
                     run.written(results)
                     break
                 } catch {
@@ -236,7 +236,7 @@ extension BatchJob {
         let identity = maker.current.user.identity
         guard let keys else { return Caller(user: maker.current.user, role: .user) }
         var token = token
-        if identity.isStatic, manifest.key == nil, StoredObjectID(id)?.keeper != me {
+        if identity.isStatic, manifest.key == nil, StoredObjectID(id)?.storingNode != me {
             // The batch was taken over from another node, whose static tokens this node may not have yet.
             guard let known = keys.staticToken(identity.staticName) else {
                 throw waitingError(

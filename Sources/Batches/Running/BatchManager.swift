@@ -24,7 +24,7 @@ package final class BatchManager: Sendable {
     /// Maximum number of finished batches stored per user.
     static let maxFinishedPerUser = 1000
 
-    let shelf: BatchStore
+    let store: BatchStore
     let files: FileStore
     let settings: Settings
     let workers: [Worker]
@@ -41,9 +41,9 @@ package final class BatchManager: Sendable {
     /// The number of batches being processed.
     private let working = Atomic<Int>(0)
 
-    init(_ settings: Settings, _ shelf: BatchStore, files: FileStore, workers: [Worker]) {
+    init(_ settings: Settings, _ store: BatchStore, files: FileStore, workers: [Worker]) {
         self.settings = settings
-        self.shelf = shelf
+        self.store = store
         self.files = files
         self.workers = workers
     }
@@ -54,7 +54,7 @@ package final class BatchManager: Sendable {
     func start(_ api: NodeAPI) {
         workers[0].spawn { context in
             let alarm = Alarm(loop: context.loop)
-            await self.shelf.clean()
+            await self.store.clean()
             while !self.isEnding.load(ordering: .relaxed) {
                 await self.takeNews(api)
                 self.hasLoaded.store(true, ordering: .relaxed)
@@ -67,7 +67,7 @@ package final class BatchManager: Sendable {
     /// Loads new batches from the directory: all at startup, later those that another node hands over.
     private func takeNews(_ api: NodeAPI) async {
         await files.takeNews()
-        let (found, unreadable) = await shelf.news()
+        let (found, unreadable) = await store.news()
         for message in unreadable { api.log.error("skipping a batch that cannot be read: \(message)") }
         for batch in found {
             let job = BatchJob(batch.manifest, batch.state, api.keys)
@@ -84,7 +84,7 @@ package final class BatchManager: Sendable {
     func work(on job: BatchJob, _ api: NodeAPI) {
         working.add(1, ordering: .relaxed)
         nextWorker().spawn { context in
-            await BatchDriver(job: job, desk: self, api: api).run(context)
+            await BatchDriver(job: job, manager: self, api: api).run(context)
             self.working.subtract(1, ordering: .relaxed)
         }
     }
@@ -97,7 +97,7 @@ package final class BatchManager: Sendable {
     /// Makes the result files of a finished batch available.
     func publish(_ manifest: BatchManifest, _ state: BatchState) async {
         let end = state.time(of: state.status) ?? manifest.createdAt
-        await shelf.publish(
+        await store.publish(
             manifest, state, expiresAt: end + min(manifest.outputSeconds ?? .max, settings.keptSeconds))
     }
 
@@ -161,7 +161,7 @@ package final class BatchManager: Sendable {
     func remove(_ job: BatchJob) async {
         guard forget(job.id) else { return }
         job.leave()
-        await shelf.remove(job.manifest)
+        await store.remove(job.manifest)
     }
 
     /// Removes files and batches whose retention has expired.

@@ -21,25 +21,26 @@ package enum LoginCommand {
             node: node, site: discovery.site, authorizationServer: server, clientID: client, sites: [], tokens: [:],
             issuer: issuer?.name)
         login.learn(sites)
-        let keeper = LoginTokenProvider(store: store)
+        let provider = LoginTokenProvider(store: store)
         if !invocation.flag(.force), let known = try reuseStoredLogin(login, discovery.federation, store) {
-            let issued = try? keeper.token(node: node, federation: discovery.federation)
+            let issued = try? provider.token(node: node, federation: discovery.federation)
             if let issued {
                 return Output.write(
                     "already logged in at \(Quoting.cut(discovery.federation)), \(known) sites; the token is "
-                        + "\(Lifetime.sentence(of: issued.token, now: keeper.now()))\n--force logs in again\n")
+                        + "\(Lifetime.sentence(of: issued.token, now: provider.now()))\n--force logs in again\n")
             }
         }
         if let issuer {
-            login.tokens = try IssuerClient.logIn(login, at: issuer, invocation, now: keeper.now)
+            login.tokens = try IssuerClient.logIn(login, at: issuer, invocation, now: provider.now)
         } else {
             let others = discovery.authentication.issuers?.map { Quoting.cut($0.name) } ?? []
             if !others.isEmpty { Output.note("without a Globus account use --issuer \(others.joined(separator: " or "))") }
-            login.tokens = try tokens(login, policies: discovery.authentication.policies ?? [], invocation, now: keeper.now)
+            login.tokens = try tokens(
+                login, policies: discovery.authentication.policies ?? [], invocation, now: provider.now)
         }
         let made = login
         try store.update { (logins) throws(CommandFailure) in logins.federations[discovery.federation] = made }
-        report(discovery.federation, login, store, now: keeper.now())
+        report(discovery.federation, login, store, now: provider.now())
     }
 
     /// Returns `--node`, else the node of the only stored login, else the default node.
@@ -154,10 +155,10 @@ package enum TokenCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let keeper = LoginTokenProvider(store: try TokenStore.own())
-        let issued = try keeper.token(
+        let provider = LoginTokenProvider(store: try TokenStore.own())
+        let issued = try provider.token(
             node: invocation.text(.node), federation: invocation.text(.federation), renewed: invocation.flag(.force))
-        let now = keeper.now()
+        let now = provider.now()
         if let warning = issued.warning { Output.note(warning) }
         guard invocation.flag(.json) else {
             Output.note(Lifetime.sentence(of: issued.token, now: now))

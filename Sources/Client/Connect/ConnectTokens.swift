@@ -76,17 +76,17 @@ final class ConnectTokens: Sendable {
 
     /// - Returns: the result, and how many seconds it may be cached.
     private func readNow(_ node: String, renewing: Bool) -> (Result<StoredToken, CommandFailure>, UInt64) {
-        var keeper = LoginTokenProvider(store: store)
+        var provider = LoginTokenProvider(store: store)
         var unsaved: StoredToken?
-        keeper.refresh = { (login, stored, now) throws(AuthorizationServer.Failure) in
+        provider.refresh = { (login, stored, now) throws(AuthorizationServer.Failure) in
             let current = self.rotation.withLock { $0?.stored == stored ? $0?.current : nil } ?? stored
             let tokens = try login.refresh(current, now: now)
             if let next = tokens[IssuerClient.scope]?.refreshToken { self.rotation.withLock { $0 = (stored, next) } }
             return tokens
         }
-        keeper.onRenewal = { unsaved = $0 }
+        provider.onRenewal = { unsaved = $0 }
         do {
-            return (.success(try keeper.token(node: node, federation: federation, renewed: renewing).token), 30)
+            return (.success(try provider.token(node: node, federation: federation, renewed: renewing).token), 30)
         } catch {
             // On a full disk the renewed token is kept in memory.
             if let unsaved { return (.success(unsaved), 3600) }

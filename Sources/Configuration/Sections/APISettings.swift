@@ -117,7 +117,7 @@ package struct ResponseConfiguration: Equatable, Sendable {
     var keptBytes = 4_294_967_296
 
     /// The store's limits; nil if storage is off.
-    package var shelf: ResponseStore.Limits? {
+    package var storeLimits: ResponseStore.Limits? {
         guard store else { return nil }
         return ResponseStore.Limits(
             days: keptDays, countPerUser: countPerUser, bytesPerUser: bytesPerUser, bytes: keptBytes)

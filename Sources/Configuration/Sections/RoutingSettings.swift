@@ -6,7 +6,7 @@ extension RoutingPolicies: ConfigurationSection {
     package static let comment = "How sites are chosen: docs/routing.md."
 
     package mutating func visit(_ table: SettingsTable) {
-        usual.visit(table)
+        defaultRule.visit(table)
         visitModels(table)
         visitAliases(table)
         table.section("hedge", &hedge)

@@ -85,13 +85,13 @@ package struct Recovery: Sendable {
     }
 
     /// Handles another node's message.
-    package func answer(_ token: [UInt8], _ keeper: TrustService) async -> EnrolmentResponse {
+    package func answer(_ token: [UInt8], _ trustService: TrustService) async -> EnrolmentResponse {
         guard let parsed = try? JWS.parse(token, maxBytes: EnrolmentRoutes.bodyBytes), parsed.type == Self.messageType,
             let message = JSONCoding.decode(Message.self, parsed.payload),
             let chain = try? EncodedCertificates.decode(message.certificates, atMost: JoinResponse.certificatesAllowed),
             let leaf = chain.first, (try? JWS.verify(parsed, certificate: leaf)) != nil
         else { return .refusal(400, "bad_request", "the message is not signed by its certificate's key") }
-        let (ledger, now) = (keeper.ledger, PeerGate.now)
+        let (ledger, now) = (trustService.ledger, PeerGate.now)
         let node: NodeID
         do throws(PeerRefusal) {
             // Accept only the federation's own roots: a certificate from a site's authority must be renewed by that site.
@@ -100,14 +100,14 @@ package struct Recovery: Sendable {
             if let refusal = ledger.refusal(of: id, leaf, now: now) { throw refusal }
             node = NodeID(site: id.site, node: id.node)
         } catch {
-            keeper.audit.record(.refusal, actor: "unknown", subject: "late renewal", detail: "\(error)")
+            trustService.audit.record(.refusal, actor: "unknown", subject: "late renewal", detail: "\(error)")
             return .refusal(403, "not_trusted", "\(error)")
         }
-        keeper.trust.clocks.note(node, aheadSeconds: Double(message.at) - Double(now))
+        trustService.trust.clocks.note(node, aheadSeconds: Double(message.at) - Double(now))
         var answer = Answer(at: now)
         do {
             if let request = message.request {
-                answer.certificates = EncodedCertificates.encode(try await renew(leaf, of: node, request, keeper))
+                answer.certificates = EncodedCertificates.encode(try await renew(leaf, of: node, request, trustService))
                 let bundle = ledger.held.first { if case .bundle = $0.statement.body { true } else { false } }
                 answer.bundle = bundle.map { String(decoding: $0.token, as: UTF8.self) }
             }
@@ -115,29 +115,29 @@ package struct Recovery: Sendable {
         return EnrolmentResponse(body: JoinJSON.encode(answer))
     }
 
-    private func renew(_ leaf: Certificate, of node: NodeID, _ request: String, _ keeper: TrustService) async throws
+    private func renew(_ leaf: Certificate, of node: NodeID, _ request: String, _ trustService: TrustService) async throws
         -> [Certificate]
     {
         func require(_ condition: Bool, _ otherwise: String) throws {
             if !condition { throw RenewalFailure(description: otherwise) }
         }
-        guard let issuer = keeper.issuer?.issuer else {
+        guard let issuer = trustService.issuer?.issuer else {
             throw RenewalFailure(description: "it is not a registration authority")
         }
         let expiredSeconds = PeerGate.now - leaf.notAfter
         try require(expiredSeconds >= 0, "the certificate has not expired by the authority's clock: check both clocks")
         try require(expiredSeconds < renewalDays * 86_400, "the certificate expired more than \(renewalDays) days ago")
-        let others = keeper.otherAuthorities.names
+        let others = trustService.otherAuthorities.names
         try require(
-            others.isEmpty || keeper.agreesWithPeer,
+            others.isEmpty || trustService.agreesWithPeer,
             "the authority has not heard what \(others.listed) may have revoked: start that node, or revoke it if it is gone"
         )
-        try require(keeper.hasHeardOfRevocations, "the authority has just started")
-        try MeshTrust.admit(node, keeper.router.blocks)
+        try require(trustService.hasHeardOfRevocations, "the authority has just started")
+        try MeshTrust.admit(node, trustService.router.blocks)
         // An old key, perhaps from a backup, must not take over the name of a node that has a newer one.
-        let newest = keeper.router.view.mesh[node]?.identity.flatMap { PeerGate.decode($0.certificate) }
+        let newest = trustService.router.view.mesh[node]?.identity.flatMap { PeerGate.decode($0.certificate) }
         try require(newest?.notAfter ?? 0 <= leaf.notAfter, "\(node) has a newer certificate")
-        try require(keeper.renewals.admits(node, now: monotonicNanoseconds()), "\(node) renews too often")
+        try require(trustService.renewals.admits(node, now: monotonicNanoseconds()), "\(node) renews too often")
         // Release 0.1.0 let revocations expire with the certificate. The audit log still has them.
         for subject in ["revocation/\(node.site)", "revocation/\(node)"] {
             let found = await onThread {
@@ -151,9 +151,10 @@ package struct Recovery: Sendable {
             try require(!isRevoked, "\(node) was revoked")
         }
         try require(
-            keeper.ledger.revocation(site: node.site, node: node.node, notBefore: leaf.notBefore, now: PeerGate.now) == nil,
+            trustService.ledger.revocation(site: node.site, node: node.node, notBefore: leaf.notBefore, now: PeerGate.now)
+                == nil,
             "\(node) was revoked")
-        return try keeper.issue(CertificateRequest(der: Base64.decode(request)), like: leaf, of: node, by: issuer)
+        return try trustService.issue(CertificateRequest(der: Base64.decode(request)), like: leaf, of: node, by: issuer)
     }
 }
 

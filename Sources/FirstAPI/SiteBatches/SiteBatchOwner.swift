@@ -43,22 +43,22 @@ extension FirstCapability {
     private func begin(
         _ question: StoredObjectQuery, _ id: StoredObjectID, _ asker: StoredObjectRequester, _ batches: SiteBatches
     ) async throws(APIError) -> SiteBatch {
-        let told = question.arguments
-        guard let input = told["input_file"], let model = told["model"] else {
+        let arguments = question.arguments
+        guard let input = arguments["input_file"], let model = arguments["model"] else {
             throw APIError(400, code: "bad_question", "a batch needs an input file and a model")
         }
         try mayRunBatches(of: model, asker)
-        let order = SiteBatchRequest(inputFile: input, model: model, outputFolder: told["output_folder_path"])
+        let order = SiteBatchRequest(inputFile: input, model: model, outputFolder: arguments["output_folder_path"])
         let identity = asker.user
-        let project = told["project"]
+        let project = arguments["project"]
         guard project.map(Project.isName) ?? true else {
             throw APIError(400, code: "bad_question", "invalid project name")
         }
         if !asker.isOurs { try await countPeer(asker, "\(id)", model: model, project: project) }
         let begun = try await batches.begin(
             order, id, of: ResourceOwner(subject: identity.subject, username: identity.username, proof: asker.proof),
-            token: asker.token, from: asker.entry, project: project, cluster: told["cluster"] ?? router.me.site,
-            framework: told["framework"] ?? "vllm")
+            token: asker.token, from: asker.entry, project: project, cluster: arguments["cluster"] ?? router.me.site,
+            framework: arguments["framework"] ?? "vllm")
         // The ID already belongs to another user's batch.
         guard asker.owns(begun.owner) else { throw APIError(noBatch: "\(id)") }
         return begun
@@ -98,7 +98,7 @@ extension FirstCapability {
 
     private func own(_ asker: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError) -> [SiteBatch] {
         do throws(StorageError) {
-            return try await batches.shelf.list(
+            return try await batches.store.list(
                 subject: asker.user.subject, username: asker.user.username, proof: asker.proof
             ).filter { asker.owns($0.owner) }
         } catch { throw batches.unavailable(error) }
@@ -109,7 +109,7 @@ extension FirstCapability {
         -> SiteBatch
     {
         do throws(StorageError) {
-            if let found = try await batches.shelf.find("\(id)"), asker.owns(found.owner) { return found }
+            if let found = try await batches.store.find("\(id)"), asker.owns(found.owner) { return found }
         } catch { throw batches.unavailable(error) }
         throw APIError(noBatch: "\(id)")
     }
@@ -121,7 +121,7 @@ extension FirstCapability {
         let exchange = call.exchange
         guard let id = StoredObjectID(String(exchange.path.dropFirst(SiteBatches.reportPath.utf8.count))),
             id.kind == .siteBatch,
-            id.keeper == router.me, let batches = siteBatches
+            id.storingNode == router.me, let batches = siteBatches
         else {
             api.callbackCounters.unknown.add(1, ordering: .relaxed)
             return await exchange.refuse(404, "unknown_batch", "this node has no batch with this id")

@@ -13,8 +13,8 @@ extension FirstCapability {
     func beginBatch(_ call: HTTPCall, at place: FirstPlace, _ needs: RequestNeeds) async throws(APIError) {
         let body = try await call.body(limit: SiteBatchRequest.bytesAllowed)
         let order = try SiteBatchRequest(body)
-        let (keeper, model) = try batchNode(of: order.model, at: place, needs, call.caller)
-        let id = StoredObjectID(.siteBatch, at: keeper)
+        let (storingNode, model) = try batchNode(of: order.model, at: place, needs, call.caller)
+        let id = StoredObjectID(.siteBatch, at: storingNode)
         var arguments = [
             "input_file": order.inputFile, "model": model, "cluster": place.cluster, "framework": place.framework,
         ]
@@ -30,8 +30,8 @@ extension FirstCapability {
         }
         quotas?.settle(0)
         router.quotas?.remember(quotas, for: "\(id)")
-        if keeper != router.me {
-            router.recordRemote(batch: "\(id)", of: call.caller, project: project, model: model, at: keeper)
+        if storingNode != router.me {
+            router.recordRemote(batch: "\(id)", of: call.caller, project: project, model: model, at: storingNode)
         }
         await call.json(report.begun)
     }
@@ -105,21 +105,21 @@ extension FirstCapability {
         let candidates = router.view.routes.values.flatMap(\.candidates).filter {
             $0.variant.backend == "globusCompute" && $0.node.federation == nil && (site == nil || $0.node.siteName == site)
         }
-        let keepers = Dictionary(candidates.map { ($0.node, $0.nodeState) }, uniquingKeysWith: { first, _ in first })
+        let storingNodes = Dictionary(candidates.map { ($0.node, $0.nodeState) }, uniquingKeysWith: { first, _ in first })
         var batches: [SiteBatchReport] = []
         var missing: [String] = []
         let loop = call.exchange.worker.loop
         let end = loop.now &+ Self.peerTimeoutNanoseconds
-        for (keeper, state) in keepers.sorted(by: { "\($0.key)" < "\($1.key)" }) {
+        for (storingNode, state) in storingNodes.sorted(by: { "\($0.key)" < "\($1.key)" }) {
             guard state == .alive || state == .suspect, loop.now < end else {
-                missing.append("\(keeper)")
+                missing.append("\(storingNode)")
                 continue
             }
             do throws(APIError) {
                 // The ID only selects the node to query.
-                let answer = try await api.ask(.list, StoredObjectID(.siteBatch, at: keeper), call)
+                let answer = try await api.ask(.list, StoredObjectID(.siteBatch, at: storingNode), call)
                 batches += try Self.read([SiteBatchReport].self, answer)
-            } catch { missing.append("\(keeper)") }
+            } catch { missing.append("\(storingNode)") }
         }
         return (batches.sorted { $0.createdAt > $1.createdAt }, missing)
     }
@@ -136,11 +136,12 @@ extension FirstCapability {
     private static func read<Value: Decodable>(_ type: Value.Type, _ answer: MeshResponse) throws(APIError) -> Value {
         let body = Data(answer.body)
         if answer.status == 200, let value = try? JSONDecoder().decode(type, from: body) { return value }
-        guard answer.status >= 400, let told = try? JSONDecoder().decode(ErrorBody.self, from: body).error else {
+        guard answer.status >= 400, let remoteError = try? JSONDecoder().decode(ErrorBody.self, from: body).error else {
             throw APIError(
                 502, type: "server_error", code: "bad_answer", "the node that stores the batch returned an invalid response")
         }
-        throw APIError(answer.status, type: told.type, code: told.code, parameter: told.param, told.message)
+        throw APIError(
+            answer.status, type: remoteError.type, code: remoteError.code, parameter: remoteError.param, remoteError.message)
     }
 
     private struct ErrorBody: Decodable {
@@ -156,11 +157,13 @@ extension FirstCapability {
 
 extension Router {
     /// Records a batch that another node runs. Its token usage comes from that node when the accounts are reconciled.
-    fileprivate func recordRemote(batch id: String, of caller: Caller?, project: String?, model: String, at keeper: NodeID) {
+    fileprivate func recordRemote(
+        batch id: String, of caller: Caller?, project: String?, model: String, at storingNode: NodeID
+    ) {
         guard let caller else { return }
         let labels = RequestLabels(
             user: caller.name, subject: caller.user.identity.subject, key: caller.key?.id, project: project, model: model,
-            route: .chat, entry: me, server: keeper, outcome: .answered, status: 200)
+            route: .chat, entry: me, server: storingNode, outcome: .answered, status: 200)
         take(
             RequestRecord(
                 id: RequestID(id), at: mesh_realtime_ns() / 1_000_000, labels: SharedLabels(labels), tokens: TokenCount(),

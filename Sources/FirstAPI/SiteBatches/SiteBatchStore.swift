@@ -42,7 +42,7 @@ package actor SiteBatchStore {
 
     /// The result of opening the store.
     package struct Opened: Sendable {
-        package let shelf: SiteBatchStore
+        package let store: SiteBatchStore
         /// Where the previous file was moved, if it was corrupt.
         package let damagedFile: String?
     }
@@ -59,7 +59,7 @@ package actor SiteBatchStore {
                 || 'before you send it again'
             WHERE endedAt IS NULL AND task IS NULL
             """)
-        return Opened(shelf: SiteBatchStore(database, thread), damagedFile: damaged)
+        return Opened(store: SiteBatchStore(database, thread), damagedFile: damaged)
     }
 
     private init(_ database: consuming Database, _ thread: StorageThread) {
@@ -168,7 +168,7 @@ extension SiteBatchStore {
     }
 
     /// The batches that have not ended.
-    func underWay() throws(StorageError) -> [SiteBatch] {
+    func activeBatches() throws(StorageError) -> [SiteBatch] {
         var rows = try database.prepare("SELECT \(Self.columns) FROM batches WHERE endedAt IS NULL ORDER BY createdAt")
         return try Self.all(&rows)
     }

@@ -9,12 +9,12 @@ import Trust
 
 /// Manages the batches that this node runs as functions on its site's Globus Compute endpoints.
 package final class SiteBatches: Sendable {
-    package let shelf: SiteBatchStore
+    package let store: SiteBatchStore
     package let service: ComputeService
     /// The batch settings by model ID.
     let places: [String: SiteBatchTarget]
     package let log: @Sendable (LogLevel, String) -> Void
-    let takesRecord: (@Sendable (RequestRecord) -> Void)?
+    let onRecord: (@Sendable (RequestRecord) -> Void)?
     package let quotas: QuotaRules?
     private let tasks = Locked<[String: ComputeTask]>([:])
 
@@ -25,16 +25,16 @@ package final class SiteBatches: Sendable {
 
     /// - Parameters:
     ///   - log: receives messages for operators, without secrets.
-    ///   - takesRecord: receives each batch's usage; nil disables accounting.
+    ///   - onRecord: receives each batch's usage; nil disables accounting.
     ///   - quotas: this node's quotas, if any.
     package init(
-        shelf: SiteBatchStore, service: ComputeService, places: [String: SiteBatchTarget],
-        log: @escaping @Sendable (LogLevel, String) -> Void, takesRecord: (@Sendable (RequestRecord) -> Void)? = nil,
+        store: SiteBatchStore, service: ComputeService, places: [String: SiteBatchTarget],
+        log: @escaping @Sendable (LogLevel, String) -> Void, onRecord: (@Sendable (RequestRecord) -> Void)? = nil,
         quotas: QuotaRules? = nil
     ) {
         self.quotas = quotas
-        self.takesRecord = takesRecord
-        self.shelf = shelf
+        self.onRecord = onRecord
+        self.store = store
         self.service = service
         self.places = places
         self.log = log
@@ -45,7 +45,7 @@ package final class SiteBatches: Sendable {
 
     private func resumeActive() async {
         do throws(StorageError) {
-            for batch in try await shelf.underWay() {
+            for batch in try await store.activeBatches() {
                 // A batch without a task was created after the restart.
                 if let task = batch.task { Task { await self.follow(batch, taskID: task) } }
             }
@@ -118,8 +118,8 @@ package final class SiteBatches: Sendable {
     private func written(_ batch: SiteBatch, _ place: SiteBatchTarget) async throws(APIError) -> SiteBatch? {
         let beginning: SiteBatchStore.Beginning
         do throws(StorageError) {
-            beginning = try await shelf.begin(batch, maxActivePerUser: place.maxActivePerUser)
-            if beginning == .known { return try await shelf.find(batch.id) }
+            beginning = try await store.begin(batch, maxActivePerUser: place.maxActivePerUser)
+            if beginning == .known { return try await store.find(batch.id) }
         } catch { throw unavailable(error) }
         switch beginning {
         case .begun, .known: return nil
@@ -216,9 +216,9 @@ extension SiteBatches {
     /// Records a task's progress until it ends.
     func follow(_ batch: SiteBatch, _ task: ComputeTask) async {
         if await task.reached(.submitted) != .ended, let name = task.taskID {
-            await persist { try await self.shelf.submitted(batch.id, task: name) }
+            await persist { try await self.store.submitted(batch.id, task: name) }
             if await task.reached(.running) == .running {
-                await persist { try await self.shelf.running(batch.id, at: wallSeconds()) }
+                await persist { try await self.store.running(batch.id, at: wallSeconds()) }
             }
         }
         let outcome = await task.outcome()
@@ -268,7 +268,7 @@ extension SiteBatches {
     package func end(_ id: String, _ state: SiteBatch.State, result: [UInt8]? = nil, failure: String? = nil) async {
         let result = result.map { String(decoding: $0, as: UTF8.self) }
         let isNew = await persist {
-            try await self.shelf.ended(id, state, result: result, failure: failure, at: wallSeconds())
+            try await self.store.ended(id, state, result: result, failure: failure, at: wallSeconds())
         }
         guard isNew else { return }
         log(.info, "\(id): \(state.rawValue)\(failure.map { ": \($0)" } ?? "")")
@@ -305,7 +305,7 @@ extension SiteBatches {
     ) async throws(APIError) -> ReportReply {
         do throws(StorageError) {
             // The batch was purged with its user, so it must stop processing their data. IDs are unguessable.
-            guard let batch = try await shelf.find(id) else { return .stop }
+            guard let batch = try await store.find(id) else { return .stop }
             guard let known = batch.secretDigest, constantTimeEqual(Digest.sha256(token), known) else { return .stranger }
             if !batch.state.isOver, let why = refusal(batch) {
                 await end(id, .failed, failure: why)
@@ -314,7 +314,7 @@ extension SiteBatches {
             }
             if report["ended"]?.truth == true { task(of: id)?.ending() }
             let progress = String(decoding: Self.numbers(report).json, as: UTF8.self)
-            return try await shelf.running(id, progress: progress, at: wallSeconds()) ? .goOn : .stop
+            return try await store.running(id, progress: progress, at: wallSeconds()) ? .goOn : .stop
         } catch { throw unavailable(error) }
     }
 
@@ -339,29 +339,29 @@ extension SiteBatches {
         await end(batch.id, .cancelled)
         task(of: batch.id)?.giveUp()
         do throws(StorageError) {
-            return try await shelf.find(batch.id) ?? batch
+            return try await store.find(batch.id) ?? batch
         } catch { throw unavailable(error) }
     }
 
     /// A token count reported by a function, clamped to what accounting allows for one request.
-    private static func count(_ told: WireValue?) -> Int? { told?.integer.map { min(max($0, 0), 1 << 40) } }
+    private static func count(_ value: WireValue?) -> Int? { value?.integer.map { min(max($0, 0), 1 << 40) } }
 
-    private static func request(_ batch: SiteBatch, from entry: NodeID, at keeper: NodeID) -> QuotaRequest {
+    private static func request(_ batch: SiteBatch, from entry: NodeID, at storingNode: NodeID) -> QuotaRequest {
         var user = UserIdentity(subject: batch.owner.subject, username: batch.owner.username)
-        user.provesSubject = entry == keeper
+        user.provesSubject = entry == storingNode
         return QuotaRequest(
             user: RequestUser(user, project: batch.project), project: batch.project, model: batch.model,
-            peer: entry == keeper ? nil : entry.siteName)
+            peer: entry == storingNode ? nil : entry.siteName)
     }
 
     /// Records a finished batch as one request, with the tokens that its function reported.
     package func account(for id: String) async {
-        guard let keeper = StoredObjectID(id)?.keeper, let batch = try? await shelf.find(id) else { return }
+        guard let storingNode = StoredObjectID(id)?.storingNode, let batch = try? await store.find(id) else { return }
         // Fall back for records without a valid entry node.
-        let entry = NodeID(batch.entry) ?? keeper
-        let told = batch.progress.flatMap { try? WireJSON.parse($0) }
+        let entry = NodeID(batch.entry) ?? storingNode
+        let reported = batch.progress.flatMap { try? WireJSON.parse($0) }
         var tokens = TokenCount()
-        if let input = Self.count(told?["input_tokens"]), let output = Self.count(told?["output_tokens"]) {
+        if let input = Self.count(reported?["input_tokens"]), let output = Self.count(reported?["output_tokens"]) {
             tokens = TokenCount(input: input, output: output, isEstimated: false)
         } else if let total = Self.count(batch.result.flatMap { try? WireJSON.parse($0) }?["total_tokens"]) {
             // FIRST's function reports only the total.
@@ -369,17 +369,17 @@ extension SiteBatches {
         }
         let endedAt = batch.endedAt ?? wallSeconds()
         // Other nodes of this site charge the requests that entered through them.
-        if entry == keeper || entry.site != keeper.site {
+        if entry == storingNode || entry.site != storingNode.site {
             quotas?.charge(
-                tokens.input + tokens.output, for: id, otherwise: Self.request(batch, from: entry, at: keeper),
+                tokens.input + tokens.output, for: id, otherwise: Self.request(batch, from: entry, at: storingNode),
                 now: wallSeconds() * 1000)
         }
         let labels = RequestLabels(
             user: batch.owner.username, subject: batch.owner.subject, project: batch.project, model: batch.model,
             route: .chat,
-            entry: entry, server: keeper, outcome: batch.state == .failed ? .failed : .answered,
+            entry: entry, server: storingNode, outcome: batch.state == .failed ? .failed : .answered,
             status: batch.state == .failed ? 502 : 200)
-        takesRecord?(
+        onRecord?(
             RequestRecord(
                 id: RequestID(id), at: batch.createdAt * 1000, labels: SharedLabels(labels), tokens: tokens,
                 milliseconds: Int(clamping: endedAt - min(endedAt, batch.startedAt ?? endedAt)) * 1000))

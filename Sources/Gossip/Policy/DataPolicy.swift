@@ -66,7 +66,7 @@ public struct DataPolicy: Sendable, Hashable {
 
     /// The restrictions that a serving site applies to its own model for classes reported by another node. No model here accepts an unknown
     /// class.
-    public func demands(told classes: [String]) -> DataRestrictions {
+    public func demands(forwarded classes: [String]) -> DataRestrictions {
         var demands = DataRestrictions.none
         for name in classes { demands.add(self[name] ?? DataClass(name: name, paths: [])) }
         return demands

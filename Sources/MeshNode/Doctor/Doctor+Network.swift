@@ -98,9 +98,11 @@ extension Doctor {
     }
 
     private static func advice(_ refusal: String, _ address: ListenAddress) -> String {
-        func says(_ code: Int32) -> Bool { refusal.hasSuffix(String(cString: strerror(code))) }
-        if says(EADDRNOTAVAIL) { return "this machine has no address \(address.address): see ip address" }
-        if says(EACCES) { return "ports below 1024 need AmbientCapabilities=CAP_NET_BIND_SERVICE, or choose a higher port" }
+        func isError(_ code: Int32) -> Bool { refusal.hasSuffix(String(cString: strerror(code))) }
+        if isError(EADDRNOTAVAIL) { return "this machine has no address \(address.address): see ip address" }
+        if isError(EACCES) {
+            return "ports below 1024 need AmbientCapabilities=CAP_NET_BIND_SERVICE, or choose a higher port"
+        }
         return "see what uses it: ss -ltnp 'sport = :\(address.port)'"
     }
 

@@ -30,7 +30,7 @@ struct CapabilityList: Sendable {
             federation,
             mesh,
             AccessCapability(node, parts.access),
-            QuotasCapability(node: node, keeper: parts.quotas),
+            QuotasCapability(node: node, service: parts.quotas),
             backends,
             UsageCapability(node, parts.recorder),
             BatchesCapability(node),

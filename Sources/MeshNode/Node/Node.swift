@@ -66,16 +66,16 @@ final class Node {
         while true {
             if !isReady, isSettled {
                 isReady = true
-                manager.tell(.ready, "serves")
+                manager.notify(.ready, "serves")
             }
-            if pulse.beats() { manager.tell(.alive) }
+            if pulse.beats() { manager.notify(.alive) }
             switch Signals.wait(milliseconds: isReady ? pulse.milliseconds : Self.settlingMilliseconds) {
             case SIGINT, SIGTERM:
-                manager.tell(.stopping, "ends \(api.inFlightCount) requests in flight")
+                manager.notify(.stopping, "ends \(api.inFlightCount) requests in flight")
                 return stop()
             case SIGHUP:
-                manager.tell(.reloading)
-                manager.tell(.ready, reload(path))
+                manager.notify(.reloading)
+                manager.notify(.ready, reload(path))
                 isReady = true
             case SIGCHLD: ChildReaper.reapOrphans()
             default: continue
@@ -107,7 +107,7 @@ final class Node {
             log.setFormat(isJSON: next.log.format == .json)
             for apply in steps { apply() }
             configuration = next
-            return tell(of: change)
+            return report(change)
         } catch {
             for line in error.message.split(separator: "\n") { log.error("\(line)") }
             log.error("not reloaded: the previous configuration stays active")
@@ -115,7 +115,7 @@ final class Node {
         }
     }
 
-    private func tell(of change: ConfigurationChange) -> String {
+    private func report(_ change: ConfigurationChange) -> String {
         let nothing = change.waiting.isEmpty ? "nothing has changed" : "nothing else has changed"
         let applied = change.applied.isEmpty ? nothing : change.applied.joined(separator: ", ")
         let waiting = change.waiting.joined(separator: ", ")

@@ -91,7 +91,7 @@ struct NodeParts {
             asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
             blocks: access.blocks.blocks, policies: configuration.routing,
             quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
-            tells: { log.info($0) }, signsRecords: recorder.requests != nil, journal: recorder.journal,
+            log: { log.info($0) }, signsRecords: recorder.requests != nil, journal: recorder.journal,
             tracer: recorder.tracer(configuration.tracing), seed: UInt64.random(in: 0 ... .max))
     }
 
@@ -122,14 +122,16 @@ struct NodeParts {
     func siteBatches() -> SiteBatches? {
         local.globus?.batches(
             on: node.environment.disk, log: node.environment.log,
-            takesRecord: { [journal = recorder.journal] in journal.put($0) },
+            onRecord: { [journal = recorder.journal] in journal.put($0) },
             quotas: node.api.router.quotas)
     }
 
     /// Builds the mesh port's handler, which serves other nodes' inference requests, gossip, and the capabilities' peer routes.
     func meshPort(_ federation: FederationCapability, routes: [MeshRoute]) -> MeshPort {
         let (configuration, log, audit) = (node.environment.configuration, node.environment.log, node.environment.audit)
-        let (router, mesh, trust, links, keeper) = (node.api.router, node.mesh, node.trust, node.links, federation.keeper)
+        let (router, mesh, trust, links, trustService) = (
+            node.api.router, node.mesh, node.trust, node.links, federation.trustService
+        )
         let gate = trust.gate
         let ledger = trust.ledger
         let linked = configuration.links.map(\.link)
@@ -144,7 +146,7 @@ struct NodeParts {
             gate.certificate(of: $0, keyID: $1)
         }
         return MeshPort(
-            router: router, models: local.served, identities: identities, carrier: links.desk, data: configuration.data,
+            router: router, models: local.served, identities: identities, carrier: links.broker, data: configuration.data,
             federation: configuration.federation, linked: linked,
             bodyLimit: configuration.limits.bodyBytes, keepAlive: links.keepAlive,
             gossip: { await mesh.exchange(from: $0, $1, isShort: $2) },
@@ -170,7 +172,7 @@ struct NodeParts {
             },
             refusals: { audit.record(.refusal, actor: "\($0)", subject: "mesh port", detail: $1) },
             enrolment: federation.role.enrolment,
-            recovery: { await keeper.recovery.answer($0, keeper) },
+            recovery: { await trustService.recovery.answer($0, trustService) },
             dialBack: DialBack(securedBy: trust.clientTLS, way: links.way), trustRound: { gate.round })
     }
 }

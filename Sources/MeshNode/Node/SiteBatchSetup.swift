@@ -12,7 +12,7 @@ extension GlobusSite {
 
     /// Returns nil if no model supports batches or their database cannot be opened.
     func batches(
-        on thread: StorageThread, log: Logger, takesRecord: @escaping @Sendable (RequestRecord) -> Void,
+        on thread: StorageThread, log: Logger, onRecord: @escaping @Sendable (RequestRecord) -> Void,
         quotas: QuotaRules?
     ) -> SiteBatches? {
         var places: [String: SiteBatchTarget] = [:]
@@ -28,8 +28,8 @@ extension GlobusSite {
                 log.warning("the batch database was damaged; it was set aside as \(aside)")
             }
             return SiteBatches(
-                shelf: opened.shelf, service: service, places: places, log: { log.log($0, $1) },
-                takesRecord: takesRecord, quotas: quotas)
+                store: opened.store, service: service, places: places, log: { log.log($0, $1) },
+                onRecord: onRecord, quotas: quotas)
         } catch {
             log.warning("batches on this site's files are disabled: \(error.message)")
             return nil

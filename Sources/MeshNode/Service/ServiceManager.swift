@@ -25,7 +25,7 @@ struct ServiceManager: Sendable {
     var isPresent: Bool { datagrams != nil }
 
     /// - Parameter status: a human-readable line, shown by `systemctl status`.
-    func tell(_ state: State, _ status: String? = nil) {
+    func notify(_ state: State, _ status: String? = nil) {
         _ = datagrams?.send(Self.message(state, status, now: mesh_monotonic_ns()), waits: state != .alive)
     }
 
@@ -43,7 +43,7 @@ struct ServiceManager: Sendable {
                 var used = timespec()
                 guard !isDone.isRaised, clock_gettime(clock, &used) == 0 else { return }
                 if (used.tv_sec, used.tv_nsec) != (before.tv_sec, before.tv_nsec) {
-                    tell(.starting, "checking its state, for \(seconds) s so far")
+                    notify(.starting, "checking its state, for \(seconds) s so far")
                 }
                 before = used
             }

@@ -60,7 +60,7 @@ struct Backup {
 
     private func isOfState(_ file: String) -> Bool {
         ConfigurationFile.directory(of: file) == directory
-            && StateDirectory.keeps(String(file.dropFirst(directory.count + 1)))
+            && StateDirectory.isStateFile(String(file.dropFirst(directory.count + 1)))
     }
 
     /// Normalizes an absolute path, removing empty components, `.` and `..`.
@@ -101,7 +101,9 @@ struct Backup {
     }
 
     private var stateNames: [String] {
-        DirectoryNames.all(in: directory).filter { StateDirectory.keeps($0) && StateDirectory.isFile("\(directory)/\($0)") }
+        DirectoryNames.all(in: directory).filter {
+            StateDirectory.isStateFile($0) && StateDirectory.isFile("\(directory)/\($0)")
+        }
     }
 
     private static func copyDatabase(_ path: String, to copy: String) throws(CommandFailure) {
@@ -196,6 +198,7 @@ struct BackupManifest: Codable, Equatable {
     private static func isSafe(_ path: String) -> Bool {
         let parts = path.split(separator: "/", omittingEmptySubsequences: false)
         guard parts.allSatisfy({ !$0.isEmpty && $0 != "." && $0 != ".." }), !path.utf8.contains(0) else { return false }
-        return path.hasPrefix(state) ? parts.count == 2 && StateDirectory.keeps(String(parts[1])) : parts.first == "files"
+        return path.hasPrefix(state)
+            ? parts.count == 2 && StateDirectory.isStateFile(String(parts[1])) : parts.first == "files"
     }
 }

@@ -305,9 +305,9 @@ struct ReadyCheck {
         let answer = try client.fetch("/mesh/topology")
         let found = JSONCoding.decode(TopologyAnswer.self, answer.body)
         for site in carried {
-            let told = found?.sites.first { $0.site == site.site }?.nodes ?? []
+            let knownNodes = found?.sites.first { $0.site == site.site }?.nodes ?? []
             for node in site.nodes {
-                let via = told.first { $0.node == node.node }?.via ?? []
+                let via = knownNodes.first { $0.node == node.node }?.via ?? []
                 for carrier in files.topology.carriers(of: site) where !via.contains("\(carrier)") {
                     return "\(carrier) is not relaying for \(site.site)/\(node.node) yet"
                 }

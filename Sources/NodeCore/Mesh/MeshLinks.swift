@@ -11,7 +11,7 @@ package struct MeshLinks: Sendable {
     /// The outbound proxy, if one is configured.
     package let proxy: HTTPProxy?
     /// This node's relay state, or nil if it is not a relay.
-    package let desk: RelayBroker?
+    package let broker: RelayBroker?
     let handshakes: HandshakeCounters
     let metrics: LinkMetrics
     /// Keep-alive interval of a link, in nanoseconds.
@@ -24,13 +24,13 @@ package struct MeshLinks: Sendable {
         proxy = try configuration.proxy?.httpProxy()
         let keepAlive = nanoseconds(configuration.timeouts.linkKeepAliveSeconds)
         self.keepAlive = keepAlive
-        desk = configuration.carrier.map { carrier in
+        broker = configuration.carrier.map { carrier in
             RelayBroker(
                 RelayNodeSettings(
                     parkedPerNode: carrier.parkedPerNode, splices: carrier.splices, idle: nanoseconds(carrier.idleSeconds),
                     keepAlive: keepAlive))
         }
-        metrics = LinkMetrics(handshakes: handshakes, desk: desk)
+        metrics = LinkMetrics(handshakes: handshakes, broker: broker)
     }
 
     /// - Parameter address: `host:port`, or a URL as in identity records. Anything else yields nil.
@@ -57,7 +57,7 @@ package struct MeshLinks: Sendable {
             carried.setCarriers(carriers)
             return known
         }
-        let way = DialPath.over(RelayDialler(to: place.node, me: me, carriers: carriers, desk: desk))
+        let way = DialPath.over(RelayDialler(to: place.node, me: me, carriers: carriers, broker: broker))
         var settings = upstreamSettings
         settings.connectTimeout = RelayDialler.connectNanoseconds
         return Upstream(

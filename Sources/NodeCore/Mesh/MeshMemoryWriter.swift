@@ -50,7 +50,7 @@ package final class MeshMemoryWriter {
     /// - Returns: the writer, or nil if the database cannot be opened, and the addresses to try when no seed responds.
     package static func open(
         directory: String, me: NodeID, thread: StorageThread, log: Logger
-    ) -> (keeper: MeshMemoryWriter?, remembered: [String]) {
+    ) -> (writer: MeshMemoryWriter?, remembered: [String]) {
         do throws(StorageError) {
             let opened = try KnownPeerStore.open(directory + "/" + fileName, thread: thread, now: Int64(wallSeconds()))
             if let aside = opened.damagedFile {

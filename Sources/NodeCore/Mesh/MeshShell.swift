@@ -195,8 +195,8 @@ extension MeshShell {
     func publishLoad() {
         guard local.allSatisfy({ $0.variant.state != .unknown }) else { return }
         let head = audit.head
-        let told = AuditHead(sequence: head.sequence, hash: head.hash.hex)
-        perform(publish(.load(Load(models: local.map(\.loadReport), audit: told))))
+        let auditHead = AuditHead(sequence: head.sequence, hash: head.hash.hex)
+        perform(publish(.load(Load(models: local.map(\.loadReport), audit: auditHead))))
     }
 
     /// The active blocks that our catalog depends on. They expire with time.

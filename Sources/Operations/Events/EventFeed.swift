@@ -17,7 +17,7 @@ struct EventFeed {
 
     let router: Router
     let audit: AuditLog?
-    let book: EventBuffer
+    let buffer: EventBuffer
     let history: StateHistory
     private var watch = MeshWatch()
     private var view: RoutingView?
@@ -25,11 +25,11 @@ struct EventFeed {
     private var nextReceipt: UInt64
     private var lastEntry: UInt64
 
-    init(router: Router, audit: AuditLog?, book: EventBuffer, history: StateHistory) {
+    init(router: Router, audit: AuditLog?, buffer: EventBuffer, history: StateHistory) {
         self.history = history
         self.router = router
         self.audit = audit
-        self.book = book
+        self.buffer = buffer
         nextReceipt = router.receipts.since(0, atMost: 0).next
         lastEntry = audit?.head.sequence ?? 0
     }
@@ -48,16 +48,16 @@ struct EventFeed {
         history.add(changes, nowSeconds: wallSeconds()) { model, node in
             now.routes[model]?.candidates.first { $0.node == node }?.variant.stateReason
         }
-        let told = changes.prefix(Self.maxChangesPerPoll)
-        book.add(told.map(\.event), leftOut: UInt64(changes.count - told.count))
+        let included = changes.prefix(Self.maxChangesPerPoll)
+        buffer.add(included.map(\.event), leftOut: UInt64(changes.count - included.count))
     }
 
     private mutating func publishRequests() {
-        let (trails, next) = router.receipts.since(nextReceipt, atMost: book.hasReaders ? Self.maxRequestsPerPoll : 0)
+        let (trails, next) = router.receipts.since(nextReceipt, atMost: buffer.hasReaders ? Self.maxRequestsPerPoll : 0)
         defer { nextReceipt = next }
-        guard book.hasReaders else { return }
+        guard buffer.hasReaders else { return }
         let entry = "\(router.me)"
-        book.add(
+        buffer.add(
             trails.map { (.route, $0.event(entry: entry)) }, leftOut: next - nextReceipt - UInt64(trails.count))
     }
 
@@ -69,19 +69,19 @@ struct EventFeed {
             let last = entries.last
         else { return }
         lastEntry = last.sequence
-        book.add(entries.filter(\.isOperatorAction).map { (.operator, $0.event) })
+        buffer.add(entries.filter(\.isOperatorAction).map { (.operator, $0.event) })
     }
 }
 
 extension OperationsCapability {
     /// Starts the background task that feeds `GET /mesh/events`.
     func startEventFeed() {
-        let (book, router, audit, history) = (api.events, self.router, self.audit, historyFile.history)
+        let (buffer, router, audit, history) = (api.events, self.router, self.audit, historyFile.history)
         Task.detached {
-            var feed = EventFeed(router: router, audit: audit, book: book, history: history)
+            var feed = EventFeed(router: router, audit: audit, buffer: buffer, history: history)
             while !Task.isCancelled {
                 await feed.look()
-                try? await Task.sleep(for: book.hasReaders ? EventFeed.pause.listened : EventFeed.pause.alone)
+                try? await Task.sleep(for: buffer.hasReaders ? EventFeed.pause.listened : EventFeed.pause.alone)
             }
         }
     }

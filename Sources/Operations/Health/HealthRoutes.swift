@@ -75,7 +75,7 @@ extension OperationsCapability {
     }
 
     private func health() async -> (text: String, findings: [Finding]) {
-        let nodes = await desk.ask()
+        let nodes = await healthExchange.ask()
         let outcomes = outcomes(of: nodes)
         func text(_ findings: [Finding]) -> String {
             JSONWriter.object { root in
@@ -87,7 +87,7 @@ extension OperationsCapability {
         }
         let now = mesh_monotonic_ns()
         let findings =
-            desk.findings(
+            healthExchange.findings(
                 topology: topology(now: now), catalog: catalog(now: now), health: text([]),
                 history: historyFile.history.changes)
         return (text(findings), findings)

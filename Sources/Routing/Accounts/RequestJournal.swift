@@ -29,7 +29,7 @@ public final class RequestJournal: Sendable {
     public init() {}
 
     /// Adds a reader of all later records.
-    public func bring(to reader: @escaping Reader) { state.withLock { $0.readers.append(reader) } }
+    public func addReader(_ reader: @escaping Reader) { state.withLock { $0.readers.append(reader) } }
 
     /// Adds the record of a request that ran on `worker`. Never blocks.
     func put(_ record: consuming RequestRecord, from worker: WorkerContext) {

@@ -6,7 +6,7 @@ import Transport
 /// connection, reused for each of its requests.
 final class ResponseTap {
     /// What a server reported about a response. A field is nil if it was not reported.
-    struct Told: Sendable, Equatable {
+    struct ReportedUsage: Sendable, Equatable {
         var inputTokens: Int?
         var outputTokens: Int?
         /// Input tokens that were served from the server's cache.
@@ -16,13 +16,15 @@ final class ResponseTap {
 
         /// Drops counts that are implausible for the size of the request and response. Another site's counts are not trusted blindly, because
         /// they are charged to the user's quota.
-        func within(promptBytes: Int, answerBytes: Int) -> Told {
-            var told = self
+        func within(promptBytes: Int, answerBytes: Int) -> ReportedUsage {
+            var reportedUsage = self
             if let input = inputTokens, input > ResponseTap.mostTokens(in: promptBytes) {
-                (told.inputTokens, told.cachedTokens) = (nil, nil)
+                (reportedUsage.inputTokens, reportedUsage.cachedTokens) = (nil, nil)
             }
-            if let output = outputTokens, output > ResponseTap.mostTokens(in: answerBytes) { told.outputTokens = nil }
-            return told
+            if let output = outputTokens, output > ResponseTap.mostTokens(in: answerBytes) {
+                reportedUsage.outputTokens = nil
+            }
+            return reportedUsage
         }
     }
 
@@ -40,14 +42,14 @@ final class ResponseTap {
     private static let usageBytes = 512
 
     /// What the response reports, if `isRead`. Not an optional, which would be copied by generic code.
-    private var found = Told()
+    private var found = ReportedUsage()
     private var isRead = false
     /// The end of a response that arrives in parts: at least its last `tailBytes`, or all from its last event with text on.
     private var memory: UnsafeMutableRawPointer?
     private var capacity = 0
     private var tailCount = 0
     /// What the first `headBytes` report, once they have left `memory`.
-    private var ofHead: Told?
+    private var ofHead: ReportedUsage?
     /// Maximum size of the tail buffer. The slack avoids moving the tail for every chunk of a stream.
     private static let tailRoom = tailBytes + 512
     /// Size of the response so far, in bytes.
@@ -136,12 +138,12 @@ final class ResponseTap {
     @inline(never)
     private func readHead(count: Int) {
         let head = UnsafeRawBufferPointer(start: memory, count: count)
-        var told = Self.counts(head)
-        told.finish = Self.finish(head)
-        ofHead = told
+        var reportedUsage = Self.counts(head)
+        reportedUsage.finish = Self.finish(head)
+        ofHead = reportedUsage
     }
 
-    var told: Told {
+    var reportedUsage: ReportedUsage {
         if !isRead {
             (found, isRead) = (Self.read(UnsafeRawBufferPointer(start: memory, count: tailCount), ofHead: ofHead), true)
         }
@@ -149,31 +151,32 @@ final class ResponseTap {
     }
 
     /// - Parameter ofHead: nil if `bytes` begin with the head.
-    private static func read(_ bytes: UnsafeRawBufferPointer, ofHead: Told?) -> Told {
+    private static func read(_ bytes: UnsafeRawBufferPointer, ofHead: ReportedUsage?) -> ReportedUsage {
         let head = UnsafeRawBufferPointer(rebasing: bytes.prefix(headBytes))
         let tail = UnsafeRawBufferPointer(rebasing: bytes.suffix(tailBytes))
-        var told = counts(tail)
+        var reportedUsage = counts(tail)
         // Anthropic streams report the prompt tokens at the start.
-        if told.inputTokens == nil || told.outputTokens == nil {
+        if reportedUsage.inputTokens == nil || reportedUsage.outputTokens == nil {
             let first = ofHead ?? counts(head)
-            told.inputTokens = told.inputTokens ?? first.inputTokens
-            told.outputTokens = told.outputTokens ?? first.outputTokens
-            told.cachedTokens = told.cachedTokens ?? first.cachedTokens
+            reportedUsage.inputTokens = reportedUsage.inputTokens ?? first.inputTokens
+            reportedUsage.outputTokens = reportedUsage.outputTokens ?? first.outputTokens
+            reportedUsage.cachedTokens = reportedUsage.cachedTokens ?? first.cachedTokens
         }
-        told.finish = finish(tail) ?? (ofHead == nil ? finish(head) : ofHead?.finish)
-        return told
+        reportedUsage.finish = finish(tail) ?? (ofHead == nil ? finish(head) : ofHead?.finish)
+        return reportedUsage
     }
 
-    private static func counts(_ bytes: UnsafeRawBufferPointer) -> Told {
-        guard let start = JSONMemberSearch.last("\"usage\":", in: bytes) else { return Told() }
+    private static func counts(_ bytes: UnsafeRawBufferPointer) -> ReportedUsage {
+        guard let start = JSONMemberSearch.last("\"usage\":", in: bytes) else { return ReportedUsage() }
         let usage = UsageCounts(UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(usageBytes)))
         if let input = usage[.promptTokens] {
-            return Told(inputTokens: input, outputTokens: usage[.completionTokens], cachedTokens: usage[.cachedTokens])
+            return ReportedUsage(
+                inputTokens: input, outputTokens: usage[.completionTokens], cachedTokens: usage[.cachedTokens])
         }
         // Anthropic's input count excludes cached tokens. OpenAI's includes them.
         let read = usage[.cacheReadInputTokens]
         let written = usage[.cacheCreationInputTokens] ?? 0
-        return Told(
+        return ReportedUsage(
             inputTokens: usage[.inputTokens].map { $0 + (read ?? 0) + written },
             outputTokens: usage[.outputTokens] ?? usage[.completionTokens],
             cachedTokens: read ?? usage[.cachedTokens])
@@ -325,9 +328,10 @@ extension TokenCount {
     public init(reportedBy answer: [UInt8]) {
         let notes = ResponseTap()
         answer.withUnsafeBytes { notes.saw(whole: $0, now: 1) }
-        let told = notes.told
+        let reportedUsage = notes.reportedUsage
         self.init(
-            input: told.inputTokens ?? 0, output: told.outputTokens ?? 0, cached: told.cachedTokens ?? 0,
-            isEstimated: told.inputTokens == nil)
+            input: reportedUsage.inputTokens ?? 0, output: reportedUsage.outputTokens ?? 0,
+            cached: reportedUsage.cachedTokens ?? 0,
+            isEstimated: reportedUsage.inputTokens == nil)
     }
 }

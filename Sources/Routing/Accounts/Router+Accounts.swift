@@ -36,11 +36,12 @@ extension Router {
     @inline(never)
     func recordRun(of request: InferenceRequest, by model: LocalModel) {
         guard signsRecords, journal != nil, request.inFlight.notes.hasAnswer else { return }
-        let told = request.inFlight.notes.told
+        let reportedUsage = request.inFlight.notes.reportedUsage
         request.inFlight.attachRun(
             RequestRun(
                 variant: model.served, endpointSite: request.endpointSite, parameters: request.parameters,
-                finish: told.finish), ReportedTokens(input: told.inputTokens, output: told.outputTokens))
+                finish: reportedUsage.finish),
+            ReportedTokens(input: reportedUsage.inputTokens, output: reportedUsage.outputTokens))
     }
 
     /// Records that a node produced all or part of the response.
@@ -61,19 +62,20 @@ extension Router {
 
     /// The token counts that the server reported. Missing ones are estimated from the response.
     private func tokens(of request: InferenceRequest, _ notes: ResponseTap, from server: NodeID) -> TokenCount {
-        var told = notes.told
+        var reportedUsage = notes.reportedUsage
         if server != me, server.siteName != me.siteName {
-            told = told.within(
+            reportedUsage = reportedUsage.within(
                 promptBytes: request.wording.made?.bytes.count ?? request.body.count, answerBytes: notes.bytes)
         }
         let generatesText = request.route.generatesText
         let pieces = request.isStream ? notes.pieces : generatesText ? notes.bytes / 4 : 0
         // A Messages stream starts with counts that do not include the output yet.
-        let isCut = request.isStream && generatesText && told.finish == nil
-        let output = isCut ? max(told.outputTokens ?? 0, pieces) : told.outputTokens ?? pieces
+        let isCut = request.isStream && generatesText && reportedUsage.finish == nil
+        let output = isCut ? max(reportedUsage.outputTokens ?? 0, pieces) : reportedUsage.outputTokens ?? pieces
         return TokenCount(
-            input: told.inputTokens ?? request.needs.promptTokens, output: output, cached: told.cachedTokens ?? 0,
-            isEstimated: told.inputTokens == nil || isCut || generatesText && told.outputTokens == nil)
+            input: reportedUsage.inputTokens ?? request.needs.promptTokens, output: output,
+            cached: reportedUsage.cachedTokens ?? 0,
+            isEstimated: reportedUsage.inputTokens == nil || isCut || generatesText && reportedUsage.outputTokens == nil)
     }
 
     /// Records a finished request for which this node is the entry node.

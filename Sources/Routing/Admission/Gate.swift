@@ -27,7 +27,7 @@ public final class Gate: Sendable {
         /// Whether all requests are rejected.
         var isClosed = false
         /// Number of queued interactive requests, and since when there has been at least one, in monotonic nanoseconds.
-        var people = 0
+        var interactiveQueued = 0
         var interactiveQueuedSince: UInt64 = 0
         /// Running batch requests that can be preempted, and those that are about to yield their slots.
         var yieldable = 0
@@ -189,8 +189,8 @@ public final class Gate: Sendable {
                 return .refused(.queueFull)
             }
             if request.priority == .interactive {
-                if state.people == 0 { state.interactiveQueuedSince = now }
-                state.people += 1
+                if state.interactiveQueued == 0 { state.interactiveQueuedSince = now }
+                state.interactiveQueued += 1
             }
             report(state)
             return .wait(parking, ticket)
@@ -203,7 +203,7 @@ public final class Gate: Sendable {
     ) -> Bool {
         guard limit > now else { return true }
         // Batch requests are preempted for interactive ones, so their duration does not matter.
-        if request.priority == .interactive, state.yieldable > state.people { return false }
+        if request.priority == .interactive, state.yieldable > state.interactiveQueued { return false }
         let turn = state.queue.ahead(of: request) + 1
         guard let seconds = state.rate.seconds(for: turn, slots: state.slots, now: now) else { return false }
         return seconds * 1e9 > Double(limit - now)
@@ -247,7 +247,7 @@ public final class Gate: Sendable {
     /// How long an interactive request waits before batch requests are preempted.
     static let preemptionDelayNanoseconds: UInt64 = 250_000_000
 
-    private func interactiveLeftQueue() { state.withLock { $0.people -= 1 } }
+    private func interactiveLeftQueue() { state.withLock { $0.interactiveQueued -= 1 } }
 
     /// Registers a running request that can be preempted. Must be balanced by one `endPreemptible`.
     func beginPreemptible() { state.withLock { $0.yieldable += 1 } }
@@ -263,7 +263,8 @@ public final class Gate: Sendable {
     /// Whether an interactive request has waited long enough and no other request is yielding to it. If so, the caller must release its slot.
     func claimYield(now: UInt64) -> Bool {
         state.withLock { state in
-            guard state.people > state.yielding, now >= state.interactiveQueuedSince &+ Self.preemptionDelayNanoseconds
+            guard state.interactiveQueued > state.yielding,
+                now >= state.interactiveQueuedSince &+ Self.preemptionDelayNanoseconds
             else { return false }
             state.yielding += 1
             return true

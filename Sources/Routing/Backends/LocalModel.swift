@@ -39,7 +39,7 @@ public final class InferenceServer: Sendable {
 
     var rules: ResponseRules { isGateway ? .first : .openAI }
 
-    func tell(_ message: String) { log(message) }
+    func report(_ message: String) { log(message) }
 
     /// The detected capabilities for a model; nil if it has not been probed since the server came up.
     func abilities(of model: String) -> Abilities? { learned.withLock { $0[model] } }
@@ -100,10 +100,10 @@ public final class LocalModel: Sendable {
     struct ModelHooks: Sendable {
         let changed: @Sendable () -> Void
         let spawn: @Sendable (@escaping @Sendable (WorkerContext) async -> Void) -> Void
-        let tells: @Sendable (String) -> Void
+        let log: @Sendable (String) -> Void
         let mayStart: @Sendable () -> Bool
         let others: RemoteStartLimiter
-        let keeps: @Sendable (PersistedStartState) -> Void
+        let saveStartState: @Sendable (PersistedStartState) -> Void
     }
     private let current: Locked<ServedVariant>
     private let seenLoad = Locked<(running: Int, waiting: Int)>((0, 0))
@@ -221,19 +221,19 @@ public final class LocalModel: Sendable {
     /// - Parameters:
     ///   - changed: Called when the model changes between two polls.
     ///   - spawn: Runs a task on one of the node's workers.
-    ///   - tells: Receives messages for operators.
+    ///   - log: Receives messages for operators.
     ///   - mayStart: Whether the model may currently be started without a request.
     ///   - others: The models being started for other sites.
     ///   - remembered: The start state saved by a previous process, if any.
-    ///   - keeps: Persists the start state.
+    ///   - saveStartState: Persists the start state.
     public func installHooks(
         changed: @escaping @Sendable () -> Void,
         spawn: @escaping @Sendable (@escaping @Sendable (WorkerContext) async -> Void) -> Void,
-        tells: @escaping @Sendable (String) -> Void, mayStart: @escaping @Sendable () -> Bool, others: RemoteStartLimiter,
-        remembered: PersistedStartState?, keeps: @escaping @Sendable (PersistedStartState) -> Void
+        log: @escaping @Sendable (String) -> Void, mayStart: @escaping @Sendable () -> Bool, others: RemoteStartLimiter,
+        remembered: PersistedStartState?, saveStartState: @escaping @Sendable (PersistedStartState) -> Void
     ) {
         let own = ModelHooks(
-            changed: changed, spawn: spawn, tells: tells, mayStart: mayStart, others: others, keeps: keeps)
+            changed: changed, spawn: spawn, log: log, mayStart: mayStart, others: others, saveStartState: saveStartState)
         if let remembered {
             starter?.remember(
                 remembered, now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000)

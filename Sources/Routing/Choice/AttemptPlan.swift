@@ -84,11 +84,11 @@ extension Choice {
     ///
     /// - Parameter now: monotonic nanoseconds.
     package func claimProbes(
-        beside step: AttemptPlan.Step, of journey: AttemptPlan, _ candidates: [Candidate], for needs: RequestNeeds,
+        beside step: AttemptPlan.Step, of attemptPlan: AttemptPlan, _ candidates: [Candidate], for needs: RequestNeeds,
         now: UInt64
     ) -> UInt64 {
         guard candidates.count > 1, step.queues || !candidates.isLocal(step.index),
-            journey.refusals > 0 || chance(candidates[step.index].load.sample(), now: now) < Self.probeBelowChance
+            attemptPlan.refusals > 0 || chance(candidates[step.index].load.sample(), now: now) < Self.probeBelowChance
         else { return 0 }
         var due: [(roundTrip: Double, index: Int)] = []
         for (index, candidate) in candidates.enumerated() where index != step.index && candidate.load.isProbeDue(now: now) {

@@ -49,7 +49,7 @@ public final class Candidate: Sendable {
         able =
             isWhole
             ? capabilities ?? []
-            : (capabilities ?? []).union(.usual.subtracting(Capabilities(names: variant.lacks)))
+            : (capabilities ?? []).union(.common.subtracting(Capabilities(names: variant.lacks)))
         self.load = load
         tag = AffinityKey.tag("\(node)")
         isOwn = node.federation == nil

@@ -128,7 +128,7 @@ public struct Capabilities: OptionSet, Sendable, Hashable {
     static let rare: Capabilities = [
         .rerank, .score, .tokenization, .transcription, .speech, .imageGeneration, .pooling,
     ]
-    static let usual = Capabilities(rawValue: .max).subtracting(rare)
+    static let common = Capabilities(rawValue: .max).subtracting(rare)
 
     /// The names used in configuration and catalog.
     public static let names: [(String, Capabilities)] = [
@@ -174,7 +174,7 @@ public struct RoutingPolicies: Sendable, Equatable {
     }
 
     /// The default rule, for models without their own.
-    public var usual: Rule
+    public var defaultRule: Rule
     /// Rules by model ID.
     public var models: [String: Rule]
     /// If nil, requests are never hedged.
@@ -185,10 +185,10 @@ public struct RoutingPolicies: Sendable, Equatable {
     public var headers: HeaderForwarding
 
     public init(
-        usual: Rule = Rule(), models: [String: Rule] = [:], hedge: HedgeRule? = nil, aliases: [String: String] = [:],
+        defaultRule: Rule = Rule(), models: [String: Rule] = [:], hedge: HedgeRule? = nil, aliases: [String: String] = [:],
         headers: HeaderForwarding = HeaderForwarding()
     ) {
-        self.usual = usual
+        self.defaultRule = defaultRule
         self.models = models
         self.hedge = hedge
         self.aliases = aliases
@@ -197,7 +197,7 @@ public struct RoutingPolicies: Sendable, Equatable {
 
     /// Sets a model's policy in a request's needs.
     public func apply(to needs: inout RequestNeeds, model: String) {
-        let rule = models.isEmpty ? usual : models[model] ?? usual
+        let rule = models.isEmpty ? defaultRule : models[model] ?? defaultRule
         needs.policy = rule.policy
         needs.order = rule.policy == .pinned ? rule.sites : nil
     }

@@ -50,7 +50,7 @@ extension LocalModel {
     /// Persists the start state that must survive a restart, if it has changed.
     func persistStartState() {
         guard let starter, let own = hooks else { return }
-        own.keeps(starter.memory(now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000))
+        own.saveStartState(starter.memory(now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000))
     }
 
     /// Executes a start that has been recorded as begun.
@@ -169,7 +169,7 @@ extension LocalModel {
         let look = Starter.Look(
             raw: raw, state: variant.state, isBusy: gated.running + gated.waiting > 0 || serverIsBusy,
             entered: statistics.entered, mayStart: own.mayStart() && !isRetired)
-        let log = own.tells
+        let log = own.log
         switch starter.duty(after: look, now: mesh_monotonic_ns()) {
         case .none: return
         case .start:
@@ -226,7 +226,7 @@ extension MeshPort {
         if isBlocked(inFlight), let block = inFlight.ending { return await refuse(exchange, block, model) }
         if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
         let site = peer.site == router.me.site ? nil : peer.site
-        switch model.start(for: site, user?.identity, log: router.tells) {
+        switch model.start(for: site, user?.identity, log: router.log) {
         case .begin(let seconds), .inProgress(let seconds):
             let eta = seconds.map { "\(Int($0))" } ?? "null"
             await exchange.respond(

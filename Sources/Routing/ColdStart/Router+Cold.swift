@@ -27,7 +27,7 @@ extension Router {
             if let end = await awaitStart(request, model, failure, fields) { return end }
             guard let routes = view.routes[model] else { return failure }
             if request.sink.isHeadCommitted { request.sink.startKeepAlives(every: timeouts.streamKeepAlive) }
-            progress.journey = AttemptPlan()
+            progress.attemptPlan = AttemptPlan()
             progress.lastFailure = nil
             progress.unreached = 0
             progress.receipt.begin(
@@ -173,7 +173,7 @@ extension Router {
         let candidate = routes.candidates[index]
         switch routes.targets[index] {
         case .local(let model):
-            if case .refused(let why) = model.start(for: nil, request.needs.user?.identity, log: tells) {
+            if case .refused(let why) = model.start(for: nil, request.needs.user?.identity, log: log) {
                 return why
             }
             return nil

@@ -121,7 +121,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             request.sink.retractResponse()
             return .failed(ContextLengthError.failure(status: source.status, body, site: site))
         }
-        if request.lengths != 0, source.status == 200, let tokens = request.inFlight.notes.told.outputTokens {
+        if request.lengths != 0, source.status == 200, let tokens = request.inFlight.notes.reportedUsage.outputTokens {
             router.lengths.add(min(tokens, ResponseTap.mostTokens(in: body.count)), to: request.lengths)
         }
         request.sink.endFields(.length(body.count))

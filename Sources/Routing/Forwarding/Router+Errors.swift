@@ -91,7 +91,7 @@ extension Router {
             if mayRepeat, await credential.renew(refused: shown) { return .again }
             if !server.isGateway {
                 let why = "the server of site \(me.site) refuses the site's own key"
-                server.tell("\(why): \(FirstError(status: 401, body: body).message.prefix(300))")
+                server.report("\(why): \(FirstError(status: 401, body: body).message.prefix(300))")
                 return .settled(.failed(RoutingFailure(.unreachable, status: 502, why)))
             }
             return await settle(FirstError(status: status, body: body), nil, server, request, fields: fields)
@@ -137,7 +137,7 @@ extension FirstVerdict {
     ) async -> Attempt {
         switch self {
         case .failure(let failure, let operatorMessage):
-            if let operatorMessage { server.tell(operatorMessage) }
+            if let operatorMessage { server.report(operatorMessage) }
             return .failed(failure)
         case .answer(let status, let body):
             if request.isAbandoned { return .clientGone }

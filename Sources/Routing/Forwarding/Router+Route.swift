@@ -52,7 +52,7 @@ extension Router {
     /// The state of one request across its attempts.
     struct Progress {
         let slot: TrailSlot
-        var journey = AttemptPlan()
+        var attemptPlan = AttemptPlan()
         /// Bit i is set if candidate i was unreachable.
         var unreached: UInt64 = 0
         var lastFailure: RoutingFailure?
@@ -146,13 +146,13 @@ extension Router {
     private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress) -> Plan? {
         let (now, random) = (request.loop.now, random(request.worker))
         let step = progress.slot.trail.next(
-            &progress.journey, choice, for: request.needs, now: now, random: &random.generator)
+            &progress.attemptPlan, choice, for: request.needs, now: now, random: &random.generator)
         guard let step else { return nil }
         if isTracing { request.trace?.tries(progress.receipt) }
         let candidates = routes.candidates
         let candidate = candidates[step.index]
         if request.mayWait {
-            let due = choice.claimProbes(beside: step, of: progress.journey, candidates, for: request.needs, now: now)
+            let due = choice.claimProbes(beside: step, of: progress.attemptPlan, candidates, for: request.needs, now: now)
             if due != 0 { probe(due, of: routes, from: request.worker) }
         }
         let site = candidate.node.siteName
@@ -162,11 +162,11 @@ extension Router {
         let origin = ResponseOrigin(
             candidate: candidate, reason: step.reason, tries: progress.receipt.tries,
             candidates: candidates.count, ageSeconds: candidate.load.sample().ageSeconds(now: now))
-        request.hasAlternative = hasAlternative(request, than: step.index, candidates, progress.journey, now: now)
+        request.hasAlternative = hasAlternative(request, than: step.index, candidates, progress.attemptPlan, now: now)
         request.canRetryWithLongerContext =
             !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
         if request.sink.isHeadCommitted { request.place = origin.comment }
-        let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.journey)
+        let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.attemptPlan)
         hedge?.exchange(&progress.receipt)
         request.hedge = hedge
         if case .local = routes.targets[step.index] { request.inFlight.goes(to: nil) }
@@ -210,14 +210,14 @@ extension Router {
             progress.retryAfterSeconds = min(progress.retryAfterSeconds ?? seconds, seconds)
             if plan.choiceQueues {
                 // Its queue is full too, or the request may not queue, and no better candidate exists.
-                progress.journey.failed(index)
+                progress.attemptPlan.failed(index)
                 progress.rejectedBy.append(candidate.node)
                 progress.lastFailure = RoutingFailure(
                     .overloaded, status: 503, "every site that serves \(routes.id) is at capacity",
                     retryAfterSeconds: progress.retryAfterSeconds)
                 return request.mayWait ? .tryAnother : .end(progress.lastFailure)
             }
-            progress.journey.refused(index)
+            progress.attemptPlan.refused(index)
             // Batch requests are rejected while slots are reserved for others, so that does not contradict the load report.
             if request.priority == .interactive { candidate.load.refused(now: now) }
             progress.receipt.bounces += 1
@@ -243,7 +243,7 @@ extension Router {
         }
         // The request has reached the queue timeout, and another queue would not be shorter.
         if plan.queues, failure.kind == .overloaded, failure.answer == nil { return .end(failure) }
-        progress.journey.failed(index, isUnreached: failure.isUnreached)
+        progress.attemptPlan.failed(index, isUnreached: failure.isUnreached)
         if failure.isUnreached { progress.unreached |= 1 << UInt64(index) }
         if failure.isStale {
             progress.lastFailure = progress.lastFailure ?? failure
@@ -411,7 +411,7 @@ extension Router {
     func refreshedRoutes(
         after spent: ModelRoutes, _ request: InferenceRequest, _ progress: inout Progress, now: UInt64
     ) -> ModelRoutes? {
-        guard progress.failures > 0, progress.failures <= progress.journey.limits.failovers,
+        guard progress.failures > 0, progress.failures <= progress.attemptPlan.limits.failovers,
             let routes = view.routes[spent.id]
         else { return nil }
         let isAny = routes.candidates.contains { candidate in
@@ -425,7 +425,7 @@ extension Router {
             if let before, progress.unreached & (1 << UInt64(before)) != 0 { unreached |= 1 << UInt64(index) }
         }
         progress.unreached = unreached
-        progress.journey = AttemptPlan()
+        progress.attemptPlan = AttemptPlan()
         progress.receipt.goesOn(among: routes.candidates)
         return routes
     }

@@ -20,7 +20,7 @@ public final class Router: Sendable {
     public let lengths = ResponseLengthTable()
     let startsAsked = StartRequestThrottle()
     /// Logs request events that operators should know about.
-    let tells: @Sendable (String) -> Void
+    let log: @Sendable (String) -> Void
     /// Whether records of local runs are signed on request.
     let signsRecords: Bool
     /// Nil if tracing is off.
@@ -46,7 +46,7 @@ public final class Router: Sendable {
         me: NodeID, choice: Choice = Choice(), timeouts: ForwardTimeouts = ForwardTimeouts(),
         receipts: ReceiptRing = ReceiptRing(), directUses: DirectUses = DirectUses(), asserter: IdentityAsserter? = nil,
         blocks: Blocks = Blocks(), policies: RoutingPolicies = RoutingPolicies(), quotas: QuotaRules? = nil,
-        tells: @escaping @Sendable (String) -> Void = { _ in },
+        log: @escaping @Sendable (String) -> Void = { _ in },
         signsRecords: Bool = false, journal: RequestJournal? = nil, tracer: Tracer? = nil, seed: UInt64
     ) {
         self.tracer = tracer
@@ -56,7 +56,7 @@ public final class Router: Sendable {
         self.blocks = blocks
         self.quotas = quotas
         self.policies = policies
-        self.tells = tells
+        self.log = log
         self.me = me
         self.choice = choice
         self.timeouts = timeouts
@@ -92,10 +92,10 @@ public final class Router: Sendable {
         var trail = ReceiptTrail()
         trail.begin(
             requestID: .empty, user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)
-        var journey = AttemptPlan()
+        var attemptPlan = AttemptPlan()
         // Use a new random draw for each call, as for each request.
         var random = SplitMix64(seed: seed ^ now)
-        let step = trail.next(&journey, choice, for: needs, now: now, random: &random)
+        let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random)
         return (step, trail.seen(choice))
     }
 }

@@ -153,20 +153,21 @@ extension RoutingFailure {
         case .promptTooLong:
             self = body.withUnsafeBytes { ContextLengthError.failure(status: status, $0, site: site) }
         case .badRequest:
-            let told = FirstError(status: status, body: body, otherwise: "the server at site \(site) cannot do this")
-            self.init(.unsupported, status: 400, told.message)
+            let upstreamError = FirstError(
+                status: status, body: body, otherwise: "the server at site \(site) cannot do this")
+            self.init(.unsupported, status: 400, upstreamError.message)
             let text = Dialect.openAI.error(
                 status: 400, type: "invalid_request_error", code: Kind.unsupported.rawValue, parameter: nil,
-                message: told.message)
+                message: upstreamError.message)
             self.answer = (400, "application/json", Array(text.utf8))
         case .busy, .broken:
             // Show operators the message only if it comes from a node. A server's message could quote the prompt.
             let general = "the server at site \(site) answered \(status)"
-            let told = FirstError(status: status, body: body, otherwise: general)
-            let isOfNode = told.code == Kind.overloaded.rawValue || told.code == Kind.noneRunning.rawValue
+            let upstreamError = FirstError(status: status, body: body, otherwise: general)
+            let isOfNode = upstreamError.code == Kind.overloaded.rawValue || upstreamError.code == Kind.noneRunning.rawValue
             self.init(
                 fault == .busy ? .overloaded : .unreachable, status: status,
-                isOfNode ? String(told.message.prefix(300)) : general, retryAfterSeconds: retryAfterSeconds)
+                isOfNode ? String(upstreamError.message.prefix(300)) : general, retryAfterSeconds: retryAfterSeconds)
             self.answer = (status, contentType, body)
         }
     }
@@ -259,14 +260,15 @@ struct LateFailure: Equatable {
 
     /// A backend's error response, which is final for the request.
     init(status: Int, body: [UInt8], site: String) {
-        let told = FirstError(status: status, body: body, otherwise: "the server at site \(site) answered \(status)")
+        let upstreamError = FirstError(
+            status: status, body: body, otherwise: "the server at site \(site) answered \(status)")
         self.status = status
         self.site = site
-        code = String((told.code ?? "upstream_refused").prefix(100))
-        message = Self.message(told)
+        code = String((upstreamError.code ?? "upstream_refused").prefix(100))
+        message = Self.message(upstreamError)
     }
 
-    private static func message(_ told: FirstError) -> String { String(told.message.prefix(2000)) }
+    private static func message(_ upstreamError: FirstError) -> String { String(upstreamError.message.prefix(2000)) }
 
     /// - Parameter site: the site that was tried last, if any.
     init(_ failure: RoutingFailure, site: String?) {

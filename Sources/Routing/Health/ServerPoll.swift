@@ -43,7 +43,7 @@ struct ServerPoll {
                 return Report(absent: health.status == 503 ? reportedState(health) ?? .starting : .failed)
             }
             if list.status == 503 { return Report(absent: .starting) }
-            if list.status == 401 { server.tell("the server refuses this site's key") }
+            if list.status == 401 { server.report("the server refuses this site's key") }
             guard let cards else { return Report(absent: .failed) }
             var report = Report(absent: health.flatMap { reportedState($0) } ?? .stopped)
             for card in cards {
@@ -81,7 +81,7 @@ struct ServerPoll {
         } catch {
             server.forget()
             // Log only what needs an operator.
-            if error.isRefusal { server.tell("the server cannot be reached: \(error.message)") }
+            if error.isRefusal { server.report("the server cannot be reached: \(error.message)") }
             return Report(absent: .offline)
         }
     }

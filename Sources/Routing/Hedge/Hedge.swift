@@ -21,7 +21,7 @@ final class Hedge {
     let step: AttemptPlan.Step
     /// Nanoseconds after which the first byte is late.
     let after: UInt64
-    private var journey: AttemptPlan
+    private var attemptPlan: AttemptPlan
     /// The request's receipt, borrowed for the duration of the attempt.
     private(set) var receipt = ReceiptTrail()
     /// Whether a second attempt was made or ruled out.
@@ -33,12 +33,12 @@ final class Hedge {
     /// How the second attempt ended, if that reflects on its candidate.
     private var secondEnd: ReceiptTrail.End?
 
-    init(rule: HedgeRule, routes: ModelRoutes, step: AttemptPlan.Step, after: UInt64, journey: AttemptPlan) {
+    init(rule: HedgeRule, routes: ModelRoutes, step: AttemptPlan.Step, after: UInt64, attemptPlan: AttemptPlan) {
         self.rule = rule
         self.routes = routes
         self.step = step
         self.after = after
-        self.journey = journey
+        self.attemptPlan = attemptPlan
     }
 
     /// Borrows or returns the receipt.
@@ -50,7 +50,7 @@ final class Hedge {
     ) -> (index: Int, candidate: Candidate, upstream: Upstream)? {
         guard !isSpent else { return nil }
         isSpent = true
-        var branch = journey
+        var branch = attemptPlan
         branch.failed(step.index)
         let marks = receipt.markCount
         guard let next = receipt.next(&branch, choice, for: needs, now: now, random: &random), receipt.markCount > marks
@@ -96,7 +96,7 @@ final class Hedge {
         exchange(&progress.receipt)
         guard let firstMark else { return step.index }
         if let taken {
-            progress.journey.failed(step.index)
+            progress.attemptPlan.failed(step.index)
             return taken
         }
         // The second candidate was chosen as if the first had failed, so keep it marked as failed.
@@ -107,8 +107,8 @@ final class Hedge {
         progress.receipt.ended(ReceiptTrail.End(attempt), mark: firstMark, now: now)
         guard let second = progress.receipt.picked(firstMark + 1) else { return step.index }
         switch secondEnd {
-        case .refused: progress.journey.refused(second.index)
-        case .failed: progress.journey.failed(second.index)
+        case .refused: progress.attemptPlan.refused(second.index)
+        case .failed: progress.attemptPlan.failed(second.index)
         default: break
         }
         return step.index

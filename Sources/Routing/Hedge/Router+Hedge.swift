@@ -8,7 +8,7 @@ extension Router {
     /// It applies only to short requests that go over HTTP to a candidate that runs the model, and that are not queued there. A queued request
     /// would not find a shorter queue elsewhere.
     func hedge(
-        _ request: InferenceRequest, _ step: AttemptPlan.Step, _ routes: ModelRoutes, _ journey: AttemptPlan
+        _ request: InferenceRequest, _ step: AttemptPlan.Step, _ routes: ModelRoutes, _ attemptPlan: AttemptPlan
     ) -> Hedge? {
         guard let rule = policies.hedge, !step.queues, routes.candidates.count > 1,
             (1...rule.promptTokens).contains(request.needs.promptTokens), request.wording.made == nil,
@@ -25,7 +25,7 @@ extension Router {
         let typical = time.quantile(HedgeRule.quantile, isStream: request.isStream, promptTokens: rule.promptTokens)
         guard let typical else { return nil }
         let after = max(UInt64(min(typical, 3600) * 1e9), HedgeRule.soonest)
-        return Hedge(rule: rule, routes: routes, step: step, after: after, journey: journey)
+        return Hedge(rule: rule, routes: routes, step: step, after: after, attemptPlan: attemptPlan)
     }
 
     /// Which attempt won.

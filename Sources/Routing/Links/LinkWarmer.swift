@@ -164,12 +164,12 @@ extension MeshView {
 /// Metrics of the links between nodes: handshakes, reverse connections and relayed traffic.
 public final class LinkMetrics: Sendable {
     private let handshakes: HandshakeCounters
-    private let desk: RelayBroker?
+    private let broker: RelayBroker?
     private let parker = Locked<ReverseConnectionPool?>(nil)
 
-    public init(handshakes: HandshakeCounters, desk: RelayBroker?) {
+    public init(handshakes: HandshakeCounters, broker: RelayBroker?) {
         self.handshakes = handshakes
-        self.desk = desk
+        self.broker = broker
     }
 
     /// Adds the metrics of this node's reverse connections.
@@ -186,7 +186,7 @@ public final class LinkMetrics: Sendable {
             $0.add(["on": "request"], handshakes.onRequest.load(ordering: .relaxed))
             $0.add(["on": "background"], handshakes.inBackground.load(ordering: .relaxed))
         }
-        if let desk { add(desk.figures(), to: &page) }
+        if let broker { add(broker.figures(), to: &page) }
         guard let parker = parker.withLock({ $0 }) else { return }
         page.family(.gauge, "meshnode_parked", "Idle reverse connections to a carrier.") { series in
             for (carrier, _, count) in parker.figures() { series.add(["carrier": "\(carrier)"], count) }

@@ -79,7 +79,7 @@ extension MeshPort {
         guard exchange.request.head.first(named: "meshnode-data-class", in: exchange.headBytes) != nil else { return nil }
         // Read all headers with this name, so that none is overlooked.
         let classes = exchange.texts(named: "meshnode-data-class").flatMap(dataClassNames)
-        return data.demands(told: Array(classes.prefix(DataClass.allowed + 1))).refusal(
+        return data.demands(forwarded: Array(classes.prefix(DataClass.allowed + 1))).refusal(
             by: served.variant, at: router.me.site, isAway: peer.siteName != router.me.site)
     }
 
@@ -161,11 +161,12 @@ extension Router {
     func overQuota(_ connection: HTTPClientConnection, site: String) async -> RoutingFailure {
         // No `Retry-After` means that a retry cannot succeed.
         let seconds = connection.head.first(.retryAfter) == nil ? nil : retryAfterSeconds(connection, most: 86_400)
-        let told = FirstError(
+        let upstreamError = FirstError(
             status: 429, body: await discard(connection),
             otherwise: "a quota of site \(site) would be exceeded by this request")
-        let kind: RoutingFailure.Kind = told.code == RoutingFailure.Kind.quotaSpent.rawValue ? .quotaSpent : .overQuota
-        return RoutingFailure(kind, status: 429, String(told.message.prefix(2000)), retryAfterSeconds: seconds)
+        let kind: RoutingFailure.Kind =
+            upstreamError.code == RoutingFailure.Kind.quotaSpent.rawValue ? .quotaSpent : .overQuota
+        return RoutingFailure(kind, status: 429, String(upstreamError.message.prefix(2000)), retryAfterSeconds: seconds)
     }
 }
 

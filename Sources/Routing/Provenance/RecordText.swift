@@ -87,7 +87,7 @@ public struct RequestParameters: Sendable, Equatable {
     let settings: [WirePair]
 
     /// Parameters that are disclosed in clear. Strings never are, because a user may have written anything there.
-    static let told = [
+    static let disclosedParameters = [
         "seed", "temperature", "top_p", "top_k", "min_p", "max_tokens", "max_completion_tokens", "max_output_tokens",
         "min_tokens", "n", "best_of", "presence_penalty", "frequency_penalty", "repetition_penalty", "repeat_penalty",
         "logprobs", "top_logprobs", "dimensions",
@@ -98,7 +98,7 @@ public struct RequestParameters: Sendable, Equatable {
         guard case .dictionary(let pairs)? = try? WireJSON.parse(json) else { return nil }
         let text = WireJSON.write(WireValue.dictionary(pairs).sorted, style: .compact)
         sha256 = Digest.hex(Digest.sha256(Array(text.utf8)))
-        settings = Self.told.compactMap { name in
+        settings = Self.disclosedParameters.compactMap { name in
             WireValue.dictionary(pairs)[name].flatMap { $0.isSetting ? WirePair(name, $0) : nil }
         }
     }

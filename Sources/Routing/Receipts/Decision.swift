@@ -114,16 +114,16 @@ extension Decision {
     public func replay() -> [AttemptPlan.Step?] {
         guard isSound else { return [] }
         let choice = Choice(settings: settings)
-        var journey = AttemptPlan(limits: limits)
+        var attemptPlan = AttemptPlan(limits: limits)
         var picks: [AttemptPlan.Step?] = []
         for (number, step) in steps.enumerated() {
             // A new attempt plan starts without the state of the previous one.
-            if step.places != nil { journey = AttemptPlan(limits: limits) }
-            journey.unreached = Int(step.unreached ?? 0)
+            if step.places != nil { attemptPlan = AttemptPlan(limits: limits) }
+            attemptPlan.unreached = Int(step.unreached ?? 0)
             var random = SplitMix64(seed: step.random)
             let none = LiveLoad.Sample(slots: 0, running: 0, waiting: 0)
             let loads = step.loads.map { $0 ?? none }
-            let picked = journey.next(
+            let picked = attemptPlan.next(
                 choice, candidates(step, among(number)), loads.span, for: (step.request ?? request).needs, now: step.now,
                 random: &random)
             picks.append(picked)
@@ -131,8 +131,8 @@ extension Decision {
             guard let index = step.picked?.index else { continue }
             switch step.consequence {
             case .none: break
-            case .refused: journey.refused(index)
-            case .failed: journey.failed(index)
+            case .refused: attemptPlan.refused(index)
+            case .failed: attemptPlan.failed(index)
             }
         }
         return picks

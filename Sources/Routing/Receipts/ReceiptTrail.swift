@@ -138,22 +138,22 @@ public struct ReceiptTrail: Sendable {
     /// Other workers' requests change the loads at any moment. The selection sees only the recorded samples, so that a replay gives the same
     /// result.
     package mutating func next(
-        _ journey: inout AttemptPlan, _ choice: Choice, for needs: RequestNeeds, now: UInt64, random: inout SplitMix64
+        _ attemptPlan: inout AttemptPlan, _ choice: Choice, for needs: RequestNeeds, now: UInt64, random: inout SplitMix64
     ) -> AttemptPlan.Step? {
         let before = random.state
         let leg = laterCandidates.count
         let candidates = among(leg)
-        limits = journey.limits
+        limits = attemptPlan.limits
         let isKept = marks.count < Self.maxMarks
         let first = samples.count
         candidates.appendLoads(to: &samples)
-        let picked = journey.next(
+        let picked = attemptPlan.next(
             choice, candidates, samples.span.extracting(first..<samples.count), for: needs, now: now, random: &random)
         if isKept {
             marks.append(
                 Mark(
                     now: now, random: before, needs: needs, leg: leg, firstSample: first, picked: picked,
-                    unreached: journey.unreached))
+                    unreached: attemptPlan.unreached))
         } else {
             samples.removeLast(samples.count - first)
         }

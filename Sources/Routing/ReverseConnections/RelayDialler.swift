@@ -19,7 +19,7 @@ public final class RelayDialler: StreamDialer {
     private let target: NodeID
     private let me: NodeID
     /// Set if this node is itself a relay.
-    private let desk: RelayBroker?
+    private let broker: RelayBroker?
     private let carriers: Locked<[Carrier]>
     private let turn = Atomic<Int>(0)
 
@@ -28,10 +28,10 @@ public final class RelayDialler: StreamDialer {
     /// Connect timeout for all relays together.
     public static let connectNanoseconds: UInt64 = 12_000_000_000
 
-    public init(to target: NodeID, me: NodeID, carriers: [Carrier], desk: RelayBroker?) {
+    public init(to target: NodeID, me: NodeID, carriers: [Carrier], broker: RelayBroker?) {
         self.target = target
         self.me = me
-        self.desk = desk
+        self.broker = broker
         self.carriers = Locked(carriers)
     }
 
@@ -68,8 +68,8 @@ public final class RelayDialler: StreamDialer {
         over carrier: Carrier, _ dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
     ) async throws(TransportError) -> Stream {
         if carrier.node == me {
-            guard let desk,
-                let stream = await desk.takeOrWait(target, on: dialer.loop, isWanted: { client?.receiverIsGone != true })?
+            guard let broker,
+                let stream = await broker.takeOrWait(target, on: dialer.loop, isWanted: { client?.receiverIsGone != true })?
                     .stream(on: dialer.loop)
             else {
                 throw TransportError(.connectionLost, "it has no reverse connection to this node")

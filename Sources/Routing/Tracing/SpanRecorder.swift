@@ -62,11 +62,11 @@ final class SpanRecorder {
         }
         let notes = request.inFlight.notes
         if notes.hasAnswer {
-            let told = notes.told
+            let reportedUsage = notes.reportedUsage
             span.firstTokenAt = notes.firstAt
-            span.set("gen_ai.usage.input_tokens", told.inputTokens)
-            span.set("gen_ai.usage.output_tokens", told.outputTokens)
-            span.set("gen_ai.response.finish_reasons", told.finish.map { [$0] } ?? [])
+            span.set("gen_ai.usage.input_tokens", reportedUsage.inputTokens)
+            span.set("gen_ai.usage.output_tokens", reportedUsage.outputTokens)
+            span.set("gen_ai.response.finish_reasons", reportedUsage.finish.map { [$0] } ?? [])
         }
         span.ends(ReceiptTrail.End(attempt))
         add(span)

@@ -51,7 +51,7 @@ struct AuditFile: ~Copyable {
     ]
 
     /// Opens or creates the log in a directory. A new log continues from the last archive, if there is one.
-    static func open(_ directory: String, _ keeper: AuditOwner, nowSeconds: UInt64) throws(StorageError) -> AuditFile {
+    static func open(_ directory: String, _ owner: AuditOwner, nowSeconds: UInt64) throws(StorageError) -> AuditFile {
         let path = "\(directory)/\(name)"
         // Complete or discard an interrupted rotation.
         if access(path, F_OK) != 0 { rename("\(directory)/\(nextName)", path) } else { unlink("\(directory)/\(nextName)") }
@@ -62,42 +62,42 @@ struct AuditFile: ~Copyable {
         var notice: String?
         if try database.integer("SELECT count(*) FROM chain") == 0 {
             let last = try AuditArchive.list(directory).last?.head()
-            try begin(database, keeper, after: last ?? ChainHead(sequence: 0, hash: keeper.genesis))
+            try begin(database, owner, after: last ?? ChainHead(sequence: 0, hash: owner.genesis))
             notice =
                 last == nil ? "the audit log begins" : "the audit log goes on after its last file, the newest was missing"
         }
         if let damaged { notice = "the audit log was damaged and is now \(damaged); it begins anew" }
-        return try read(database, keeper, notice)
+        return try read(database, owner, notice)
     }
 
     private static func read(
-        _ database: consuming Database, _ keeper: AuditOwner, _ notice: String?
+        _ database: consuming Database, _ owner: AuditOwner, _ notice: String?
     ) throws(StorageError) -> AuditFile {
         let (found, start) = try chain(database)
-        try found.check(is: keeper, path: database.path)
+        try found.check(is: owner, path: database.path)
         let head = try head(database, start)
         return AuditFile(database: database, start: start, head: head, notice: notice)
     }
 
-    static func begin(_ database: borrowing Database, _ keeper: AuditOwner, after head: ChainHead) throws(StorageError) {
+    static func begin(_ database: borrowing Database, _ owner: AuditOwner, after head: ChainHead) throws(StorageError) {
         var statement = try database.prepare("INSERT INTO chain VALUES (1, ?, ?, ?, ?, ?)")
-        try statement.bind(1, keeper.federation)
-        try statement.bind(2, keeper.site)
-        try statement.bind(3, keeper.node)
+        try statement.bind(1, owner.federation)
+        try statement.bind(2, owner.site)
+        try statement.bind(3, owner.node)
         try statement.bind(4, Int64(clamping: head.sequence))
         try statement.bind(5, head.hash.hex)
         try statement.run()
     }
 
     /// The file's owner and the chain head that precedes its first entry.
-    static func chain(_ database: borrowing Database) throws(StorageError) -> (keeper: AuditOwner, start: ChainHead) {
+    static func chain(_ database: borrowing Database) throws(StorageError) -> (owner: AuditOwner, start: ChainHead) {
         var statement = try database.prepare("SELECT federation, site, node, sequence, hash FROM chain")
         guard try statement.step(), let hash = SHA256Digest(hex: statement.text(4) ?? "") else {
             throw StorageError(.damaged, "\(database.path) does not say whose audit log it is")
         }
-        let keeper = AuditOwner(
+        let owner = AuditOwner(
             federation: statement.text(0) ?? "", site: statement.text(1) ?? "", node: statement.text(2) ?? "")
-        return (keeper, ChainHead(sequence: UInt64(clamping: statement.integer(3)), hash: hash))
+        return (owner, ChainHead(sequence: UInt64(clamping: statement.integer(3)), hash: hash))
     }
 
     static func head(_ database: borrowing Database, _ start: ChainHead) throws(StorageError) -> ChainHead {
@@ -194,7 +194,7 @@ public enum AuditFiles {
     public static func checkOwner(of directory: String, federation: String, site: String, node: String) throws(StorageError)
     {
         let path = "\(directory)/\(AuditFile.name)"
-        guard access(path, R_OK | W_OK) == 0, let found = try? AuditFile.chain(Database(path: path, creates: false)).keeper
+        guard access(path, R_OK | W_OK) == 0, let found = try? AuditFile.chain(Database(path: path, creates: false)).owner
         else { return }
         try found.check(is: AuditOwner(federation: federation, site: site, node: node), path: path)
     }

@@ -33,7 +33,7 @@ public final class AuditLog: Sendable {
     /// Maximum number of events waiting to be written.
     static let queueLimit = 4096
 
-    let shelf: AuditStore
+    let store: AuditStore
     let witnessed = Locked(WitnessedHeads())
     let log: @Sendable (String) -> Void
     private let state: Locked<State>
@@ -51,10 +51,10 @@ public final class AuditLog: Sendable {
         directory: String, federation: String, site: String, node: String, settings: AuditSettings = AuditSettings(),
         thread: StorageThread, sinks: [any AuditSink] = [], log: @escaping @Sendable (String) -> Void = { _ in }
     ) throws(StorageError) {
-        let keeper = AuditOwner(federation: federation, site: site, node: node)
-        let opened = try AuditFile.open(directory, keeper, nowSeconds: mesh_realtime_ns() / 1_000_000_000)
+        let owner = AuditOwner(federation: federation, site: site, node: node)
+        let opened = try AuditFile.open(directory, owner, nowSeconds: mesh_realtime_ns() / 1_000_000_000)
         let (head, notice) = (opened.head, opened.notice)
-        shelf = AuditStore(opened, directory: directory, keeper: keeper, settings: settings, thread: thread)
+        store = AuditStore(opened, directory: directory, owner: owner, settings: settings, thread: thread)
         state = Locked(State(head: head))
         self.sinks = sinks
         self.log = log
@@ -101,7 +101,7 @@ public final class AuditLog: Sendable {
     public func flush() async {
         settle(now: .max)
         for _ in 0..<400 where hasWork {
-            await shelf.pass()
+            await store.pass()
             try? await Task.sleep(for: .milliseconds(5))
         }
     }
@@ -112,7 +112,7 @@ public final class AuditLog: Sendable {
     private func drain() async {
         repeat {
             let groups = queue.first(about: Self.queueLimit)
-            if handleOutcome(await shelf.append(Array(groups.joined()))) {
+            if handleOutcome(await store.append(Array(groups.joined()))) {
                 state.withLock { state in
                     queue.wrote(groups: groups.count)
                     reportLosses(&state)

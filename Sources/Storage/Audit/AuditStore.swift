@@ -9,7 +9,7 @@ actor AuditStore {
     private var start: ChainHead
     private var head: ChainHead
     private let directory: String
-    private let keeper: AuditOwner
+    private let owner: AuditOwner
     private let settings: AuditSettings
     /// The file was archived and its successor is not open yet.
     private var mustReopen = false
@@ -22,14 +22,14 @@ actor AuditStore {
     }
 
     init(
-        _ opened: consuming AuditFile, directory: String, keeper: AuditOwner, settings: AuditSettings,
+        _ opened: consuming AuditFile, directory: String, owner: AuditOwner, settings: AuditSettings,
         thread: StorageThread
     ) {
         start = opened.start
         head = opened.head
         database = opened.database
         self.directory = directory
-        self.keeper = keeper
+        self.owner = owner
         self.settings = settings
         self.thread = thread
     }
@@ -71,7 +71,7 @@ actor AuditStore {
             chmod(aside, 0o400)
             mustReopen = true
         }
-        let opened = try AuditFile.open(directory, keeper, nowSeconds: mesh_realtime_ns() / 1_000_000_000)
+        let opened = try AuditFile.open(directory, owner, nowSeconds: mesh_realtime_ns() / 1_000_000_000)
         start = opened.start
         head = opened.head
         database = opened.database
@@ -92,7 +92,7 @@ actor AuditStore {
             try next.execute(migration)
             try next.execute("PRAGMA user_version=\(index + 1)")
         }
-        try AuditFile.begin(next, keeper, after: head)
+        try AuditFile.begin(next, owner, after: head)
         for witness in try AuditWitness.all(database) { try witness.insert(next) }
     }
 

@@ -35,16 +35,16 @@ public struct AuditVerification: Sendable, Equatable {
         var files = AuditArchive.list(directory).map(\.path)
         if access(path, F_OK) == 0 { files.append(path) }
         guard let first = files.first else { throw StorageError(.file, "there is no audit log in \(directory)") }
-        let (keeper, start) = try AuditFile.chain(try Database(path: first, creates: false))
+        let (owner, start) = try AuditFile.chain(try Database(path: first, creates: false))
         var report = AuditVerification(
-            federation: keeper.federation, site: keeper.site, node: keeper.node, start: start, head: start)
-        if start.sequence == 0, start.hash != keeper.genesis {
+            federation: owner.federation, site: owner.site, node: owner.node, start: start, head: start)
+        if start.sequence == 0, start.hash != owner.genesis {
             report.fault = Fault(
-                sequence: 1, message: "the log does not start with the genesis hash of \(keeper.site)/\(keeper.node)")
+                sequence: 1, message: "the log does not start with the genesis hash of \(owner.site)/\(owner.node)")
         }
         var wanted = Dictionary(grouping: witnessed, by: \.sequence)
         report.witnesses = witnessed.count
-        for file in files where report.fault == nil { try report.walk(file, keeper, &wanted) }
+        for file in files where report.fault == nil { try report.walk(file, owner, &wanted) }
         guard report.fault == nil, let missing = wanted.keys.filter({ $0 > report.head.sequence }).min() else {
             return report
         }
@@ -56,11 +56,11 @@ public struct AuditVerification: Sendable, Equatable {
     }
 
     private mutating func walk(
-        _ path: String, _ keeper: AuditOwner, _ wanted: inout [UInt64: [ChainHead]]
+        _ path: String, _ owner: AuditOwner, _ wanted: inout [UInt64: [ChainHead]]
     ) throws(StorageError) {
         let database = try Database(path: path, creates: false)
         let (found, begins) = try AuditFile.chain(database)
-        guard found == keeper, begins == head else {
+        guard found == owner, begins == head else {
             fault = Fault(
                 sequence: head.sequence + 1, message: "\(path) does not continue from the end of the previous file")
             return

@@ -130,7 +130,7 @@ extension AuditLog {
         guard witnessed.withLock({ $0.takes(witness) }) else { return }
         Task {
             do throws(StorageError) {
-                guard let contradiction = try await shelf.keep(witness) else { return }
+                guard let contradiction = try await store.keep(witness) else { return }
                 record(.refusal, actor: "\(site)/\(node)", subject: "its audit log", detail: contradiction)
                 log("the audit log of \(site)/\(node): \(contradiction)")
             } catch { log("cannot store another node's audit log head: \(error)") }
@@ -143,7 +143,7 @@ extension AuditLog {
     ///   - site, node: filters; nil matches all.
     ///   - limit: maximum number of heads. At most `AuditWitness.maxHeadsPerNode` are stored per node.
     public func witnesses(site: String?, node: String?, limit: Int = .max) async throws(StorageError) -> [AuditWitness] {
-        try await shelf.witnesses(site: site, node: node, limit: limit)
+        try await store.witnesses(site: site, node: node, limit: limit)
     }
 
     /// Written entries in sequence order.
@@ -152,6 +152,6 @@ extension AuditLog {
     ///   - sequence: return entries after this one.
     ///   - limit: maximum number of entries.
     public func entries(after sequence: UInt64, limit: Int) async throws(StorageError) -> [AuditEntry] {
-        try await shelf.entries(after: sequence, limit: limit)
+        try await store.entries(after: sequence, limit: limit)
     }
 }

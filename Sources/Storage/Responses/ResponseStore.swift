@@ -24,7 +24,7 @@ public actor ResponseStore {
 
     /// The result of opening the store.
     public struct Opened: Sendable {
-        public let shelf: ResponseStore
+        public let store: ResponseStore
         /// Where the previous file was moved, if it was corrupt.
         public let damagedFile: String?
     }
@@ -48,7 +48,7 @@ public actor ResponseStore {
         try database.execute("PRAGMA secure_delete=ON")
         try dropOld(database, limits, now)
         let damaged = database.damagedFile
-        return Opened(shelf: ResponseStore(database, thread, limits), damagedFile: damaged)
+        return Opened(store: ResponseStore(database, thread, limits), damagedFile: damaged)
     }
 
     private init(_ database: consuming Database, _ thread: StorageThread, _ limits: Limits) {

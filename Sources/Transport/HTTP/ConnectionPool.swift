@@ -16,7 +16,7 @@ public final class ConnectionPool {
     public let loop: Loop
     /// Also used to open connections that are not pooled.
     public let dialer: Dialer
-    private var shelves: [ObjectIdentifier: UpstreamConnections] = [:]
+    private var entries: [ObjectIdentifier: UpstreamConnections] = [:]
     private lazy var sweeper = Sweeper(pool: self)
     private var isSweeping = false
     var pace = HandshakePacer()
@@ -48,22 +48,22 @@ public final class ConnectionPool {
         let connection = HTTPClientConnection(
             stream: stream, upstream: upstream, generation: security.generation, retireAt: loop.now &+ upstream.settings.life
         )
-        let shelf = shelf(of: upstream)
-        connection.shelf = shelf
-        shelf.noteUse(now: loop.now)
+        let entry = entry(of: upstream)
+        connection.poolEntry = entry
+        entry.noteUse(now: loop.now)
         connection.begin(isReused: false)
         return connection
     }
 
     /// Like `acquire`, but returns nil instead of dialing or throwing. Takes the newest usable idle connection, and closes unusable ones.
     public func acquireIdle(_ upstream: Upstream, for client: RequestCancellation?) -> HTTPClientConnection? {
-        guard client?.reason == nil, let shelf = shelves[ObjectIdentifier(upstream)] else { return nil }
+        guard client?.reason == nil, let entry = entries[ObjectIdentifier(upstream)] else { return nil }
         let security = upstream.security
-        let grace = grace(of: shelf, security)
-        while let connection = shelf.idle.popLast() {
+        let grace = grace(of: entry, security)
+        while let connection = entry.idle.popLast() {
             if connection.canServe(generation: security.generation, grace: grace, now: loop.now) {
                 connection.begin(isReused: true)
-                shelf.noteUse(now: loop.now)
+                entry.noteUse(now: loop.now)
                 client?.attempts.0 = connection.stream
                 return connection
             }
@@ -75,19 +75,19 @@ public final class ConnectionPool {
     /// Returns 1 while connections of the previous TLS generation may still be used: only for upstreams that are kept warm, only until a new
     /// connection is ready, and only briefly. The previous certificate stays valid until it expires; `Worker.endConnections` immediately closes
     /// connections that are no longer trusted.
-    private func grace(of shelf: UpstreamConnections, _ security: TLSSource.Current) -> UInt64 {
-        guard shelf.upstream.settings.isKeptWarm, security.since &+ Self.graceNanoseconds > loop.now,
-            !shelf.idle.contains(where: { $0.isOf(generation: security.generation) })
+    private func grace(of entry: UpstreamConnections, _ security: TLSSource.Current) -> UInt64 {
+        guard entry.upstream.settings.isKeptWarm, security.since &+ Self.graceNanoseconds > loop.now,
+            !entry.idle.contains(where: { $0.isOf(generation: security.generation) })
         else { return 0 }
         return 1
     }
 
     private static let graceNanoseconds: UInt64 = 10_000_000_000
 
-    func shelf(of upstream: Upstream) -> UpstreamConnections {
-        if let known = shelves[ObjectIdentifier(upstream)] { return known }
+    func entry(of upstream: Upstream) -> UpstreamConnections {
+        if let known = entries[ObjectIdentifier(upstream)] { return known }
         let made = UpstreamConnections(upstream)
-        shelves[ObjectIdentifier(upstream)] = made
+        entries[ObjectIdentifier(upstream)] = made
         armSweeper()
         return made
     }
@@ -102,41 +102,41 @@ public final class ConnectionPool {
     public func release(_ connection: HTTPClientConnection, for client: RequestCancellation? = nil) {
         client?.attempts.0 = nil
         let security = connection.upstream.security
-        let shelf = connection.shelf ?? shelf(of: connection.upstream)
+        let entry = connection.poolEntry ?? entry(of: connection.upstream)
         guard connection.isReusable,
-            connection.canServe(generation: security.generation, grace: grace(of: shelf, security), now: loop.now)
+            connection.canServe(generation: security.generation, grace: grace(of: entry, security), now: loop.now)
         else { return connection.stream.close() }
-        guard shelf.idle.count < connection.upstream.settings.idleConnections else { return connection.stream.close() }
+        guard entry.idle.count < connection.upstream.settings.idleConnections else { return connection.stream.close() }
         connection.idleSince = loop.now
-        shelf.idle.append(connection)
+        entry.idle.append(connection)
     }
 
     /// Closes idle connections that expired or that the peer closed, and removes upstreams without connections.
     private func sweep() {
         isSweeping = false
-        for (key, shelf) in shelves {
-            let security = shelf.upstream.security
-            let grace = grace(of: shelf, security)
-            shelf.idle.removeAll { connection in
-                let expired = connection.idleSince &+ shelf.upstream.settings.idleLife <= loop.now
+        for (key, entry) in entries {
+            let security = entry.upstream.security
+            let grace = grace(of: entry, security)
+            entry.idle.removeAll { connection in
+                let expired = connection.idleSince &+ entry.upstream.settings.idleLife <= loop.now
                 guard
                     expired || !connection.canServe(generation: security.generation, grace: grace, now: loop.now)
                 else { return false }
                 connection.stream.close()
                 return true
             }
-            if shelf.idle.isEmpty, shelf.living == 0 { shelves[key] = nil }
+            if entry.idle.isEmpty, entry.living == 0 { entries[key] = nil }
         }
-        if !shelves.isEmpty { armSweeper() }
+        if !entries.isEmpty { armSweeper() }
     }
 
     /// Calls `action` once if the peer closes the newest idle connection to `upstream` before its next use.
     public func onceIdleCloses(_ upstream: Upstream, _ action: @escaping () -> Void) {
-        shelves[ObjectIdentifier(upstream)]?.idle.last?.stream.hangUpAction = action
+        entries[ObjectIdentifier(upstream)]?.idle.last?.stream.hangUpAction = action
     }
 
     /// Current number of idle connections.
-    public var idleCount: Int { shelves.values.reduce(0) { $0 + $1.idle.count } }
+    public var idleCount: Int { entries.values.reduce(0) { $0 + $1.idle.count } }
 }
 
 /// A small, fully buffered response.
@@ -235,25 +235,25 @@ extension ConnectionPool {
 
     /// Takes the connections to keep warm that have been idle long enough to need a ping.
     private func takeConnectionsToPing(_ upstream: Upstream, _ warmth: KeepWarmPolicy) -> [HTTPClientConnection] {
-        let shelf = shelf(of: upstream)
-        let kept = min(max(1, shelf.peak(now: loop.now)), warmth.maxWarmConnections)
+        let entry = entry(of: upstream)
+        let kept = min(max(1, entry.peak(now: loop.now)), warmth.maxWarmConnections)
         let generation = upstream.security.generation
         var taken: [HTTPClientConnection] = []
         // The list is oldest first. Connections beyond the warm count are left to expire.
-        for connection in shelf.idle.suffix(kept)
+        for connection in entry.idle.suffix(kept)
         where connection.idleSince &+ warmth.pingAfter <= loop.now
             && connection.canServe(generation: generation, now: loop.now &+ warmth.ahead)
         {
             taken.append(connection)
         }
-        shelf.idle.removeAll { idle in taken.contains { $0 === idle } }
+        entry.idle.removeAll { idle in taken.contains { $0 === idle } }
         return taken
     }
 
     /// Whether there is an idle connection with enough remaining lifetime.
     private func hasReady(_ upstream: Upstream, _ warmth: KeepWarmPolicy) -> Bool {
         let generation = upstream.security.generation
-        return shelf(of: upstream).idle.contains {
+        return entry(of: upstream).idle.contains {
             $0.canServe(generation: generation, now: loop.now &+ warmth.ahead)
         }
     }
@@ -329,7 +329,7 @@ struct HandshakePacer {
 extension ConnectionPool {
     /// Waits until background work may acquire a connection: either one is idle or the pacer allows a new one.
     public func awaitTurn(for upstream: Upstream, deadline: UInt64) async throws(TransportError) {
-        while shelf(of: upstream).idle.isEmpty, !pace.takeTurn(now: loop.now) {
+        while entry(of: upstream).idle.isEmpty, !pace.takeTurn(now: loop.now) {
             guard loop.now < deadline else { throw TransportError(.timedOut, "this node is busy with other handshakes") }
             await Alarm(loop: loop).sleep(nanoseconds: min(pace.interval, 100_000_000))
         }

@@ -35,7 +35,7 @@ public final class HTTPClientConnection {
     private let retireAt: UInt64
     var idleSince: UInt64 = 0
     /// The pool entry that counts this connection; nil if it is not pooled.
-    var shelf: UpstreamConnections? { didSet { shelf?.living += 1 } }
+    var poolEntry: UpstreamConnections? { didSet { poolEntry?.living += 1 } }
 
     private enum Body { case none, length(Int), chunked, untilClose, complete }
     private var body = Body.none
@@ -55,7 +55,7 @@ public final class HTTPClientConnection {
         self.retireAt = retireAt
     }
 
-    deinit { shelf?.living -= 1 }
+    deinit { poolEntry?.living -= 1 }
 
     /// - Parameters:
     ///   - generation: the current TLS generation.

@@ -35,7 +35,7 @@ package actor AccountStore {
 
     /// The result of opening the store.
     struct Opened: Sendable {
-        let shelf: AccountStore
+        let store: AccountStore
         /// Where the previous file was moved, if it was corrupt.
         let damagedFile: String?
     }
@@ -50,7 +50,7 @@ package actor AccountStore {
         let database = try DatabaseFile.open(path, migrations: AccountTables.migrations, nowSeconds: now / 1000)
         let span = try AccountSpan.begin(database, now: now)
         let damaged = database.damagedFile
-        return Opened(shelf: AccountStore(database, me, thread, limits, span), damagedFile: damaged)
+        return Opened(store: AccountStore(database, me, thread, limits, span), damagedFile: damaged)
     }
 
     private init(

@@ -27,9 +27,9 @@ package final class AccountWriter: Sendable {
     /// Minimum interval between log lines about the same failure.
     private static let logIntervalNanoseconds: UInt64 = 60_000_000_000
 
-    let shelf: AccountStore
+    let store: AccountStore
     let reader: UsageReader
-    let tell: @Sendable (LogLevel, String) -> Void
+    let log: @Sendable (LogLevel, String) -> Void
     private let journal: RequestJournal
     private let queue = WriteQueue<RequestRecord>(limit: heldLimit)
     private let failureState = Locked(FailureState())
@@ -38,24 +38,24 @@ package final class AccountWriter: Sendable {
     ///   - me: this node, as `site/node`.
     ///   - journal: the source of the records.
     ///   - thread: the thread of all databases. Queries of the accounts run on another.
-    ///   - tell: writes problems to the node's log.
+    ///   - log: writes problems to the node's log.
     /// - Throws: if the file cannot be used, with advice on what to do.
     init(
         directory: String, me: String, limits: AccountStore.Limits, journal: RequestJournal, thread: StorageThread,
-        tell: @escaping @Sendable (LogLevel, String) -> Void
+        log: @escaping @Sendable (LogLevel, String) -> Void
     ) throws(StorageError) {
         let path = directory + "/" + Self.fileName
         let opened = try AccountStore.open(path, me: me, thread: thread, limits: limits, now: Self.now)
         if let aside = opened.damagedFile {
-            tell(.error, "the accounts database was damaged; it was set aside as \(aside) and a new one was created")
+            log(.error, "the accounts database was damaged; it was set aside as \(aside) and a new one was created")
         }
-        shelf = opened.shelf
+        store = opened.store
         let readers = StorageThread()
         try readers.start()
         reader = try UsageReader(path, thread: readers)
-        self.tell = tell
+        self.log = log
         self.journal = journal
-        journal.bring { [self] in take($0, lost: $1) }
+        journal.addReader { [self] in take($0, lost: $1) }
     }
 
     /// Milliseconds since 1970.
@@ -79,7 +79,7 @@ package final class AccountWriter: Sendable {
     func settle() async throws(StorageError) {
         journal.drain()
         do throws(StorageError) {
-            while try await writeGroup(shelf) {}
+            while try await writeGroup(store) {}
         } catch {
             logFailure(error)
             throw error
@@ -89,12 +89,12 @@ package final class AccountWriter: Sendable {
     /// Writes the oldest queued group. It runs on the store's thread, so nobody else writes the group while it stays queued.
     ///
     /// - Returns: whether there was a group.
-    private func writeGroup(_ shelf: isolated AccountStore) throws(StorageError) -> Bool {
+    private func writeGroup(_ store: isolated AccountStore) throws(StorageError) -> Bool {
         guard let (records, isAll, dropped) = queue.first() else { return false }
         let noted = failureState.withLock { $0.dropped }
         let change: AccountSpan.Change = !isAll ? .none : dropped > noted ? .begin : .extend
         var labels = LabelMemo<AccountEntry.Labels>()
-        try shelf.keep(entries: records.map { AccountEntry($0, &labels) }, now: Self.now, change)
+        try store.keep(entries: records.map { AccountEntry($0, &labels) }, now: Self.now, change)
         wrote(change == .begin ? dropped : noted)
         return true
     }
@@ -106,7 +106,7 @@ package final class AccountWriter: Sendable {
             defer { failureState.failureAt = nil }
             return failureState.failureAt != nil
         }
-        if wasFailing { tell(.info, "accounts are written again") }
+        if wasFailing { log(.info, "accounts are written again") }
     }
 
     private func logFailure(_ error: StorageError) {
@@ -118,7 +118,7 @@ package final class AccountWriter: Sendable {
         }
         guard shouldLog else { return }
         let (held, _, dropped) = counts
-        tell(
+        log(
             .error,
             "accounts cannot be written: \(error.message). Requests are still served; the accounts of \(held) are held in memory, where "
                 + "there is room for \(Self.heldLimit)" + (dropped > 0 ? "; those of \(dropped) are lost" : ""))
@@ -143,7 +143,7 @@ extension AccountWriter: DatabaseWriter {
 }
 
 extension AccountConfiguration {
-    package var shelf: AccountStore.Limits {
+    package var storeLimits: AccountStore.Limits {
         AccountStore.Limits(rows: requestCount, rowDays: requestDays, totals: totalCount, totalDays: totalDays)
     }
 }
@@ -168,8 +168,8 @@ extension AccountWriter {
     private func expire() async {
         do throws(StorageError) {
             // Work in batches, so that new accounts can be written in between.
-            while try await shelf.expire(now: Self.now) {}
-        } catch { tell(.warning, "cannot expire old accounts: \(error.message)") }
+            while try await store.expire(now: Self.now) {}
+        } catch { log(.warning, "cannot expire old accounts: \(error.message)") }
     }
 
     /// Writes the queued records, and records that the accounts are complete up to now.
@@ -177,7 +177,7 @@ extension AccountWriter {
         let now = Self.now
         do throws(StorageError) {
             try await settle()
-            try await shelf.extendSpan(now: now, isEnd: isEnd)
+            try await store.extendSpan(now: now, isEnd: isEnd)
         } catch {
             // The failure is already logged, and the writer retries the queued records.
         }
@@ -188,14 +188,14 @@ extension AccountWriter {
         let times = jobs.map {
             JobTime(job: $0.id, model: $0.model, nodes: $0.nodes, elapsedSeconds: $0.elapsedSeconds)
         }
-        Task { try? await shelf.note(times, now: Self.now) }
+        Task { try? await store.note(times, now: Self.now) }
     }
 
     /// Flushes the accounts at shutdown.
     func end() async {
         await extendSpan(isEnd: true)
         let held = counts.held
-        if held > 0 { tell(.error, "the accounts of \(held) requests are lost: they could not be written before shutdown") }
+        if held > 0 { log(.error, "the accounts of \(held) requests are lost: they could not be written before shutdown") }
     }
 
     /// Time for a request to finish after its client has the response.
@@ -216,9 +216,9 @@ extension AccountWriter {
         return try await reader.rows(of: requestID)
     }
 
-    func disputes(limit: Int) async throws(StorageError) -> [AccountDispute] { try await shelf.disputes(limit: limit) }
+    func disputes(limit: Int) async throws(StorageError) -> [AccountDispute] { try await store.disputes(limit: limit) }
 
-    func statements(limit: Int) async throws(StorageError) -> [UsageStatement] { try await shelf.statements(limit: limit) }
+    func statements(limit: Int) async throws(StorageError) -> [UsageStatement] { try await store.statements(limit: limit) }
 }
 
 extension AccountWriter: PersonalStore {
@@ -226,6 +226,6 @@ extension AccountWriter: PersonalStore {
 
     package func purge(user: String) async throws -> Int {
         try await settle()
-        return try await shelf.purge(user: user)
+        return try await store.purge(user: user)
     }
 }

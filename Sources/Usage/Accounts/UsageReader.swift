@@ -84,7 +84,8 @@ actor UsageReader {
     func rows(of requestID: String) throws(StorageError) -> [AccountRow] {
         try database.snapshot { (database) throws(StorageError) in
             var rows = try database.prepare(
-                "SELECT \(AccountStore.told) FROM accounts WHERE requestId = ?1 ORDER BY id LIMIT \(Self.maxRowsPerRequest)")
+                "SELECT \(AccountStore.reportedColumns) FROM accounts WHERE requestId = ?1 ORDER BY id LIMIT \(Self.maxRowsPerRequest)"
+            )
             try rows.bind(1, requestID)
             var found: [AccountRow] = []
             while try rows.step() { found.append(AccountStore.row(rows, from: 0)) }

@@ -57,9 +57,9 @@ extension UsageCapability {
     static let usageRowsAllowed = 1...10_000
 
     private func usageQuestion(
-        _ exchange: HTTPExchange, by usual: [UsageQuery.Part]
+        _ exchange: HTTPExchange, by defaultParts: [UsageQuery.Part]
     ) throws(APIError) -> UsageQuery {
-        var question = UsageQuery(by: usual)
+        var question = UsageQuery(by: defaultParts)
         if let text = exchange.query("by") {
             let parts = text.split(separator: ",", omittingEmptySubsequences: false).map {
                 UsageQuery.Part(rawValue: String($0))

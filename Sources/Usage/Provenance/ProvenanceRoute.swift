@@ -15,7 +15,7 @@ extension UsageCapability {
 
     /// `GET /v1/provenance/ID`: which model answered a request, signed by the node that ran it. Available to the requester and to operators.
     func showProvenance(_ call: HTTPCall) async throws(APIError) {
-        guard let book = provenance else {
+        guard let signer = provenance else {
             throw APIError(
                 404, code: "provenance_disabled", "this node does not store the data needed for provenance records")
         }
@@ -26,7 +26,7 @@ extension UsageCapability {
                 "invalid id: expected the X-Request-Id of a response")
         }
         let requester: String?
-        do throws(ProvenanceFailure) { requester = try await book.requester(of: id) } catch { throw APIError(error) }
+        do throws(ProvenanceFailure) { requester = try await signer.requester(of: id) } catch { throw APIError(error) }
         guard let requester else {
             throw APIError(
                 .none(
@@ -39,7 +39,7 @@ extension UsageCapability {
                 "the record of a request is available only to its sender and to operators")
         }
         let record: String
-        do throws(ProvenanceFailure) { record = try await book.signedRecord(of: id) } catch { throw APIError(error) }
+        do throws(ProvenanceFailure) { record = try await signer.signedRecord(of: id) } catch { throw APIError(error) }
         await call.json(record)
     }
 }

@@ -11,7 +11,7 @@ import Trust
 /// Signs provenance records of requests that ran here, for this node's users and for the requests' entry nodes. Asks other nodes to sign their
 /// parts.
 package struct ProvenanceSigner {
-    let keeper: ProvenanceWriter
+    let writer: ProvenanceWriter
     let trust: MeshTrust
     let mesh: MeshShell
     let router: Router
@@ -35,16 +35,16 @@ package struct ProvenanceSigner {
     }
 
     func requester(of requestID: String) async throws(ProvenanceFailure) -> String? {
-        try await find(requestID, entry: keeper.me)?.subject
+        try await find(requestID, entry: writer.me)?.subject
     }
 
     func signedRecord(of requestID: String) async throws(ProvenanceFailure) -> String {
-        guard let row = try await find(requestID, entry: keeper.me) else {
-            throw .none("\(keeper.me) no longer has a record of the request \(requestID)")
+        guard let row = try await find(requestID, entry: writer.me) else {
+            throw .none("\(writer.me) no longer has a record of the request \(requestID)")
         }
         var parts: [String] = []
-        for name in row.nodes ?? ["\(keeper.me)"] {
-            if name != "\(keeper.me)" {
+        for name in row.nodes ?? ["\(writer.me)"] {
+            if name != "\(writer.me)" {
                 parts.append(try await ask(name, for: requestID))
             } else if let record = row.recordText {
                 parts.append(try sign(record))
@@ -56,7 +56,7 @@ package struct ProvenanceSigner {
 
     private func find(_ requestID: String, entry: NodeID) async throws(ProvenanceFailure) -> ProvenanceStore.Row? {
         do throws(StorageError) {
-            return try await keeper.find(requestID, entry: entry)
+            return try await writer.find(requestID, entry: entry)
         } catch {
             mesh.log.warnThrottled("provenance", "cannot read provenance records: \(error.message)")
             throw .unavailable
@@ -110,15 +110,15 @@ enum ProvenanceFailure: Error, Sendable, Equatable {
 /// A node's receipts in memory and on disk, as a store of personal data.
 struct ReceiptHistory: PersonalStore {
     let ring: ReceiptRing
-    let keeper: ReceiptWriter?
+    let writer: ReceiptWriter?
 
     var holds: String { "receipts" }
 
     func purge(user: String) async throws -> Int {
         var ids = Set(ring.purge(user: user))
-        if let keeper {
-            await keeper.flush()
-            ids.formUnion(try await keeper.shelf.purge(user: user))
+        if let writer {
+            await writer.flush()
+            ids.formUnion(try await writer.store.purge(user: user))
         }
         return ids.count
     }

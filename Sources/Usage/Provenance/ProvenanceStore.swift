@@ -80,7 +80,7 @@ actor ProvenanceStore {
     /// - Throws: if the file is unusable.
     static func open(
         _ path: String, thread: StorageThread, limits: Limits = Limits(), now: UInt64
-    ) throws(StorageError) -> (shelf: ProvenanceStore, damagedFile: String?) {
+    ) throws(StorageError) -> (store: ProvenanceStore, damagedFile: String?) {
         let database = try DatabaseFile.open(path, migrations: migrations, nowSeconds: now / 1000)
         let newest = try database.integer(
             "SELECT max(ifnull((SELECT max(id) FROM requests), 0), ifnull((SELECT max(id) FROM groups), 0))")

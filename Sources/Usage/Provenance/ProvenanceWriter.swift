@@ -18,10 +18,10 @@ package final class ProvenanceWriter: Sendable {
     /// Delays between lookups while a request whose client already has its response finishes. The second is for busy machines.
     private static let lookupRetryMilliseconds = [50, 250]
 
-    private let shelf: ProvenanceStore
+    private let store: ProvenanceStore
     private let federation: String
     let me: NodeID
-    private let tell: @Sendable (String) -> Void
+    private let log: @Sendable (String) -> Void
     private let journal: RequestJournal
     private let queue = WriteQueue<RequestRecord>(limit: heldLimit)
     /// Number of queued groups in the current write.
@@ -29,23 +29,23 @@ package final class ProvenanceWriter: Sendable {
 
     /// - Parameters:
     ///   - journal: delivers the records to write.
-    ///   - tell: logs each problem to the node's log, without rate limiting.
+    ///   - log: logs each problem to the node's log, without rate limiting.
     /// - Throws: if the file cannot be used, with advice.
     init(
         path: String, limits: ProvenanceStore.Limits, federation: String, me: NodeID, journal: RequestJournal,
         thread: StorageThread,
-        tell: @escaping @Sendable (String) -> Void
+        log: @escaping @Sendable (String) -> Void
     ) throws(StorageError) {
         let opened = try ProvenanceStore.open(path, thread: thread, limits: limits, now: Self.now)
         if let aside = opened.damagedFile {
-            tell("the provenance database was damaged; it is set aside as \(aside)")
+            log("the provenance database was damaged; it is set aside as \(aside)")
         }
-        shelf = opened.shelf
+        store = opened.store
         self.federation = federation
         self.me = me
-        self.tell = tell
+        self.log = log
         self.journal = journal
-        journal.bring { [self] records, _ in take(records) }
+        journal.addReader { [self] records, _ in take(records) }
     }
 
     /// Milliseconds since 1970.
@@ -54,7 +54,7 @@ package final class ProvenanceWriter: Sendable {
     private func take(_ records: [RequestRecord]) {
         let begins = queue.put(records)
         if queue.takeDropped() > 0 {
-            tell("the provenance write queue is full: some records are dropped")
+            log("the provenance write queue is full: some records are dropped")
         }
         if begins { Task { await gather() } }
     }
@@ -76,14 +76,14 @@ package final class ProvenanceWriter: Sendable {
     /// - Returns: false if the disk is full or failing. The records then stay queued for a retry.
     private func write() async -> Bool {
         do throws(StorageError) {
-            while try await shelf.keep({ self.next() }, ended: { self.ended($0) }, now: Self.now) {}
+            while try await store.keep({ self.next() }, ended: { self.ended($0) }, now: Self.now) {}
             return true
         } catch {
             guard !error.isTransient else {
-                tell("cannot write provenance records, will retry: \(error.message)")
+                log("cannot write provenance records, will retry: \(error.message)")
                 return false
             }
-            tell("some provenance records were lost: \(error.message)")
+            log("some provenance records were lost: \(error.message)")
             return await write()
         }
     }
@@ -136,11 +136,11 @@ package final class ProvenanceWriter: Sendable {
         await settle()
         // The client receives the last byte of its response shortly before the request finishes here.
         for pause in Self.lookupRetryMilliseconds {
-            if let row = try await shelf.find(requestID: requestID, entry: "\(entry)") { return row }
+            if let row = try await store.find(requestID: requestID, entry: "\(entry)") { return row }
             try? await Task.sleep(for: .milliseconds(pause))
             await settle()
         }
-        return try await shelf.find(requestID: requestID, entry: "\(entry)")
+        return try await store.find(requestID: requestID, entry: "\(entry)")
     }
 }
 
@@ -149,7 +149,7 @@ extension ProvenanceWriter: PersonalStore {
 
     package func purge(user: String) async throws -> Int {
         await settle()
-        return try await shelf.purge(user: user)
+        return try await store.purge(user: user)
     }
 }
 

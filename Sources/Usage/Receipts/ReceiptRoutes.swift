@@ -33,11 +33,11 @@ extension UsageCapability {
         let (filter, limit) = try receiptFilter(call.exchange)
         let (trails, oldest) = router.receipts.latest(limit) { filter.takes($0) }
         var texts = await encoded(trails, whole: false)
-        if texts.count < limit, let shelf = recorder.receipts?.shelf {
+        if texts.count < limit, let store = recorder.receipts?.store {
             var older = filter
             older.below = oldest
             do throws(StorageError) {
-                texts += try await shelf.list(older, limit: limit - texts.count)
+                texts += try await store.list(older, limit: limit - texts.count)
             } catch { throw unreadable(error) }
         }
         await call.json(#"{"receipts":[\#(texts.joined(separator: ","))]}"#)
@@ -57,10 +57,10 @@ extension UsageCapability {
             return await call.json(text)
         }
         var kept: String?
-        if let shelf = recorder.receipts?.shelf {
+        if let store = recorder.receipts?.store {
             do throws(StorageError) {
-                if let id { kept = try await shelf.find(id: id) }
-                if kept == nil { kept = try await shelf.find(requestID: name) }
+                if let id { kept = try await store.find(id: id) }
+                if kept == nil { kept = try await store.find(requestID: name) }
             } catch { throw unreadable(error) }
         }
         guard let kept else {

@@ -55,7 +55,7 @@ package actor ReceiptStore {
 
     /// The result of opening the store.
     struct Opened: Sendable {
-        let shelf: ReceiptStore
+        let store: ReceiptStore
         /// The highest stored ID; 0 if the store is empty.
         let lastID: UInt64
         /// Where the previous file was moved, if it was corrupt.
@@ -89,7 +89,7 @@ package actor ReceiptStore {
         let last = UInt64(max(0, try database.integer("SELECT max(id) FROM receipts") ?? 0))
         let damaged = database.damagedFile
         return Opened(
-            shelf: ReceiptStore(database, thread, limits, held), lastID: last, damagedFile: damaged)
+            store: ReceiptStore(database, thread, limits, held), lastID: last, damagedFile: damaged)
     }
 
     private init(_ database: consuming Database, _ thread: StorageThread, _ limits: Limits, _ held: Totals) {

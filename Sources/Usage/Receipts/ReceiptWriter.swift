@@ -29,9 +29,9 @@ package final class ReceiptWriter: Sendable {
     static let queueLimit = 512
     static let batch = 64
 
-    let shelf: ReceiptStore
+    let store: ReceiptStore
     private let choice: Choice
-    private let tell: @Sendable (LogLevel, String) -> Void
+    private let log: @Sendable (LogLevel, String) -> Void
     private let queue = WriteQueue<ReceiptTrail>(limit: queueLimit)
     private let state = Locked(State())
     private let clock: @Sendable () -> UInt64
@@ -43,39 +43,39 @@ package final class ReceiptWriter: Sendable {
     static let recoveryNanoseconds: UInt64 = 60_000_000_000
 
     private init(
-        _ shelf: ReceiptStore, _ choice: Choice, _ tell: @escaping @Sendable (LogLevel, String) -> Void,
+        _ store: ReceiptStore, _ choice: Choice, _ log: @escaping @Sendable (LogLevel, String) -> Void,
         _ clock: @escaping @Sendable () -> UInt64
     ) {
-        self.shelf = shelf
+        self.store = store
         self.choice = choice
-        self.tell = tell
+        self.log = log
         self.clock = clock
     }
 
     /// - Parameters:
-    ///   - tell: logs problems to the node's log.
+    ///   - log: logs problems to the node's log.
     ///   - clock: returns monotonic nanoseconds.
     /// - Returns: the node's receipt ring and its writer. The writer is nil if storage is disabled or cannot be opened.
     static func open(
         _ configuration: ReceiptConfiguration, directory: String, choice: Choice, thread: StorageThread,
-        tell: @escaping @Sendable (LogLevel, String) -> Void,
+        log: @escaping @Sendable (LogLevel, String) -> Void,
         clock: @escaping @Sendable () -> UInt64 = { mesh_monotonic_ns() }
-    ) -> (ring: ReceiptRing, keeper: ReceiptWriter?) {
+    ) -> (ring: ReceiptRing, writer: ReceiptWriter?) {
         let now = mesh_realtime_ns() / 1_000_000
         // Start above the ids of all earlier runs, most of which were never stored.
         var firstID = now * 1000
         guard configuration.keptCount > 0 else { return (ReceiptRing(limits: configuration.ring, firstID: firstID), nil) }
         do throws(StorageError) {
             let opened = try ReceiptStore.open(
-                directory + "/" + fileName, thread: thread, limits: configuration.shelf, now: now)
+                directory + "/" + fileName, thread: thread, limits: configuration.storeLimits, now: now)
             if let aside = opened.damagedFile {
-                tell(.warning, "the receipts database was damaged; it was set aside as \(aside)")
+                log(.warning, "the receipts database was damaged; it was set aside as \(aside)")
             }
             firstID = max(firstID, opened.lastID + 1)
-            let keeper = ReceiptWriter(opened.shelf, choice, tell, clock)
-            return (ReceiptRing(limits: configuration.ring, firstID: firstID) { keeper.take($0) }, keeper)
+            let writer = ReceiptWriter(opened.store, choice, log, clock)
+            return (ReceiptRing(limits: configuration.ring, firstID: firstID) { writer.take($0) }, writer)
         } catch {
-            tell(.warning, "cannot store receipts, only the latest are kept in memory: \(error.message)")
+            log(.warning, "cannot store receipts, only the latest are kept in memory: \(error.message)")
             return (ReceiptRing(limits: configuration.ring, firstID: firstID), nil)
         }
     }
@@ -114,16 +114,16 @@ package final class ReceiptWriter: Sendable {
     /// Returns false if the write failed and may succeed later.
     private func write(_ rows: [ReceiptStore.Row]) async -> Bool {
         do throws(StorageError) {
-            try await shelf.keep(rows, now: mesh_realtime_ns() / 1_000_000)
+            try await store.keep(rows, now: mesh_realtime_ns() / 1_000_000)
             let before = failedAt.load(ordering: .relaxed)
             guard before != 0, clock() - before > Self.recoveryNanoseconds else { return true }
             failedAt.store(0, ordering: .relaxed)
-            tell(.info, "receipts are being stored again")
+            log(.info, "receipts are being stored again")
             return true
         } catch {
             let wasLogged = failedAt.exchange(clock(), ordering: .relaxed) != 0
             if !wasLogged {
-                tell(.warning, "cannot store receipts at the moment, only the latest are kept in memory: \(error.message)")
+                log(.warning, "cannot store receipts at the moment, only the latest are kept in memory: \(error.message)")
             }
             // A constraint violation would fail again on every retry.
             return !error.isTransient
@@ -150,7 +150,7 @@ package final class ReceiptWriter: Sendable {
             return exchange(&state.dropped, with: 0)
         }
         if dropped > 0 {
-            tell(.warning, "\(dropped) receipts exceeded the write limit and were kept only in memory")
+            log(.warning, "\(dropped) receipts exceeded the write limit and were kept only in memory")
         }
     }
 
@@ -187,7 +187,7 @@ extension ReceiptConfiguration {
         return limits
     }
 
-    package var shelf: ReceiptStore.Limits { ReceiptStore.Limits(count: keptCount, bytes: keptBytes, days: keptDays) }
+    package var storeLimits: ReceiptStore.Limits { ReceiptStore.Limits(count: keptCount, bytes: keptBytes, days: keptDays) }
 
     var records: ProvenanceStore.Limits { ProvenanceStore.Limits(count: recordCount, days: recordDays) }
 }

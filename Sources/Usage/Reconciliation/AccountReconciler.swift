@@ -19,7 +19,7 @@ final class AccountReconciler: Sendable {
     /// Time after the end of a request in which both nodes may still be writing its accounts.
     private static let graceMilliseconds: UInt64 = 2000
 
-    private let keeper: AccountWriter
+    private let writer: AccountWriter
     private let me: NodeID
     private let mesh: MeshShell
     private let router: Router
@@ -28,10 +28,10 @@ final class AccountReconciler: Sendable {
     private let counts = Locked(AccountTally())
 
     init(
-        _ keeper: AccountWriter, me: NodeID, mesh: MeshShell, router: Router, trust: MeshTrust,
+        _ writer: AccountWriter, me: NodeID, mesh: MeshShell, router: Router, trust: MeshTrust,
         settings: AccountConfiguration
     ) {
-        self.keeper = keeper
+        self.writer = writer
         self.me = me
         self.mesh = mesh
         self.router = router
@@ -52,30 +52,30 @@ final class AccountReconciler: Sendable {
 
     private func reconcileAll() async {
         do throws(StorageError) {
-            for name in try await keeper.shelf.unreconciledPeers() {
+            for name in try await writer.store.unreconciledPeers() {
                 guard let node = router.view.mesh.nodes.first(where: { "\($0.id)" == name }), node.state == .alive,
                     let address = node.identity?.mesh
                 else { continue }
-                try await tell(node.id, at: address)
+                try await sendReport(node.id, at: address)
             }
         } catch { mesh.log.warnThrottled("accounts", "accounts cannot be compared with other nodes': \(error.message)") }
     }
 
-    private func tell(_ peer: NodeID, at address: String) async throws(StorageError) {
+    private func sendReport(_ peer: NodeID, at address: String) async throws(StorageError) {
         let served = AccountWriter.now - Self.graceMilliseconds
         // If the serving node has not reported a request after several rounds, it has lost it.
         let entered = served - UInt64(settings.reconcileSeconds * 4000)
         var last: Int64 = 0
         while true {
-            let open = try await keeper.shelf.rowsToReport(
+            let open = try await writer.store.rowsToReport(
                 "\(peer)", served: served, entered: entered, after: last, limit: Self.mostRows)
             guard !open.rows.isEmpty else { return }
             last = open.last
             do {
                 let answer = try await ask(peer, at: address, open.rows)
-                try await keeper.shelf.keep(answer.message.kept)
+                try await writer.store.keep(answer.message.kept)
                 note(
-                    try await keeper.shelf.settle(
+                    try await writer.store.settle(
                         open.rows, by: answer.answers, now: AccountWriter.now,
                         patience: UInt64(settings.disputeSeconds * 1000)), with: peer)
             } catch let error as StorageError {
@@ -135,10 +135,10 @@ final class AccountReconciler: Sendable {
             rows.allSatisfy({ $0.isSound(between: peerName, and: ownName) })
         else { throw TrustError(.malformedEncoding, "some rows are not for requests between the two nodes") }
         // Write the finished requests before comparing.
-        try await keeper.settle()
+        try await writer.settle()
         let now = AccountWriter.now
-        let found = try await keeper.shelf.answer(rows, now: now, patience: UInt64(settings.disputeSeconds * 1000))
-        try await keeper.shelf.keep(message.kept)
+        let found = try await writer.store.answer(rows, now: now, patience: UInt64(settings.disputeSeconds * 1000))
+        try await writer.store.keep(message.kept)
         note(found.tally, with: call.peer)
         let reply = try SignedMessage.seal(
             AccountsJSON.encode(found.answers), .accounts, of: found.answers.compactMap(\.row),

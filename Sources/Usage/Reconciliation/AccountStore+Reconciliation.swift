@@ -23,7 +23,7 @@ extension AccountStore {
     ) throws(StorageError) -> (rows: [AccountRow], last: Int64) {
         var rows = try database.statement(
             """
-            SELECT id, \(Self.told) FROM accounts
+            SELECT id, \(Self.reportedColumns) FROM accounts
             WHERE state = 0 AND peer = ?1 AND id > ?2 AND at + milliseconds < iif(scope = 2, ?3, ?4) ORDER BY id LIMIT ?5
             """)
         try rows.bind(1, peer)
@@ -42,12 +42,12 @@ extension AccountStore {
 
     /// Applies a peer's replies to the reported rows.
     func settle(
-        _ told: [AccountRow], by answers: [ReconciliationReply], now: UInt64, patience: UInt64
+        _ reported: [AccountRow], by answers: [ReconciliationReply], now: UInt64, patience: UInt64
     ) throws(StorageError) -> AccountTally {
         let me = me
         return try database.transaction { (database) throws(StorageError) in
             var tally = AccountTally()
-            for (row, answer) in zip(told, answers) {
+            for (row, answer) in zip(reported, answers) {
                 let age = now - min(now, row.at + UInt64(row.milliseconds))
                 switch answer.verdict {
                 case .later where age <= 2 * row.patience(patience): continue
@@ -69,7 +69,7 @@ extension AccountStore {
     // MARK: Common to both sides
 
     /// The columns reported to peers. The API key is private and is left out.
-    static let told = """
+    static let reportedColumns = """
         requestId, entry, server, at, user, subject, project, model, variant, route, isContinuation, requests, failures,
         inputTokens, outputTokens, cachedTokens, isEstimated, firstTokenMilliseconds, milliseconds, outcome, status
         """
@@ -165,11 +165,11 @@ extension AccountStore {
     /// Replies to the rows that a peer reports, and adopts those that were lost here.
     ///
     /// - Parameters:
-    ///   - told: the reported rows, already validated as requests between the two nodes.
+    ///   - reported: the reported rows, already validated as requests between the two nodes.
     ///   - now: milliseconds since 1970.
     ///   - patience: how long after its reported end a request may still be in flight here, in milliseconds.
     func answer(
-        _ told: [AccountRow], now: UInt64, patience: UInt64
+        _ reported: [AccountRow], now: UInt64, patience: UInt64
     ) throws(StorageError) -> (answers: [ReconciliationReply], tally: AccountTally) {
         let (me, spans) = (me, try spans())
         return try database.transaction { (database) throws(StorageError) in
@@ -182,7 +182,7 @@ extension AccountStore {
                     "SELECT min(at) FROM (SELECT min(at) AS at FROM accounts UNION ALL SELECT min(since) FROM accountGroups)"
                 )
                     ?? .max
-            for row in told {
+            for row in reported {
                 if let (ours, state) = try Self.find(row, database) {
                     answers.append(ReconciliationReply(.known, ours))
                     try Self.compare(ours, row, database, me: me, now: now, isAgreed: state == .agreed, &tally)
@@ -203,7 +203,8 @@ extension AccountStore {
         }
     }
 
-    private static let finding = "SELECT state, \(told) FROM accounts WHERE requestId = ?1 AND entry = ?2 AND server = ?3"
+    private static let finding =
+        "SELECT state, \(reportedColumns) FROM accounts WHERE requestId = ?1 AND entry = ?2 AND server = ?3"
 
     static func find(
         _ row: AccountRow, _ database: borrowing Database
@@ -244,7 +245,7 @@ extension AccountStore {
     /// Our record of the same request, wherever it was served; nil if the request did not arrive at this node.
     private static func ownRow(of row: AccountRow, _ database: borrowing Database) throws(StorageError) -> AccountRow? {
         var rows = try database.statement(
-            "SELECT \(told) FROM accounts WHERE requestId = ?1 AND entry = ?2 ORDER BY id LIMIT 1")
+            "SELECT \(reportedColumns) FROM accounts WHERE requestId = ?1 AND entry = ?2 ORDER BY id LIMIT 1")
         try rows.bind(1, row.requestID)
         try rows.bind(2, row.entry)
         return try rows.step() ? Self.row(rows, from: 0) : AccountGroups.rows(of: row.requestID, database).first

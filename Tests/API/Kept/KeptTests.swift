@@ -16,7 +16,7 @@ private let me = NodeID(site: "site-a", node: "n1")
         let text = "\(id)"
         #expect(text.hasPrefix("resp_site-a_n1_") && text.utf8.count == 15 + 32)
         #expect(StoredObjectID(text) == id)
-        #expect(StoredObjectID(text)?.keeper == me)
+        #expect(StoredObjectID(text)?.storingNode == me)
         #expect(StoredObjectID(.response, at: me) != id)
     }
 
@@ -50,13 +50,15 @@ private let me = NodeID(site: "site-a", node: "n1")
 
     /// Of whom a site tells that may speak for some domains, only the name is believed.
     @Test func aUserWhoseSubjectIsNotProvenIsKnownByTheName() {
-        var told = UserIdentity(subject: "u-9", username: "alice@x.org", domain: "x.org")
-        told.provesSubject = false
-        #expect(asks(told, here: false, for: ResourceOwner(subject: "u-1", username: "alice@x.org")))
-        told.subject = "u-2"
-        #expect(!asks(told, here: false, for: ResourceOwner(subject: "u-2", username: "bob@x.org")))
+        var assertedUser = UserIdentity(subject: "u-9", username: "alice@x.org", domain: "x.org")
+        assertedUser.provesSubject = false
+        #expect(asks(assertedUser, here: false, for: ResourceOwner(subject: "u-1", username: "alice@x.org")))
+        assertedUser.subject = "u-2"
+        #expect(!asks(assertedUser, here: false, for: ResourceOwner(subject: "u-2", username: "bob@x.org")))
         #expect(
-            !asks(told, here: false, for: ResourceOwner(subject: "static:x", username: "alice@x.org", proof: Self.proof)))
+            !asks(
+                assertedUser, here: false,
+                for: ResourceOwner(subject: "static:x", username: "alice@x.org", proof: Self.proof)))
     }
 
     /// What another site gets, and with it whoever took that site: the tokens that people think up are tried in no time.
@@ -65,7 +67,7 @@ private let me = NodeID(site: "site-a", node: "n1")
         let weak = Array("summer-2026".utf8)
         let proof = OwnershipProof.of(weak, for: batches, from: me)
         let guesses = ["winter-2026", "summer-2025", "summer-2026"].map {
-            OwnershipProof.of(Array($0.utf8), for: batches, from: batches.keeper)
+            OwnershipProof.of(Array($0.utf8), for: batches, from: batches.storingNode)
         }
         #expect(!guesses.contains(proof))
         // A node of release 0.1.0 knows its user again by it.
@@ -75,7 +77,7 @@ private let me = NodeID(site: "site-a", node: "n1")
         let strong = Array("9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08".utf8)
         #expect(
             OwnershipProof.of(strong, for: batches, from: me)
-                == OwnershipProof.of(strong, for: batches, from: batches.keeper))
+                == OwnershipProof.of(strong, for: batches, from: batches.storingNode))
     }
 
     @Test(arguments: [

@@ -17,7 +17,7 @@ import Testing
             subject: "9c8f", username: "alice@anl.gov", domain: "anl.gov", groups: (0..<500).map { "g\($0)" })
         for _ in 0..<2 {
             let own = list.membership(of: alice)
-            #expect(own == ProjectList.Membership(names: ["fusion", "general", "late"], usual: "general"))
+            #expect(own == ProjectList.Membership(names: ["fusion", "general", "late"], defaultProject: "general"))
         }
         // What was found is of no use any more once the user is another.
         alice.groups = []

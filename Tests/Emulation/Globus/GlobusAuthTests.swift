@@ -11,26 +11,26 @@ struct GlobusAuthTests {
     @Test("a user's token, with all that can be included")
     func active() async throws {
         try await Harness.run { harness in
-            let told = try await harness.introspect(
+            let reply = try await harness.introspect(
                 "Ag-alice",
                 [("include", "session_info,identity_set_detail"), ("authentication_policies", "\(Harness.policy),other")])
-            let names = told.pairs?.map(\.name)
+            let names = reply.pairs?.map(\.name)
             #expect(
                 names == [
                     "active", "token_type", "scope", "client_id", "sub", "username", "name", "email", "exp", "iat", "nbf",
                     "iss", "aud", "dependent_tokens_cache_id", "identity_set_detail", "session_info", "policy_evaluations",
                 ])
-            #expect(told["active"] == true && told["username"] == "alice@anl.gov")
-            #expect(told["scope"] == .string("https://auth.globus.org/scopes/\(Harness.gateway)/action_all"))
-            #expect(told["aud"]?.items?.first == .string(Harness.gateway))
-            #expect(told["policy_evaluations"]?.pairs?.map(\.name) == [Harness.policy])
-            #expect(told["policy_evaluations"]?[Harness.policy]?["evaluation"] == true)
-            let identity = try #require(told["identity_set_detail"]?.items?.first)
+            #expect(reply["active"] == true && reply["username"] == "alice@anl.gov")
+            #expect(reply["scope"] == .string("https://auth.globus.org/scopes/\(Harness.gateway)/action_all"))
+            #expect(reply["aud"]?.items?.first == .string(Harness.gateway))
+            #expect(reply["policy_evaluations"]?.pairs?.map(\.name) == [Harness.policy])
+            #expect(reply["policy_evaluations"]?[Harness.policy]?["evaluation"] == true)
+            let identity = try #require(reply["identity_set_detail"]?.items?.first)
             #expect(identity["identity_provider_display_name"] == "Argonne National Laboratory")
-            let session = try #require(told["session_info"]?["authentications"]?["a11ce000-0000-4000-8000-000000000001"])
+            let session = try #require(reply["session_info"]?["authentications"]?["a11ce000-0000-4000-8000-000000000001"])
             #expect(session["idp"] == identity["identity_provider"])
             let authenticated = try #require(session["auth_time"]?.exactInteger)
-            let issued = try #require(told["iat"]?.exactInteger)
+            let issued = try #require(reply["iat"]?.exactInteger)
             #expect(authenticated == issued - 60)
         }
     }
@@ -38,9 +38,10 @@ struct GlobusAuthTests {
     @Test("what was not asked for is not told")
     func plain() async throws {
         try await Harness.run { harness in
-            let told = try await harness.introspect("Ag-alice")
-            #expect(told["active"] == true)
-            #expect(told["session_info"] == nil && told["identity_set_detail"] == nil && told["policy_evaluations"] == nil)
+            let reply = try await harness.introspect("Ag-alice")
+            #expect(reply["active"] == true)
+            #expect(
+                reply["session_info"] == nil && reply["identity_set_detail"] == nil && reply["policy_evaluations"] == nil)
             let bob = try await harness.introspect("Ag-bob", [("include", "identity_set_detail")])
             #expect(bob["identity_set_detail"]?.items?.first?["username"] == "bob@cs.uchicago.edu")
         }
@@ -89,13 +90,13 @@ struct GlobusAuthTests {
     func clientCredentials() async throws {
         try await Harness.run { harness in
             let compute = "https://auth.globus.org/scopes/facd7ccc-c5f4-42aa-916b-a0e270e2c2a9/all"
-            let told = try await harness.form(
+            let reply = try await harness.form(
                 "/v2/oauth2/token", [("grant_type", "client_credentials"), ("scope", "\(compute) openid \(compute)")],
                 as: Harness.asNode
             ).json
-            #expect(told["resource_server"] == "funcx_service" && told["scope"] == .string(compute))
-            #expect(told["expires_in"] == 172800 && told["token_type"] == "Bearer")
-            #expect(told["other_tokens"]?.items?.map { $0["resource_server"] } == ["auth.globus.org"])
+            #expect(reply["resource_server"] == "funcx_service" && reply["scope"] == .string(compute))
+            #expect(reply["expires_in"] == 172800 && reply["token_type"] == "Bearer")
+            #expect(reply["other_tokens"]?.items?.map { $0["resource_server"] } == ["auth.globus.org"])
             let bad = try await harness.form(
                 "/v2/oauth2/token", [("grant_type", "client_credentials"), ("scope", "urn:nobody")], as: Harness.asNode)
             #expect(bad.status == 400)
@@ -111,9 +112,9 @@ struct GlobusAuthTests {
                 "/v2/oauth2/token", [("grant_type", "client_credentials"), ("scope", scope)], as: Harness.asNode
             ).json
             let text = try #require(token["access_token"]?.text)
-            let told = try await harness.introspect(text, [("include", "session_info")])
-            #expect(told["username"] == .string("\(Harness.node)@clients.auth.globus.org"))
-            #expect(told["session_info"]?["authentications"] == [:] && told["client_id"] == .string(Harness.node))
+            let reply = try await harness.introspect(text, [("include", "session_info")])
+            #expect(reply["username"] == .string("\(Harness.node)@clients.auth.globus.org"))
+            #expect(reply["session_info"]?["authentications"] == [:] && reply["client_id"] == .string(Harness.node))
         }
     }
 
@@ -121,9 +122,9 @@ struct GlobusAuthTests {
     func groups() async throws {
         try await Harness.run { harness in
             let grant = ("grant_type", "urn:globus:auth:grant_type:dependent_token")
-            let told = try await harness.form("/v2/oauth2/token", [grant, ("token", "Ag-alice")]).json
-            let token = try #require(told.items?.first?["access_token"]?.text)
-            #expect(told.items?.first?["resource_server"] == "groups.api.globus.org")
+            let reply = try await harness.form("/v2/oauth2/token", [grant, ("token", "Ag-alice")]).json
+            let token = try #require(reply.items?.first?["access_token"]?.text)
+            #expect(reply.items?.first?["resource_server"] == "groups.api.globus.org")
             let all = try await harness.get("/v2/groups/my_groups", token).json
             #expect(all.items?.count == 2)
             let active = try await harness.get("/v2/groups/my_groups?statuses=active", token).json

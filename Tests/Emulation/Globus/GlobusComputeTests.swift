@@ -34,12 +34,12 @@ struct GlobusComputeTests {
             let registered = try await harness.post(
                 "/v3/functions", Harness.registration("f", code: code, serialized: serialized), token)
             let function = try #require(try registered.json["function_uuid"]?.text)
-            let told = try await harness.outcome(try await harness.submit(function, "[[1, \"\\u00e9\"]]", token), token)
-            #expect(told["status"] == "success")
-            #expect(told["result"] == "11\n{\"a\": [1, \"\\u00e9\"]}")
-            #expect(told.pairs?.map(\.name) == ["task_id", "status", "result", "completion_t", "details"])
-            #expect(told["details"]?["task_transitions"]?["execution-end"]?.number != nil)
-            #expect(told["completion_t"]?.text.flatMap { Double($0) } != nil)
+            let reply = try await harness.outcome(try await harness.submit(function, "[[1, \"\\u00e9\"]]", token), token)
+            #expect(reply["status"] == "success")
+            #expect(reply["result"] == "11\n{\"a\": [1, \"\\u00e9\"]}")
+            #expect(reply.pairs?.map(\.name) == ["task_id", "status", "result", "completion_t", "details"])
+            #expect(reply["details"]?["task_transitions"]?["execution-end"]?.number != nil)
+            #expect(reply["completion_t"]?.text.flatMap { Double($0) } != nil)
         }
     }
 
@@ -49,8 +49,8 @@ struct GlobusComputeTests {
             let token = try await harness.computeToken()
             let foreign = try await harness.computeToken(as: Harness.asGateway)
             let function = try await harness.register(source: Self.source, token)
-            let told = try await harness.get("/v2/functions/\(function)", token).json
-            #expect(told["function_code"]?.text == GlobusCompute.packed("st\nf:\(Self.source)"))
+            let reply = try await harness.get("/v2/functions/\(function)", token).json
+            #expect(reply["function_code"]?.text == GlobusCompute.packed("st\nf:\(Self.source)"))
             #expect(try await harness.get("/v2/functions/\(function)", foreign).status == 403)
             let bearer = "Bearer \(token)"
             let path = "/v2/functions/\(function)"
@@ -76,9 +76,9 @@ struct GlobusComputeTests {
         ])
     func failures(_ source: String, _ text: String) async throws {
         try await Harness.run { harness in
-            let told = try await harness.call(source)
-            #expect(told["status"] == "failed" && told["result"] == nil)
-            let exception = try #require(told["exception"]?.text)
+            let reply = try await harness.call(source)
+            #expect(reply["status"] == "failed" && reply["result"] == nil)
+            let exception = try #require(reply["exception"]?.text)
             #expect(exception.contains(text), "\(exception.suffix(400))")
             #expect(!exception.contains("<worker>") || exception.contains("All strategies"))
         }
@@ -97,8 +97,8 @@ struct GlobusComputeTests {
             let registered = try await harness.post(
                 "/v3/functions", Harness.registration("f", code: GlobusCompute.packed(code)), token)
             let function = try #require(try registered.json["function_uuid"]?.text)
-            let told = try await harness.outcome(try await harness.submit(function, "[1]", token), token)
-            #expect((told["result"] ?? told["exception"])?.text?.contains(begins) == true, "\(told)")
+            let reply = try await harness.outcome(try await harness.submit(function, "[1]", token), token)
+            #expect((reply["result"] ?? reply["exception"])?.text?.contains(begins) == true, "\(reply)")
         }
     }
 
@@ -108,8 +108,8 @@ struct GlobusComputeTests {
             let both: WireValue = [
                 "globus_compute_sdk.serialize.JSONData", "globus_compute_sdk.serialize.concretes.DillDataBase64",
             ]
-            let told = try await harness.call("def f():\n    return b'x'\n", serializers: both)
-            #expect(told["result"]?.text?.hasPrefix("00\n") == true)
+            let reply = try await harness.call("def f():\n    return b'x'\n", serializers: both)
+            #expect(reply["result"]?.text?.hasPrefix("00\n") == true)
             let pickled = try await harness.call("def f():\n    return None\n", serializers: nil)
             #expect(pickled["result"] == "00\ngAROLg==\n")
         }
@@ -156,8 +156,8 @@ struct GlobusComputeTests {
         try await Harness.run { harness in
             let answer = try await harness.get(path, try await harness.computeToken())
             #expect(answer.status == 404)
-            let told = try answer.json
-            #expect(told["code"] == .string(code) && told["message"] == told["reason"])
+            let reply = try answer.json
+            #expect(reply["code"] == .string(code) && reply["message"] == reply["reason"])
         }
     }
 
@@ -180,8 +180,8 @@ struct GlobusComputeTests {
             #expect(core == "{\"status\": \"online\", \"details\": {\"heartbeat_period\": 30.0}}")
             let silent = try await harness.get("/v2/endpoints/e0000000-0000-4000-8000-000000000003/status", token).json
             #expect(silent["status"] == "offline" && silent["details"]?["managers"] == nil)
-            let told = try await harness.get("/v2/endpoints/e0000000-0000-4000-8000-000000000002", token).json
-            #expect(told["multi_user"] == true && told["endpoint_version"] == "4.19.0")
+            let reply = try await harness.get("/v2/endpoints/e0000000-0000-4000-8000-000000000002", token).json
+            #expect(reply["multi_user"] == true && reply["endpoint_version"] == "4.19.0")
             let versions = try await harness.get("/v2/version?service=all", token).json
             #expect(versions["min_sdk_version"] == "2.0.1")
         }

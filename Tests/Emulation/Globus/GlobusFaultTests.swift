@@ -113,8 +113,8 @@ struct GlobusFaultTests {
             #expect(items[2]["token"]?.text?.count == 8 && items[3]["client"] == .string(Harness.gateway))
             // Times are told in milliseconds, in which two requests may come.
             let since = try #require(items[1]["time"]?.number)
-            let told = try await harness.send("GET", "/emulation/log?since=\(since + 0.0005)")
-            let later = try #require(try told.json.items)
+            let reply = try await harness.send("GET", "/emulation/log?since=\(since + 0.0005)")
+            let later = try #require(try reply.json.items)
             #expect((1..<items.count).contains(later.count) && later == items.suffix(later.count))
         }
     }

@@ -182,8 +182,8 @@ struct GlobusHarness {
     func outcome(_ task: String, _ token: String) async throws -> WireValue {
         while true {
             let answer = try await post("/v2/batch_status", ["task_ids": [.string(task)]], token).json
-            let told = try #require(answer["results"]?[task], "the task is not known")
-            if told["status"] == "success" || told["status"] == "failed" { return told }
+            let reply = try #require(answer["results"]?[task], "the task is not known")
+            if reply["status"] == "success" || reply["status"] == "failed" { return reply }
         }
     }
 

@@ -50,8 +50,8 @@ struct GlobusProcessTests {
         while Self.text(path) == nil { await Task.yield() }
         let pids = try #require(Self.text(path)).split(separator: " ").compactMap { Int($0) }
         #expect(pids.count == 2 && pids.allSatisfy(Self.runs))
-        let told = try await harness.state()
-        #expect(told["processes"]?.items?.first?["pid"]?.exactInteger == pids[0])
+        let reply = try await harness.state()
+        #expect(reply["processes"]?.items?.first?["pid"]?.exactInteger == pids[0])
         await harness.stop()
         // The function's process was reaped; the other is its group's, killed with it, and reaped by whoever inherits it.
         #expect(kill(pid_t(pids[0]), 0) == -1)
@@ -77,8 +77,8 @@ struct GlobusProcessTests {
                 tasks.append(try await harness.submit(function, "[\"\(name)\", \"\(path)\"]", token))
             }
             for name in ["a", "b"] { while access("\(path)/began-\(name)", F_OK) != 0 { await Task.yield() } }
-            let told = try await harness.state()["tasks"]
-            #expect(told?["running"] == 2 && told?["waiting"] == 1)
+            let reply = try await harness.state()["tasks"]
+            #expect(reply?["running"] == 2 && reply?["waiting"] == 1)
             let third = try await harness.get("/v2/tasks/\(tasks[2])", token).json
             #expect(third["status"] == "waiting-for-nodes" && third["result"] == nil)
             #expect(access("\(path)/began-c", F_OK) != 0)
@@ -120,7 +120,7 @@ struct GlobusProcessTests {
             $0.functionOutput = path
             $0.endpoints[0].environment = ["SITE_KEY": "site value"]
         }) { harness in
-            let told = try await harness.call(
+            let reply = try await harness.call(
                 """
                 import os
                 def f():
@@ -128,7 +128,7 @@ struct GlobusProcessTests {
                     return os.environ['SITE_KEY'] + os.environ.get('PARENT_SECRET', '')
 
                 """)
-            #expect(told["result"] == "11\n\"site value\"")
+            #expect(reply["result"] == "11\n\"site value\"")
         }
         #expect(Self.text(path) == "printed\n")
     }
@@ -136,8 +136,8 @@ struct GlobusProcessTests {
     @Test("a Python that is not there fails the task, not the emulation")
     func noPython() async throws {
         try await Harness.run({ $0.endpoints[0].python = "/nonexistent/python" }) { harness in
-            let told = try await harness.call("def f():\n    pass\n")
-            #expect(told["exception"]?.text?.hasPrefix("Failed to start task") == true && told["details"] == nil)
+            let reply = try await harness.call("def f():\n    pass\n")
+            #expect(reply["exception"]?.text?.hasPrefix("Failed to start task") == true && reply["details"] == nil)
         }
     }
 }

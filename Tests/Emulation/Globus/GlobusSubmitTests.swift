@@ -67,8 +67,8 @@ struct GlobusSubmitTests {
             let token = try await harness.computeToken()
             let function = try await harness.register(source: Self.source, token)
             _ = try await harness.outcome(try await harness.submit(function, "[1]", token), token)
-            let told = try await harness.send("GET", "/emulation/log").json
-            let log = try #require(told.items)
+            let reply = try await harness.send("GET", "/emulation/log").json
+            let log = try #require(reply.items)
             // The answer that told the result is the last; it came after a multiple of 0.5 s, which the one before had not reached.
             let polls = log.filter { $0["route"] == "batch_status" }.compactMap { $0["time"]?.number }
             let last = try #require(polls.last)
@@ -104,8 +104,8 @@ struct GlobusSubmitTests {
             let foreign = try await harness.computeToken(as: Harness.asGateway)
             let other = try await harness.post(Self.path, Self.submission(function), foreign)
             #expect(try other.json["code"] == "FUNCTION_ACCESS_FORBIDDEN")
-            let told = try await harness.get("/v3/endpoints/\(Harness.endpoint)/allowed_functions", token).json
-            #expect(told["restricted"] == true && told["functions"] == ["f0000000-0000-4000-8000-000000000000"])
+            let reply = try await harness.get("/v3/endpoints/\(Harness.endpoint)/allowed_functions", token).json
+            #expect(reply["restricted"] == true && reply["functions"] == ["f0000000-0000-4000-8000-000000000000"])
         }
     }
 
@@ -161,8 +161,8 @@ struct GlobusSubmitTests {
             let wait = try #require(answer.retryAfter.flatMap { Int($0) })
             #expect((1...10).contains(wait))
             #expect(try await harness.get("/v2/version", foreign).status == 200, "each client has its own")
-            let told = try await harness.state()["clients"]?[Harness.node]
-            #expect(told?["maximumIn10Seconds"] == 6 && told?["throttled"] == 1)
+            let reply = try await harness.state()["clients"]?[Harness.node]
+            #expect(reply?["maximumIn10Seconds"] == 6 && reply?["throttled"] == 1)
         }
     }
 

@@ -56,8 +56,8 @@ struct BatchTests {
         }
         let again = machine.onAdopted("t7", endpoint: "e1", deadlineSeconds: 60, now: start)
         #expect(again == nil)
-        let told = machine.onPolled(request, [TaskReport(id: "t7", state: .succeeded("11\n1"))], now: start + 1)
-        #expect(told == [.finish(task: adopted.number, .result("11\n1", .init()))])
+        let directives = machine.onPolled(request, [TaskReport(id: "t7", state: .succeeded("11\n1"))], now: start + 1)
+        #expect(directives == [.finish(task: adopted.number, .result("11\n1", .init()))])
         #expect(machine.tasks.isEmpty && machine.numbers.isEmpty && machine.endpoints["e1"]?.outstanding == 0)
     }
 }

@@ -182,9 +182,9 @@ struct PollTests {
         service.at(0, .order(.test()))
         service.at(1, .started(1))
         if isEnding { service.at(30, .ending(1)) }
-        let told = service.now.adding(seconds: 30)
+        let notifiedAt = service.now.adding(seconds: 30)
         service.run(seconds: 60)
-        let polls = service.polls.filter { (told...told.adding(seconds: 3)).contains($0.at) }.count
+        let polls = service.polls.filter { (notifiedAt...notifiedAt.adding(seconds: 3)).contains($0.at) }.count
         #expect(isEnding ? polls >= 4 : polls <= 2, "\(polls) polls in three seconds")
         #expect(service.outcomes[1]?.count == 1)
     }

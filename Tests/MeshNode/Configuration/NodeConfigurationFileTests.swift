@@ -37,7 +37,7 @@ import Testing
         limits: LimitConfiguration(
             bodyBytes: 2048, heldBodiesBytes: 4096, connections: 7, queueRequests: 0, queueSeconds: 0.25),
         routing: RoutingPolicies(
-            usual: RoutingPolicies.Rule(.latency),
+            defaultRule: RoutingPolicies.Rule(.latency),
             models: [
                 "n": RoutingPolicies.Rule(.pinned, sites: ["argonne", "b.other.org"]), "s": RoutingPolicies.Rule(.home),
             ], hedge: HedgeRule(promptTokens: 77, share: 0.005), aliases: ["gpt-4o": "org/model:8b@site-b", "small": "n"],

@@ -58,8 +58,8 @@ import Testing
         var node = Self.node
         node.audit.syslog = .init(host: "logs.anl.gov")
         node.tracing = TracingConfiguration(endpoint: "http://traces.anl.gov:4318")
-        let told = FirewallRequest(node).outbound.filter { ["the audit log", "traces"].contains($0.purpose) }
-        #expect(told.map { "\($0.host):\($0.port)" } == ["logs.anl.gov:6514", "traces.anl.gov:4318"])
+        let rules = FirewallRequest(node).outbound.filter { ["the audit log", "traces"].contains($0.purpose) }
+        #expect(rules.map { "\($0.host):\($0.port)" } == ["logs.anl.gov:6514", "traces.anl.gov:4318"])
         node.tracing?.endpoint = "http://127.0.0.1:4318"
         #expect(!FirewallRequest(node).outbound.contains { $0.purpose == "traces" })
     }

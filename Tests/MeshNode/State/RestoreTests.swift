@@ -149,7 +149,7 @@ private func account(_ requests: [String], in directory: String, from minute: UI
     let thread = StorageThread()
     try thread.start()
     let now = 1_797_595_200_000 + minute * 60_000
-    let shelf = try AccountStore.open("\(directory)/usage.db", me: "s/n", thread: thread, now: now).shelf
+    let store = try AccountStore.open("\(directory)/usage.db", me: "s/n", thread: thread, now: now).store
     let rows = requests.map { id in
         var row = AccountRow(
             requestID: id, entry: "s/n", server: "s/n", at: now, user: "u@x.org", subject: "1", model: "m", route: "chat",
@@ -157,7 +157,7 @@ private func account(_ requests: [String], in directory: String, from minute: UI
         row.outputTokens = 1
         return row
     }
-    try await shelf.keep(entries: rows.map { AccountEntry($0) }, now: now)
+    try await store.keep(entries: rows.map { AccountEntry($0) }, now: now)
 }
 
 private func outputTokens(in directory: String) async throws -> [Int] {
@@ -192,4 +192,4 @@ private func outputTokens(in directory: String) async throws -> [Int] {
     ("keys.db-wal", false), ("keys.db.damaged-5", false), ("keys.db.version1-5", false), ("audit.db.next", false),
     ("node.log", false),
 ])
-func aBackupTakes(_ name: String, _ isTaken: Bool) { #expect(StateDirectory.keeps(name) == isTaken) }
+func aBackupTakes(_ name: String, _ isTaken: Bool) { #expect(StateDirectory.isStateFile(name) == isTaken) }

@@ -62,7 +62,7 @@ private func record(_ number: Int) -> RequestRecord {
     @Test func aDrainHandsOnAllThatIsThere() {
         let journal = RequestJournal()
         let seen = Locked<[Int]>([])
-        journal.bring { records, lost in
+        journal.addReader { records, lost in
             #expect(lost == 0)
             seen.withLock { $0 += records.map(\.tokens.output) }
         }
@@ -78,7 +78,7 @@ private func record(_ number: Int) -> RequestRecord {
     @Test func recordsAreBroughtByThemselves() async {
         let journal = RequestJournal()
         let (arrivals, arrived) = AsyncStream.makeStream(of: Int.self)
-        journal.bring { records, _ in for one in records { arrived.yield(one.tokens.output) } }
+        journal.addReader { records, _ in for one in records { arrived.yield(one.tokens.output) } }
         var iterator = arrivals.makeAsyncIterator()
         for number in 0..<20 {
             journal.put(record(number))
@@ -89,19 +89,19 @@ private func record(_ number: Int) -> RequestRecord {
     /// What does not fit is counted, and told with the next group.
     @Test func whatDoesNotFitIsCounted() {
         let journal = RequestJournal()
-        let told = Locked((records: 0, lost: 0))
+        let delivered = Locked((records: 0, lost: 0))
         // Holds up whoever would drain it by itself, until all are in.
         let isFull = Atomic(false)
-        journal.bring { records, lost in
+        journal.addReader { records, lost in
             while !isFull.load(ordering: .acquiring) {}
-            told.withLock { $0 = ($0.records + records.count, $0.lost + lost) }
+            delivered.withLock { $0 = ($0.records + records.count, $0.lost + lost) }
         }
         let one = record(1)
         let count = 3 * RequestJournal.overflowLimit
         for _ in 0..<count { journal.put(one) }
         isFull.store(true, ordering: .releasing)
         journal.drain()
-        let (records, lost) = told.withLock { $0 }
+        let (records, lost) = delivered.withLock { $0 }
         #expect(records + lost == count)
         // At most one group was on its way while the rest came.
         #expect(lost >= RequestJournal.overflowLimit)

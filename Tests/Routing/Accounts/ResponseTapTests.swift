@@ -15,20 +15,20 @@ import Testing
                 [
                     #"{"choices":[{"finish_reason":"stop","index":0,"message":{"content":"\#(text)"}}],"usage":{"#
                         + #""completion_tokens":812,"prompt_tokens":31,"total_tokens":843},"timings":{"prompt_n":31}}"#
-                ], ResponseTap.Told(inputTokens: 31, outputTokens: 812, finish: "stop")
+                ], ResponseTap.ReportedUsage(inputTokens: 31, outputTokens: 812, finish: "stop")
             ),
             // vLLM: behind it.
             (
                 [
                     #"{"choices":[{"index":0,"message":{"content":"\#(text)"},"finish_reason": "length"}],"usage": {"#
                         + #""prompt_tokens": 5,"completion_tokens": 9}}"#
-                ], ResponseTap.Told(inputTokens: 5, outputTokens: 9, finish: "length")
+                ], ResponseTap.ReportedUsage(inputTokens: 5, outputTokens: 9, finish: "length")
             ),
             // A stream whose client did not ask for the counts.
             (
                 Array(repeating: chunk, count: 300) + [
                     #"data: {"choices":[{"delta":{},"finish_reason":"tool_calls"}]}"# + "\n\ndata: [DONE]\n\n"
-                ], ResponseTap.Told(finish: "tool_calls")
+                ], ResponseTap.ReportedUsage(finish: "tool_calls")
             ),
             // Anthropic's, where the first event tells of the prompt.
             (
@@ -39,35 +39,39 @@ import Testing
                 ] + Array(repeating: chunk, count: 99) + [
                     #"data: {"type":"message_delta","delta":{"stop_reason":"end_turn"},"usage":{"output_tokens":15}}"#
                         + "\n\n"
-                ], ResponseTap.Told(inputTokens: 25, outputTokens: 15, finish: "end_turn")
+                ], ResponseTap.ReportedUsage(inputTokens: 25, outputTokens: 15, finish: "end_turn")
             ),
             // What is no word of a server's is not repeated.
-            ([#"{"finish_reason":"the user said so","completion_tokens":99999999999}"#], ResponseTap.Told()),
-            ([#"{"finish_reason":"\#(String(repeating: "a", count: 33))","prompt_tokens":-1}"#], ResponseTap.Told()),
-            (["{}"], ResponseTap.Told()),
-        ] as [([String], ResponseTap.Told)])
-    func whatServersTell(parts: [String], told: ResponseTap.Told) {
+            ([#"{"finish_reason":"the user said so","completion_tokens":99999999999}"#], ResponseTap.ReportedUsage()),
+            (
+                [#"{"finish_reason":"\#(String(repeating: "a", count: 33))","prompt_tokens":-1}"#],
+                ResponseTap.ReportedUsage()
+            ),
+            (["{}"], ResponseTap.ReportedUsage()),
+        ] as [([String], ResponseTap.ReportedUsage)])
+    func whatServersTell(parts: [String], reportedUsage: ResponseTap.ReportedUsage) {
         let notes = ResponseTap()
         #expect(!notes.hasAnswer)
         for part in parts { Array(part.utf8).withUnsafeBytes { notes.saw($0, now: 1) } }
-        #expect(notes.hasAnswer && notes.told == told)
+        #expect(notes.hasAnswer && notes.reportedUsage == reportedUsage)
         // However it was cut on its way.
         let cut = ResponseTap()
         for byte in parts.joined().utf8 { withUnsafeBytes(of: byte) { cut.saw($0, now: 1) } }
-        #expect(cut.told == told)
+        #expect(cut.reportedUsage == reportedUsage)
     }
 
     /// A site that tells of a thousand million tokens would have its user's quotas used up until midnight.
     @Test func anotherSiteIsNotBelievedAnyNumber() {
-        func told(_ input: Int, _ output: Int) -> ResponseTap.Told {
-            ResponseTap.Told(inputTokens: input, outputTokens: output, cachedTokens: 1, finish: "stop").within(
+        func reportedUsage(_ input: Int, _ output: Int) -> ResponseTap.ReportedUsage {
+            ResponseTap.ReportedUsage(inputTokens: input, outputTokens: output, cachedTokens: 1, finish: "stop").within(
                 promptBytes: 2000, answerBytes: 300)
         }
-        #expect(told(999_999_999, 999_999_999) == ResponseTap.Told(finish: "stop"))
-        #expect(told(10, 999_999_999) == ResponseTap.Told(inputTokens: 10, cachedTokens: 1, finish: "stop"))
+        #expect(reportedUsage(999_999_999, 999_999_999) == ResponseTap.ReportedUsage(finish: "stop"))
+        #expect(
+            reportedUsage(10, 999_999_999) == ResponseTap.ReportedUsage(inputTokens: 10, cachedTokens: 1, finish: "stop"))
         // Images and reasoning have more tokens than this node sees bytes.
-        let long = ResponseTap.Told(inputTokens: 130_000, outputTokens: 130_000, cachedTokens: 1, finish: "stop")
-        #expect(told(130_000, 130_000) == long)
+        let long = ResponseTap.ReportedUsage(inputTokens: 130_000, outputTokens: 130_000, cachedTokens: 1, finish: "stop")
+        #expect(reportedUsage(130_000, 130_000) == long)
     }
 }
 
@@ -86,8 +90,8 @@ extension ResponseTapTests {
                 tap.saw(UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(size)), now: 1)
             }
         }
-        #expect(whole.told == ResponseTap.Told(inputTokens: 31, outputTokens: 812, finish: "stop"))
-        #expect(tap.told == whole.told && tap.bytes == whole.bytes)
+        #expect(whole.reportedUsage == ResponseTap.ReportedUsage(inputTokens: 31, outputTokens: 812, finish: "stop"))
+        #expect(tap.reportedUsage == whole.reportedUsage && tap.bytes == whole.bytes)
     }
 
     /// The input tokens come first, the finish reason with the last text, and the output tokens after it.
@@ -103,7 +107,7 @@ extension ResponseTapTests {
             for number in 0..<chunks { see(Self.chunk + String(repeating: " ", count: number * 37 % 3000), isText: true) }
             see(#"data: {"choices":[{"delta":{"content":"end"},"finish_reason":"length"}]}"#, isText: true)
             see(String(repeating: ":\n\n", count: 400) + #"data: {"usage":{"output_tokens":9}}"#, isText: false)
-            #expect(tap.told == ResponseTap.Told(inputTokens: 25, outputTokens: 9, finish: "length"))
+            #expect(tap.reportedUsage == ResponseTap.ReportedUsage(inputTokens: 25, outputTokens: 9, finish: "length"))
         }
     }
 }

@@ -4,7 +4,7 @@ import Transport
 
 @testable import Routing
 
-@Suite struct CarrierDeskTests {
+@Suite struct RelayBrokerTests {
     private let a = NodeID(site: "a", node: "1")
     private let b = NodeID(site: "b", node: "1")
 

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Routing
 
-@Suite struct JourneyTests {
+@Suite struct AttemptPlanTests {
     private let needs = RequestNeeds(model: "m")
 
     /// Sites of four slots each, of which so many are taken.
@@ -21,75 +21,75 @@ import Testing
         }
     }
 
-    private func next(_ journey: inout AttemptPlan, _ candidates: [Candidate]) -> AttemptPlan.Step? {
+    private func next(_ attemptPlan: inout AttemptPlan, _ candidates: [Candidate]) -> AttemptPlan.Step? {
         var random = SplitMix64(seed: 3)
         let loads = candidates.loads
-        return journey.next(Choice(), candidates, loads.span, for: needs, now: 2_000, random: &random)
+        return attemptPlan.next(Choice(), candidates, loads.span, for: needs, now: 2_000, random: &random)
     }
 
     @Test func eachPlaceRefusesOnceAndThenTheRequestWaits() throws {
         let candidates = candidates(Array(repeating: 0, count: 8))
-        var journey = AttemptPlan()
+        var attemptPlan = AttemptPlan()
         var seen: Set<Int> = []
-        for refusal in 0..<journey.limits.refusals {
-            let step = try #require(next(&journey, candidates))
+        for refusal in 0..<attemptPlan.limits.refusals {
+            let step = try #require(next(&attemptPlan, candidates))
             #expect(!step.queues && seen.insert(step.index).inserted)
             #expect(step.reason == (refusal == 0 ? .spill : .bounce))
             candidates[step.index].load.update(slots: 4, running: 4, waiting: refusal, now: 1_500)
-            journey.refused(step.index)
+            attemptPlan.refused(step.index)
         }
-        let last = try #require(next(&journey, candidates))
+        let last = try #require(next(&attemptPlan, candidates))
         #expect(last.queues)
-        #expect(journey.tries == journey.limits.refusals + 1)
-        #expect(journey.refusals == journey.limits.refusals)
+        #expect(attemptPlan.tries == attemptPlan.limits.refusals + 1)
+        #expect(attemptPlan.refusals == attemptPlan.limits.refusals)
     }
 
     @Test func whereAllRefuseTheShortestLineIsTaken() throws {
         let candidates = candidates([0, 0, 0])
-        var journey = AttemptPlan()
+        var attemptPlan = AttemptPlan()
         for waiting in [7, 1, 4] {
-            let step = try #require(next(&journey, candidates))
+            let step = try #require(next(&attemptPlan, candidates))
             #expect(!step.queues)
             candidates[step.index].load.update(slots: 4, running: 4, waiting: waiting, now: 1_500)
-            journey.refused(step.index)
+            attemptPlan.refused(step.index)
         }
-        let step = try #require(next(&journey, candidates))
+        let step = try #require(next(&attemptPlan, candidates))
         #expect(step.queues)
         #expect(candidates[step.index].load.sample().waiting == 1)
     }
 
     @Test func failuresGiveWayThreeTimes() throws {
         let candidates = candidates(Array(repeating: 0, count: 8), local: 0)
-        var journey = AttemptPlan()
+        var attemptPlan = AttemptPlan()
         var seen: Set<Int> = []
         for failure in 0..<4 {
-            let step = try #require(next(&journey, candidates))
+            let step = try #require(next(&attemptPlan, candidates))
             #expect(step.reason == (failure == 0 ? .home : .failover))
             #expect(seen.insert(step.index).inserted)
-            journey.failed(step.index)
+            attemptPlan.failed(step.index)
         }
-        #expect(next(&journey, candidates) == nil)
+        #expect(next(&attemptPlan, candidates) == nil)
     }
 
     @Test func placesThatCannotBeReachedHaveALimitOfTheirOwn() {
         let candidates = candidates(Array(repeating: 0, count: 20))
-        var journey = AttemptPlan()
-        while let step = next(&journey, candidates) { journey.failed(step.index, isUnreached: true) }
-        #expect(journey.tries == AttemptPlan.maxUnreached + journey.limits.failovers + 1)
+        var attemptPlan = AttemptPlan()
+        while let step = next(&attemptPlan, candidates) { attemptPlan.failed(step.index, isUnreached: true) }
+        #expect(attemptPlan.tries == AttemptPlan.maxUnreached + attemptPlan.limits.failovers + 1)
     }
 
     @Test(arguments: 0..<2) func ofEqualQueuesTheFasterOneIsTaken(fast: Int) {
         let candidates = candidates([6, 6])
         candidates[fast].load.learn(walltimeEnds: nil, tokensPerSecond: 80)
         candidates[1 - fast].load.learn(walltimeEnds: nil, tokensPerSecond: 20)
-        var journey = AttemptPlan()
-        #expect(next(&journey, candidates)?.index == fast)
+        var attemptPlan = AttemptPlan()
+        #expect(next(&attemptPlan, candidates)?.index == fast)
     }
 
     @Test func fullPlacesAreNotAskedInVain() throws {
         let candidates = candidates([4, 4, 4])
-        var journey = AttemptPlan()
-        let step = try #require(next(&journey, candidates))
-        #expect(step.queues && journey.refusals == 0)
+        var attemptPlan = AttemptPlan()
+        let step = try #require(next(&attemptPlan, candidates))
+        #expect(step.queues && attemptPlan.refusals == 0)
     }
 }

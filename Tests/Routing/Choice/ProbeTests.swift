@@ -22,10 +22,10 @@ import Testing
     /// The probes of a request that goes to the first site.
     private func probes(_ candidates: [Candidate], at now: UInt64, refused: Bool = false, allowed: [String]? = nil) -> UInt64
     {
-        var journey = AttemptPlan()
-        if refused { journey.refused(1) }
+        var attemptPlan = AttemptPlan()
+        if refused { attemptPlan.refused(1) }
         return Choice().claimProbes(
-            beside: AttemptPlan.Step(index: 0, reason: .spill, queues: false), of: journey, candidates,
+            beside: AttemptPlan.Step(index: 0, reason: .spill, queues: false), of: attemptPlan, candidates,
             for: RequestNeeds(model: "m", sites: allowed), now: now)
     }
 

@@ -80,7 +80,7 @@ private final class Folder: Sendable {
     }
 
     @Test("a program that fails may have said a token too")
-    func failingTold() async {
+    func failureIsReported() async {
         let lines = Lines()
         let token = String(repeating: "aB3_", count: 12).replacing("_", with: "-")
         let command = TokenProgram(

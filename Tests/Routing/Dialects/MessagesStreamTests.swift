@@ -197,9 +197,9 @@ private func json(_ index: Int, _ part: String) -> String {
             (end("abort") + "\n\n" + done, "api_error", "the server aborted its answer"),
         ])
     func failure(_ event: String, _ type: String, _ why: String) throws {
-        let told = message(
+        let emitted = message(
             [role, chunk(#""content":"a""#)] + event.split(separator: "\n\n").map(String.init) + [end("stop"), done])
-        let last = try #require(told.last)
+        let last = try #require(emitted.last)
         #expect(last.hasPrefix("event: error\ndata: "))
         let data = try WireJSON.parse(String(last.dropFirst("event: error\ndata: ".count)))
         #expect(data["type"]?.text == "error" && data["error"]?["type"]?.text == type)

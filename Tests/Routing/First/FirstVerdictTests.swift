@@ -55,12 +55,12 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
     @Test(
         "a server's own failure behind the gateway is a failure, with its words",
         arguments: [(500, 500), (503, 503), (429, 429), (401, 502), (403, 502)])
-    func nestedFailures(status: Int, told: Int) {
+    func nestedFailures(status: Int, expectedStatus: Int) {
         guard case .failure(let failure, _) = verdict(500, wrapped(status, #"{"error":{"message":"m"}}"#)) else {
             Issue.record("no failure")
             return
         }
-        #expect(failure.status == told)
+        #expect(failure.status == expectedStatus)
         #expect((failure.retryAfterSeconds != nil) == (status == 429))
     }
 
@@ -110,12 +110,12 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
             (500, #"{"error":{"code":"internal_error","message":"x","error_id":"0"}}"#, 500, nil, false),
             (302, "", 502, nil, false),
         ] as [(Int, String, Int, Int?, Bool)])
-    func siteFaults(status: Int, body: String, told: Int, seconds: Int?, isForPeople: Bool) {
+    func siteFaults(status: Int, body: String, expectedStatus: Int, seconds: Int?, isForPeople: Bool) {
         guard case .failure(let failure, let operatorMessage) = verdict(status, body) else {
             Issue.record("no failure")
             return
         }
-        #expect(failure.status == told && failure.retryAfterSeconds == seconds)
+        #expect(failure.status == expectedStatus && failure.retryAfterSeconds == seconds)
         #expect((operatorMessage != nil) == isForPeople)
     }
 

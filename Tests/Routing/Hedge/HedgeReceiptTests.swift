@@ -43,8 +43,8 @@ import Transport
         var progress = begun(routes)
         var random = SplitMix64(seed: seed)
         let step = try #require(
-            progress.slot.trail.next(&progress.journey, choice, for: needs, now: now, random: &random))
-        let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, after: 1, journey: progress.journey)
+            progress.slot.trail.next(&progress.attemptPlan, choice, for: needs, now: now, random: &random))
+        let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, after: 1, attemptPlan: progress.attemptPlan)
         hedge.exchange(&progress.receipt)
         let second = try #require(hedge.pick(choice, needs, now: now + 1, random: &random))
         #expect(second.index != step.index)
@@ -75,13 +75,15 @@ import Transport
         #expect((progress.receipt.reason == .hedged) == isSeconds)
         progress.receipt.ended(attempt, now: now + 3)
         if case .failed = attempt {
-            progress.journey.failed(index)
+            progress.attemptPlan.failed(index)
             // Neither is asked again.
-            while let next = progress.slot.trail.next(&progress.journey, choice, for: needs, now: now + 4, random: &random) {
+            while let next = progress.slot.trail.next(
+                &progress.attemptPlan, choice, for: needs, now: now + 4, random: &random)
+            {
                 #expect(next.index != step.index)
                 #expect(next.index != second.index || way == .secondRefuses)
                 progress.receipt.ended(.failed(RoutingFailure(.unreachable, status: 502, "gone")), now: now + 5)
-                progress.journey.failed(next.index)
+                progress.attemptPlan.failed(next.index)
             }
         }
         progress.receipt.outcome = "answered"
@@ -102,8 +104,8 @@ import Transport
         var progress = begun(routes)
         var random = SplitMix64(seed: 3)
         let step = try #require(
-            progress.slot.trail.next(&progress.journey, choice, for: needs, now: now, random: &random))
-        let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, after: 1, journey: progress.journey)
+            progress.slot.trail.next(&progress.attemptPlan, choice, for: needs, now: now, random: &random))
+        let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, after: 1, attemptPlan: progress.attemptPlan)
         hedge.exchange(&progress.receipt)
         if isFull {
             for candidate in routes.candidates { candidate.load.update(slots: 1, running: 9, waiting: 9, now: now + 1) }

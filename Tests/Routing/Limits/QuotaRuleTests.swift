@@ -6,7 +6,7 @@ import Testing
 private let alice = RequestUser(
     UserIdentity(subject: "9c8f", username: "alice@anl.gov", domain: "anl.gov", groups: ["g1"]))
 /// As a site tells of them that may speak for some domains alone.
-private let told = RequestUser(
+private let assertedUser = RequestUser(
     {
         var identity = alice.identity
         identity.provesSubject = false
@@ -51,7 +51,7 @@ private let cases: [SubjectCase] = [
         subject: "user:9c8f at alpha"),
     SubjectCase(
         name: "a peer's user who may have any subject", rule: QuotaRule(name: "r", each: .user, peers: ["beta"]),
-        request: QuotaRequest(user: told, model: "m", peer: "beta"), subject: "user:alice@anl.gov at alpha"),
+        request: QuotaRequest(user: assertedUser, model: "m", peer: "beta"), subject: "user:alice@anl.gov at alpha"),
     SubjectCase(
         name: "a peer's user of whom nothing is told", rule: QuotaRule(name: "r", each: .user, peers: ["beta"]),
         request: QuotaRequest(user: nil, model: "m", peer: "beta"), subject: "user:unknown of beta at alpha"),

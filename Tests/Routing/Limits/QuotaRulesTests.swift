@@ -192,18 +192,18 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
 
     @Test func aUserToldAnewMeetsTheSameCounts() async throws {
         let groups = (0..<500).map { "g\($0)" }
-        func told(_ groups: [String]) -> QuotaRequest {
+        func assertedRequest(_ groups: [String]) -> QuotaRequest {
             QuotaRequest(user: RequestUser(UserIdentity(subject: "9c8f", username: "a", groups: groups)), model: "m")
         }
         let rules = QuotaRules(
             [QuotaRule(name: "r", each: .user, who: AccessRule(groups: ["g499"]), concurrentRequests: 2)], site: "alpha",
             ledger: QuotaLedger())
-        let held = [try await take(rules, told(groups)), try await take(rules, told(groups))]
-        await #expect(throws: QuotaRefusal.self) { _ = try await take(rules, told(groups)) }
+        let held = [try await take(rules, assertedRequest(groups)), try await take(rules, assertedRequest(groups))]
+        await #expect(throws: QuotaRefusal.self) { _ = try await take(rules, assertedRequest(groups)) }
         // Out of the group, out of its limit.
-        #expect(try await take(rules, told(groups.dropLast())) == nil)
+        #expect(try await take(rules, assertedRequest(groups.dropLast())) == nil)
         for hold in held { hold?.settle(1) }
-        #expect(try await take(rules, told(groups)) != nil)
+        #expect(try await take(rules, assertedRequest(groups)) != nil)
     }
 
     @Test func aKeyHasALimitOfItsOwn() async throws {

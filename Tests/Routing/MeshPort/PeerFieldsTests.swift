@@ -15,14 +15,14 @@ private func fields(_ lines: String...) throws -> PeerFields {
 
 @Suite struct PeerFieldsTests {
     @Test func whatANodeWrites() throws {
-        let told = try fields(
+        let parsed = try fields(
             "Meshnode-Model: m", "Meshnode-Request-Id: r", "meshnode-user: u", "Meshnode-Admission: queue",
             "Meshnode-Priority: batch", "Meshnode-Tokens: prompt=1200; answer=64", "Meshnode-Deadline: 12.050",
             "Meshnode-Later: whatever", "Meshnode-Data-Class: a", "Meshnode-Data-Class: b")
-        #expect(told.model == "m" && told.requestID == RequestID("r") && told.user == "u")
-        #expect(told.mayQueue && told.priority == .batch)
-        #expect(told.promptTokens == 1200 && told.answerTokens == 64)
-        #expect(told.nanosecondsLeft == 12_050_000_000)
+        #expect(parsed.model == "m" && parsed.requestID == RequestID("r") && parsed.user == "u")
+        #expect(parsed.mayQueue && parsed.priority == .batch)
+        #expect(parsed.promptTokens == 1200 && parsed.answerTokens == 64)
+        #expect(parsed.nanosecondsLeft == 12_050_000_000)
         #expect(try fields() == PeerFields())
     }
 
@@ -71,7 +71,7 @@ private func fields(_ lines: String...) throws -> PeerFields {
     @Test(arguments: [(Int.min, Int.max), (0, 0), (7, 1_000_000_000)]) func estimatesCanBeRead(_ prompt: Int, _ answer: Int)
         throws
     {
-        let told = try fields("Meshnode-Tokens: \(PeerFields.tokens(prompt, answer))")
-        #expect(told.promptTokens == max(prompt, 0) && told.answerTokens == min(answer, 1_000_000_000))
+        let parsed = try fields("Meshnode-Tokens: \(PeerFields.tokens(prompt, answer))")
+        #expect(parsed.promptTokens == max(prompt, 0) && parsed.answerTokens == min(answer, 1_000_000_000))
     }
 }

@@ -51,7 +51,7 @@ import Testing
     func anAnswerTellsItsLength(body: String, tokens: Int?) {
         let notes = ResponseTap()
         Array(body.utf8).withUnsafeBytes { notes.saw($0, now: 1) }
-        #expect(notes.told.outputTokens == tokens)
+        #expect(notes.reportedUsage.outputTokens == tokens)
     }
 
     @Test func theSpeedIsThatOfLongAnswers() throws {

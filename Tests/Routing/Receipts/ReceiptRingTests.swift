@@ -27,9 +27,9 @@ import Testing
         trail.begin(
             requestID: RequestID(name), user: user, entry: NodeID(site: "a", node: "a1"), needs: RequestNeeds(model: "m"),
             candidates: candidates, at: 0, now: 1)
-        var journey = AttemptPlan()
+        var attemptPlan = AttemptPlan()
         var random = SplitMix64(seed: 1)
-        _ = trail.next(&journey, Choice(), for: RequestNeeds(model: "m"), now: 1, random: &random)
+        _ = trail.next(&attemptPlan, Choice(), for: RequestNeeds(model: "m"), now: 1, random: &random)
         trail.outcome = outcome
         return ring.add(TrailSlot(trail))?.trail ?? ReceiptTrail()
     }

@@ -25,19 +25,21 @@ import Testing
         return trail
     }
 
-    private func step(_ trail: inout ReceiptTrail, _ journey: inout AttemptPlan, now: UInt64 = 2_000) -> AttemptPlan.Step? {
+    private func step(_ trail: inout ReceiptTrail, _ attemptPlan: inout AttemptPlan, now: UInt64 = 2_000) -> AttemptPlan
+        .Step?
+    {
         var random = SplitMix64(seed: 1)
-        return trail.next(&journey, Choice(), for: RequestNeeds(model: "m"), now: now, random: &random)
+        return trail.next(&attemptPlan, Choice(), for: RequestNeeds(model: "m"), now: now, random: &random)
     }
 
     @Test func aFailoverIsToldWhole() throws {
         var trail = begun(candidates(2))
-        var journey = AttemptPlan()
-        let first = try #require(step(&trail, &journey))
+        var attemptPlan = AttemptPlan()
+        let first = try #require(step(&trail, &attemptPlan))
         trail.tries = 1
         trail.ended(.failed(RoutingFailure(.unreachable, status: 502, "it died")), now: 500_002_000)
-        journey.failed(first.index)
-        let second = try #require(step(&trail, &journey, now: 500_002_000))
+        attemptPlan.failed(first.index)
+        let second = try #require(step(&trail, &attemptPlan, now: 500_002_000))
         trail.tries = 2
         trail.site = "s\(second.index)"
         trail.reason = second.reason
@@ -55,8 +57,8 @@ import Testing
 
     @Test func whatWasOutIsNamedWithItsReason() throws {
         var trail = begun(candidates(3) { $0 == 1 ? .dead : .alive })
-        var journey = AttemptPlan()
-        _ = step(&trail, &journey)
+        var attemptPlan = AttemptPlan()
+        _ = step(&trail, &attemptPlan)
         let receipt = trail.receipt(Choice())
         #expect(receipt.candidates.map(\.excluded) == [nil, "the node is dead", nil])
         #expect(receipt.candidates.map(\.state) == [.running, .disconnected, .running])
@@ -68,8 +70,8 @@ import Testing
 
     @Test func itNamesEveryKeyAndTheUnknownIsNull() throws {
         var trail = begun(candidates(2) { _ in .dead })
-        var journey = AttemptPlan()
-        #expect(step(&trail, &journey) == nil)
+        var attemptPlan = AttemptPlan()
+        #expect(step(&trail, &attemptPlan) == nil)
         trail.outcome = "failed: no site is currently running m"
         let json = try #require(trail.receipt(Choice(), whole: false).json)
         let object = try #require(try JSONSerialization.jsonObject(with: Data(json.utf8)) as? [String: Any])
@@ -87,8 +89,8 @@ import Testing
     /// Nothing that a server answered stays behind: it is the user's.
     @Test func ofAnAnswerNothingIsKept() throws {
         var trail = begun(candidates(1))
-        var journey = AttemptPlan()
-        _ = step(&trail, &journey)
+        var attemptPlan = AttemptPlan()
+        _ = step(&trail, &attemptPlan)
         var failure = RoutingFailure(.unreachable, status: 500, "the server at site s0 answered 500")
         failure.answer = (500, "application/json", Array("a secret of the user".utf8))
         trail.ended(.failed(failure), now: 3_000)
@@ -115,8 +117,8 @@ import Testing
     @Test func aWayWithoutEndIsCutAndStillSound() {
         var trail = begun(candidates(3))
         for _ in 0..<(ReceiptTrail.maxMarks + 20) {
-            var journey = AttemptPlan()
-            #expect(step(&trail, &journey) != nil)
+            var attemptPlan = AttemptPlan()
+            #expect(step(&trail, &attemptPlan) != nil)
             trail.ended(.refused(retryAfterSeconds: 1), now: 3_000)
         }
         #expect(trail.marks.count == ReceiptTrail.maxMarks)
@@ -126,8 +128,8 @@ import Testing
     /// A cold start, or a broken answer: other candidates, of another number.
     @Test func itGoesOnAmongOthers() throws {
         var trail = begun(candidates(5))
-        var journey = AttemptPlan()
-        let first = try #require(step(&trail, &journey))
+        var attemptPlan = AttemptPlan()
+        let first = try #require(step(&trail, &attemptPlan))
         trail.ended(.interrupted("it died"), now: 3_000)
         let others = Array(candidates(3).reversed())
         trail.begin(
@@ -152,8 +154,8 @@ import Testing
 
     @Test func clearingKeepsTheStorageAndNothingElse() {
         var trail = begun(candidates(40))
-        var journey = AttemptPlan()
-        _ = step(&trail, &journey)
+        var attemptPlan = AttemptPlan()
+        _ = step(&trail, &attemptPlan)
         let (samples, marks) = (trail.samples.capacity, trail.marks.capacity)
         trail.clear()
         #expect(trail.samples.isEmpty && trail.marks.isEmpty && trail.candidates.isEmpty && trail.requestID.isEmpty)

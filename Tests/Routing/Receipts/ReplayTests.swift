@@ -97,9 +97,9 @@ private final class Over: Sendable {
                 requestID: RequestID("r"), user: "", entry: NodeID(site: "a", node: "a1"), needs: needs,
                 candidates: candidates, at: 0,
                 now: now)
-            var journey = AttemptPlan()
+            var attemptPlan = AttemptPlan()
             var random = SplitMix64(seed: seed)
-            let step = trail.next(&journey, Choice(), for: needs, now: now, random: &random)
+            let step = trail.next(&attemptPlan, Choice(), for: needs, now: now, random: &random)
             if trail.receipt(Choice()).decision?.replay() != [step] { different += 1 }
         }
         isOver.isSaid.store(true, ordering: .relaxed)

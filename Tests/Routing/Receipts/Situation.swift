@@ -97,8 +97,8 @@ struct Situation {
             requestID: RequestID("req_\(random.next())"), user: "alice@example.org", entry: NodeID(site: "s0", node: "n0"),
             needs: needs,
             candidates: candidates, at: (random.next() % 2_000_000_000_000) * 1_000_000, now: now)
-        var journey = AttemptPlan()
-        while let step = trail.next(&journey, choice, for: needs, now: now, random: &random) {
+        var attemptPlan = AttemptPlan()
+        while let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random) {
             trail.tries += 1
             trail.site = candidates[step.index].node.siteName
             trail.reason = step.reason
@@ -116,10 +116,10 @@ struct Situation {
                 return trail
             case .refused where !step.queues:
                 trail.bounces += 1
-                journey.refused(step.index)
+                attemptPlan.refused(step.index)
                 hear(candidates[step.index])
             default:
-                journey.failed(step.index)
+                attemptPlan.failed(step.index)
                 candidates[step.index].load.failed(now: now)
             }
             let other = candidates[Int(random.next() % UInt64(candidates.count))]

@@ -60,7 +60,7 @@ struct AnswerSoFarTests {
     }
 
     @Test("a node's word that the stream broke is kept from the client; what came before it is not")
-    func told() throws {
+    func reportedStreamFaultIsWithheld() throws {
         let answer = try answer()
         let (output, fault) = take(
             answer,

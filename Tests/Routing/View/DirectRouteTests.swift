@@ -88,13 +88,13 @@ private let offers: [OfferCase] = [
 
     /// Data that must not go through Globus Compute does not, whatever the site says of its model.
     @Test(arguments: [[DataPath.onSite, .peer], [.onSite, .peer, .globusCloud]], [DataPath.globusCloud, .onSite])
-    func dataGoesDirectlyOnlyWhereItMayPassTheCloud(_ paths: [DataPath], _ told: DataPath) {
+    func dataGoesDirectlyOnlyWhereItMayPassTheCloud(_ paths: [DataPath], _ declaredPath: DataPath) {
         var needs = RequestNeeds(model: "m")
         let policy = DataPolicy(classes: [DataClass(name: "phi", paths: Set(paths))])
-        needs.data = policy.demands(told: ["phi"])
+        needs.data = policy.demands(forwarded: ["phi"])
         let away = node {
             $0.dataClasses = ["phi"]
-            $0.path = told
+            $0.path = declaredPath
         }
         #expect(direct([away], needs: needs) == paths.contains(.globusCloud))
     }

@@ -75,8 +75,8 @@ private func words(_ context: WorkerContext, _ upstream: Upstream) async -> Stri
         worker.start()
         defer { worker.stop() }
         let upstream = upstream(proxy.port)
-        let told = await worker.run { await words($0, upstream) }
-        #expect(told.contains("proxy http://127.0.0.1:\(proxy.port)"))
+        let message = await worker.run { await words($0, upstream) }
+        #expect(message.contains("proxy http://127.0.0.1:\(proxy.port)"))
     }
 
     @Test func aDeadProxyIsNamed() async throws {
@@ -86,8 +86,8 @@ private func words(_ context: WorkerContext, _ upstream: Upstream) async -> Stri
         worker.start()
         defer { worker.stop() }
         let upstream = upstream(closed.number)
-        let told = await worker.run { await words($0, upstream) }
-        #expect(told.hasPrefix("proxy http://127.0.0.1:\(closed.number) cannot be reached: cannot connect to"))
+        let message = await worker.run { await words($0, upstream) }
+        #expect(message.hasPrefix("proxy http://127.0.0.1:\(closed.number) cannot be reached: cannot connect to"))
     }
 
     @Test(arguments: [

@@ -7,11 +7,11 @@ import Transport
     static let rounds = 4_000
 
     private static func mutate(_ input: [UInt8], _ generator: inout SeededGenerator) -> [UInt8] {
-        let telling: [UInt8] = [0, 9, 10, 13, 32, 34, 44, 48, 58, 59, 91, 92, 93, 123, 125, 127, 128, 195, 237, 255]
+        let specialBytes: [UInt8] = [0, 9, 10, 13, 32, 34, 44, 48, 58, 59, 91, 92, 93, 123, 125, 127, 128, 195, 237, 255]
         var output = input
         for _ in 0..<Int.random(in: 1...4, using: &generator) {
             let at = Int.random(in: 0...output.count, using: &generator)
-            let byte = telling.randomElement(using: &generator) ?? 0
+            let byte = specialBytes.randomElement(using: &generator) ?? 0
             switch Int.random(in: 0..<4, using: &generator) {
             case 0: output.insert(byte, at: at)
             case 1: if at < output.count { output.remove(at: at) }

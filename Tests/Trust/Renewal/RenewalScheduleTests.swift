@@ -36,12 +36,12 @@ import Testing
     /// A certificate begins five minutes before it was issued; one that lasts no longer than that begins where it says.
     @Test func backdatingIsNoAge() throws {
         let workshop = try Workshop.shared.get()
-        let usual = RenewalSchedule(
+        let defaultSchedule = RenewalSchedule(
             try workshop.leaf {
                 $0.notBefore = Workshop.now - 300
                 $0.notAfter = Workshop.now + 20
             })
-        #expect(usual == RenewalSchedule(issuedAt: Workshop.now, endsAt: Workshop.now + 20))
+        #expect(defaultSchedule == RenewalSchedule(issuedAt: Workshop.now, endsAt: Workshop.now + 20))
         let short = RenewalSchedule(
             try workshop.leaf {
                 $0.notBefore = Workshop.now

@@ -72,14 +72,14 @@ package actor KeyDatabase {
     static func load(_ database: borrowing Database) throws(StorageError) -> (keys: [APIKey], unreadable: Int) {
         var owners: [String: KeyOwner] = [:]
         var unreadable = 0
-        var people = try database.prepare("SELECT identity, seen_at FROM owners")
-        while try people.step() {
-            let text = Data((people.text(0) ?? "").utf8)
+        var ownerRows = try database.prepare("SELECT identity, seen_at FROM owners")
+        while try ownerRows.step() {
+            let text = Data((ownerRows.text(0) ?? "").utf8)
             guard let identity = try? JSONDecoder().decode(UserIdentity.self, from: text) else {
                 unreadable += 1
                 continue
             }
-            owners[identity.subject] = KeyOwner(identity, seenAt: UInt64(clamping: people.integer(1)))
+            owners[identity.subject] = KeyOwner(identity, seenAt: UInt64(clamping: ownerRows.integer(1)))
         }
         var keys: [APIKey] = []
         var rows = try database.prepare(

@@ -48,7 +48,7 @@ package final class KeyStore: Sendable {
     package let roles: RoleRules
     package let site: String
     package let state: Locked<State>
-    package let shelf: KeyDatabase
+    package let storage: KeyDatabase
     /// Returns the SHA-256 of the static token currently configured under a name.
     package let staticToken: @Sendable (String) -> SHA256Digest?
     package let log: @Sendable (LogLevel, String) -> Void
@@ -86,7 +86,7 @@ package final class KeyStore: Sendable {
         self.site = site
         self.staticToken = staticToken
         self.log = log
-        shelf = KeyDatabase(database: database, thread: thread)
+        storage = KeyDatabase(database: database, thread: thread)
     }
 
     /// Authenticates an API key. Tokens without the key prefix are `.unknown`.
@@ -193,10 +193,10 @@ package final class KeyStore: Sendable {
 
     /// Writes to the database in the background.
     func save(_ body: @escaping @Sendable (KeyDatabase) async throws -> Void) {
-        let shelf = shelf
+        let storage = storage
         let log = log
         Task {
-            do { try await body(shelf) } catch { log(.warning, "keys could not be saved: \(error)") }
+            do { try await body(storage) } catch { log(.warning, "keys could not be saved: \(error)") }
         }
     }
 }
@@ -243,7 +243,7 @@ extension KeyStore {
             createdAt: nowSeconds, expiresAt: expiresAt, limits: order.limits)
         let gone = try reserve(key, nowSeconds: nowSeconds)
         do throws(StorageError) {
-            try await shelf.insert(key, insteadOf: gone.map(\.id))
+            try await storage.insert(key, insteadOf: gone.map(\.id))
         } catch {
             forget([key])
             log(.error, "a key could not be saved: \(error)")
@@ -341,7 +341,7 @@ extension KeyStore {
         // Update memory first: the key stops working now, even if the disk write fails.
         forget([key])
         do throws(StorageError) {
-            try await shelf.remove([id])
+            try await storage.remove([id])
             keepUnwritten(id, nil)
         } catch {
             keepUnwritten(id, key)
@@ -370,7 +370,7 @@ extension KeyStore: PersonalStore {
             $0.owner.subject == user || $0.owner.current.user.identity.username == user
         }
         for key in keys { _ = try await revoke(key.id, of: nil) }
-        try await shelf.scrubDeletedData()
+        try await storage.scrubDeletedData()
         return keys.count
     }
 }

@@ -45,7 +45,7 @@ struct FirstPoll {
         report.models = jobs?.models ?? [:]
         let missing = wanted.subtracting(report.models.keys)
         if jobs == nil {
-            server.tell("the FIRST gateway did not report the jobs of \(gateway.cluster): \(Self.describe(answer))")
+            server.report("the FIRST gateway did not report the jobs of \(gateway.cluster): \(Self.describe(answer))")
         } else if !missing.isEmpty {
             try await addListed(missing, &report)
         }
@@ -63,13 +63,13 @@ struct FirstPoll {
             let listing = FirstListing(answer.body, cluster: gateway.cluster, framework: gateway.framework)
         else {
             report.absent = .unknown
-            return server.tell("the FIRST gateway did not report its models: \(Self.describe(answer))")
+            return server.report("the FIRST gateway did not report its models: \(Self.describe(answer))")
         }
         for model in missing {
             if listing.models?.contains(model) == true {
                 report.models[model] = Observation(state: .stopped)
             } else {
-                server.tell(
+                server.report(
                     "the FIRST gateway does not list \(model) at \(gateway.cluster)/\(gateway.framework) for this site's account"
                 )
             }
@@ -81,10 +81,10 @@ struct FirstPoll {
         switch answer.status {
         case 503: return .maintenance
         case 401, 403:
-            server.tell("the FIRST gateway refuses this site's account \(what): \(Self.describe(answer))")
+            server.report("the FIRST gateway refuses this site's account \(what): \(Self.describe(answer))")
             return .failed
         case 404:
-            server.tell("the FIRST gateway has no \(what): \(Self.describe(answer))")
+            server.report("the FIRST gateway has no \(what): \(Self.describe(answer))")
             return .failed
         default: return nil
         }
