@@ -145,7 +145,7 @@ def main() -> None:
     parser.add_argument("--budgets", type=pathlib.Path, default=BUDGETS, help="another file of budgets")
     parser.add_argument("--write", action="store_true", help="write today's counts as budgets instead of checking them")
     parser.add_argument("--write-link-order", action="store_true",
-                        help="list the functions that requests run in scripts/link-order.txt, for the next release build")
+                        help="list the functions that requests run in scripts/link-order.txt")
     options = parser.parse_args()
     # An end from outside stops the nodes too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -154,7 +154,7 @@ def main() -> None:
     if options.write_link_order:
         write_link_order(results)
     elif (share := unordered_share(results["request.eventLoop"])) > 0.1:
-        print(f"{share:.0%} of a request runs outside {LINK_ORDER.name}. Benchmarks/budgets --write-link-order renews it.\n")
+        print(f"{share:.0%} of a request is not in the link order. Benchmarks/budgets --write-link-order renews it.\n")
     if options.write:
         write(results, options.budgets)
         print(f"{options.budgets} has today's counts: commit it alone, with the reason.")

@@ -268,7 +268,7 @@ class Mesh:
         ready, topology = folder / "ready.json", folder / "topology.json5"
         topology.write_text(json.dumps({
             "federation": "bench",
-            # Which requests are sampled differs from run to run. The warm-up fills so small a ring, as a node's first second does a large one.
+            # Which requests are sampled differs from run to run. The ring is small so that the warm-up fills it.
             "receipts": {"sampledShare": 0, "recentCount": 16},
             "tokens": {"user": TOKEN, "viewer": f"{TOKEN}-viewer", "operator": f"{TOKEN}-operator"},
             "sites": [{

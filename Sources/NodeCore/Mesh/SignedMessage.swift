@@ -89,14 +89,14 @@ package struct SignedMessage: Sendable {
         token = String(decoding: line, as: UTF8.self)
     }
 
-    package static func encode(_ value: some Encodable) throws(TrustError) -> [UInt8] {
+    private static func encode(_ value: some Encodable) throws(TrustError) -> [UInt8] {
         guard let bytes = JSONCoding.encode(value) else {
             throw TrustError(.malformedEncoding, "cannot encode the message as JSON")
         }
         return bytes
     }
 
-    package static func decode<Value: Decodable>(_ type: Value.Type, _ bytes: [UInt8]) -> Value? {
+    private static func decode<Value: Decodable>(_ type: Value.Type, _ bytes: [UInt8]) -> Value? {
         JSONCoding.decode(type, bytes)
     }
 }

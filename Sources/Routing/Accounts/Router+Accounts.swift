@@ -190,3 +190,64 @@ extension InferenceRoute {
         }
     }
 }
+
+extension Router {
+    /// Records the outcome of a request in counters, accounts, trace and receipt. `progress` gives up its trail.
+    @inline(never)
+    func record(_ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ progress: inout Progress) {
+        let isRetried = failure.map { request.isRetried?($0) == true } ?? false
+        if let failure {
+            if failure.kind == .clientGone {
+                progress.receipt.outcome = progress.runsOn ? "clientGone: the task runs on at the endpoint" : "clientGone"
+                counters.clientsGone.increment()
+            } else if isRetried {
+                progress.receipt.outcome = "retried: \(failure.message)"
+                counters.batchRetries.increment()
+            } else {
+                progress.receipt.outcome = "failed: \(failure.message)"
+                counters.failed.increment()
+                if failure.isOurs {
+                    recordFailure(request, routes, at: progress.receipt.failedSite(failure), failure.message)
+                }
+            }
+        } else if !request.inFlight.isBlocked, progress.receipt.wasInterrupted {
+            recordFailure(request, routes, at: progress.receipt.site, progress.receipt.outcome)
+        }
+        if !isRetried || !request.inFlight.parts.isEmpty { account(for: request, routes, failure, progress.slot) }
+        if isTracing, let recorder = request.trace?.recorder { progress.receipt.addSpans(to: recorder) }
+        // Batch lines are rejected by the thousand, and their receipts would displace useful ones.
+        if !isRetried || failure?.kind == .unreachable {
+            request.inFlight.spareTrail = receipts.add(progress.slot)
+        } else {
+            progress.receipt.clear()
+            request.inFlight.spareTrail = progress.slot
+        }
+    }
+
+    private func recordFailure(_ request: InferenceRequest, _ routes: ModelRoutes, at site: String?, _ reason: String) {
+        recent.failed(routes.id, at: site, user: request.user, reason, now: request.loop.now)
+    }
+
+    /// Counts a failed attempt against a candidate.
+    ///
+    /// - Parameter reason: nil if the candidate was unreachable. Its state already shows that, and the fault may be this node's.
+    func blame(_ candidate: Candidate, _ reason: String?, now: UInt64, began: UInt64?) {
+        candidate.load.failed(now: now, began: began)
+        if let reason { recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now) }
+    }
+}
+
+extension ReceiptTrail {
+    /// The site at fault for `failure`, or nil if sites were only full, down or not allowed.
+    func failedSite(_ failure: RoutingFailure) -> String? {
+        guard failure.kind == .unreachable || failure.kind == .deadline,
+            let mark = marks.last(where: { if case .failed? = $0.ended { true } else { false } })
+        else { return nil }
+        return (mark.direct ?? mark.picked.map { among(mark.leg)[$0.index].node })?.siteName
+    }
+}
+
+extension RoutingFailure {
+    /// Whether the failure is the mesh's fault rather than the user's. A model that is starting does not count.
+    var isOurs: Bool { self.status >= 500 && !(self.kind == .noneRunning && self.site != nil) }
+}
