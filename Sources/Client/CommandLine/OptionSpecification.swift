@@ -303,7 +303,7 @@ extension OptionSpecification {
         name: "--site", value: .label, placeholder: "SITE", summary: "the site's name", isRequired: true)
     package static let signedNode = OptionSpecification(
         name: "--node", value: .label, placeholder: "NAME", summary: "the node's name", isRequired: true)
-    static let nodeName = OptionSpecification(
+    package static let nodeName = OptionSpecification(
         name: "--node", value: .label, placeholder: "NAME", summary: "the node's name (default: this machine's)")
     package static let nodeDirectory = OptionSpecification(
         name: "--node-directory", value: .text, placeholder: "DIR", summary: "the node's folder (default: ./SITE)")

@@ -15,6 +15,8 @@ struct JoinClient: Sendable {
     let token: InviteToken
     let request: CertificateRequest
     let node: String
+    /// Whether the certificate may have another name than `node`, because an earlier join with the same key may have chosen it.
+    let acceptsEarlierName: Bool
     /// The node's host names and addresses, besides the local address of the connection to the federation.
     let names: [String]
     /// The outbound proxy, if one is needed.
@@ -73,7 +75,8 @@ struct JoinClient: Sendable {
         let second = try await ask(
             worker, upstream, EnrolmentRoutes.joinPath, body, EnrolmentRoutes.answerBytes, deadline
         ) { (stream) throws(TransportError) in try JoinCheck(token: token).server(stream, ledger) }
-        let answer = try JoinCheck(token: token).answer(second, ledger, request: request)
+        let answer = try JoinCheck(token: token).answer(
+            second, ledger, request: request, node: acceptsEarlierName ? nil : node)
         return Outcome(answer: answer, ledger: ledger, localAddress: local)
     }
 
@@ -171,8 +174,10 @@ struct JoinCheck {
     }
 
     /// Checks that the join response is valid and matches the request.
+    ///
+    /// - Parameter node: the name that the certificate must have, or nil for any name.
     func answer(
-        _ answer: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest
+        _ answer: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest, node: String?
     ) throws(JoinFailure) -> JoinResponse {
         guard answer.status == 200 else { throw refusal(answer) }
         guard let given = JSONCoding.decode(JoinResponse.self, answer.body) else {
@@ -182,6 +187,12 @@ struct JoinCheck {
             throw JoinFailure("\(token.address) returned a federation or site that differs from the invitation's")
         }
         try take(given, ledger, key: request.publicKey)
+        if let node, given.node != node {
+            throw JoinFailure(
+                "\(token.address) returned a certificate for \(given.site)/\(given.node) instead of \(given.site)/\(node): if an "
+                    + "earlier join in this directory used that name, run this again with --node \(given.node); otherwise ask the "
+                    + "federation's operator for a new invitation")
+        }
         return given
     }
 

@@ -35,6 +35,8 @@ enum JoinCommand {
                     + "for example with --server, move it away and run this again")
         }
         let node = if let returning { returning } else { try NodeName.of(invocation) }
+        // A repeated join gets the first attempt's certificate, and the same command must complete it even if the machine's name has changed.
+        let acceptsEarlierName = returning == nil && invocation.text(.nodeName) == nil && access(folder.keyFile, F_OK) == 0
         // Validate first, so that a command-line error does not use up the invitation.
         _ = try NodeAddresses(invocation, local: "127.0.0.1")
         let findings = try Findings.look(servers: invocation.list(.server))
@@ -45,8 +47,8 @@ enum JoinCommand {
             let request = try CertificateRequest(
                 key: key, id: try SPIFFEID(federation: token.federation, site: token.site, node: node))
             let client = JoinClient(
-                token: token, request: request, node: node, names: NodeAddresses.names(invocation),
-                proxy: try proxy?.httpProxy())
+                token: token, request: request, node: node, acceptsEarlierName: acceptsEarlierName,
+                names: NodeAddresses.names(invocation), proxy: try proxy?.httpProxy())
             outcome = try client.run()
             try folder.write(outcome.answer, outcome.ledger)
         } catch let error as JoinFailure {
