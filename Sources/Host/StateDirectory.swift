@@ -78,20 +78,11 @@ package enum StateDirectory {
 
 /// Removes a directory recursively. Symbolic links are not followed, because root may call this on directories of the node's user.
 package func removeTree(_ path: String) {
-    let descriptor = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-    guard descriptor >= 0, let folder = fdopendir(descriptor) else {
-        if descriptor >= 0 { close(descriptor) }
+    var status = stat()
+    guard lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
         unlink(path)
         return
     }
-    while let entry = readdir(folder) {
-        let name = withUnsafePointer(to: &entry.pointee.d_name) {
-            $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
-        }
-        if name == "." || name == ".." { continue }
-        let inner = path + "/" + name
-        if entry.pointee.d_type == UInt8(DT_DIR) { removeTree(inner) } else { unlink(inner) }
-    }
-    closedir(folder)
+    for name in DirectoryNames.all(in: path) { removeTree("\(path)/\(name)") }
     rmdir(path)
 }

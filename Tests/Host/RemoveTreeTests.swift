@@ -5,6 +5,14 @@ import Testing
 @testable import Host
 
 @Suite struct RemoveTreeTests {
+    @Test func removesNestedDirectories() throws {
+        let folder = try TemporaryDirectory()
+        for name in ["tree", "tree/inner", "tree/inner/empty"] { #expect(mkdir("\(folder.path)/\(name)", 0o700) == 0) }
+        _ = try folder.write("tree/inner/.file", "x")
+        removeTree("\(folder.path)/tree")
+        #expect(access("\(folder.path)/tree", F_OK) != 0)
+    }
+
     @Test func whatALinkLeadsToStays() throws {
         let kept = try TemporaryDirectory()
         _ = try kept.write("file", "x")

@@ -50,7 +50,7 @@ package actor FileStore {
         self.limits = limits
         // Interrupted uploads cannot be resumed.
         for name in DirectoryNames.all(in: directory) where name.hasSuffix(Self.partialSuffix) {
-            removeFolder("\(directory)/\(name)")
+            removeTree("\(directory)/\(name)")
         }
         for name in DirectoryNames.all(in: directory) {
             guard let entry = Self.entry("\(directory)/\(name)", name) else { continue }
@@ -107,7 +107,7 @@ package actor FileStore {
     func delete(_ id: String) -> Bool {
         guard let entry = entries.removeValue(forKey: id) else { return false }
         for part in entry.parts { unlink(part.path) }
-        if let folder = entry.folder { removeFolder(folder) }
+        if let folder = entry.folder { removeTree(folder) }
         give(entry.file.bytes, to: entry.file.owner)
         return true
     }
@@ -203,7 +203,7 @@ extension FileStore {
     func giveUp(_ id: String, of owner: ResourceOwner) {
         guard let upload = uploads.removeValue(forKey: id)?.file else { return }
         give(upload.bytes, to: owner)
-        removeFolder(partial(id))
+        removeTree(partial(id))
     }
 
     private func partial(_ id: String) -> String { "\(directory)/\(id)\(Self.partialSuffix)" }

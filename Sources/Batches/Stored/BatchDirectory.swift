@@ -39,14 +39,14 @@ struct BatchDirectory: Sendable, Equatable {
     /// - Parameter input: a file on the same file system, which others may continue to use.
     static func make(_ path: String, _ manifest: BatchManifest, input: FilePart) throws(StorageError) -> BatchDirectory {
         let staging = BatchDirectory(path: "\(path).new")
-        removeFolder(staging.path)
+        removeTree(staging.path)
         do throws(StorageError) {
             guard mkdir(staging.path, 0o700) == 0 else { throw .ofFile("make", staging.path) }
             try staging.take(input)
             try write("\(staging.path)/\(manifestName)", manifest)
             guard rename(staging.path, path) == 0 else { throw .ofFile("make", path) }
         } catch {
-            removeFolder(staging.path)
+            removeTree(staging.path)
             throw error
         }
         return BatchDirectory(path: path)
@@ -126,16 +126,6 @@ struct BatchDirectory: Sendable, Equatable {
         }
         try withStorageError { try SecretFile.write(path, bytes) }
     }
-}
-
-/// Removes a directory recursively.
-func removeFolder(_ path: String) {
-    for name in DirectoryNames.all(in: path) {
-        let inner = "\(path)/\(name)"
-        // A symbolic link is removed, not followed.
-        if unlink(inner) != 0 { removeFolder(inner) }
-    }
-    rmdir(path)
 }
 
 /// The parameters of a batch: `manifest.json`, written once.

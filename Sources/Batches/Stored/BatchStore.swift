@@ -1,4 +1,5 @@
 import Glibc
+import Host
 import Storage
 import Trust
 
@@ -36,7 +37,7 @@ actor BatchStore {
 
     /// Removes directories that an earlier run only partly created or partly removed.
     func clean() {
-        for name in DirectoryNames.all(in: directory) where Self.isUnfinished(name) { removeFolder(path(name)) }
+        for name in DirectoryNames.all(in: directory) where Self.isUnfinished(name) { removeTree(path(name)) }
     }
 
     private static func isUnfinished(_ name: String) -> Bool { name.hasSuffix(".new") || name.hasSuffix(".old") }
@@ -138,7 +139,7 @@ actor BatchStore {
         // Rename first, so that the next start completes an interrupted removal.
         let old = "\(path(manifest.id)).old"
         rename(path(manifest.id), old)
-        removeFolder(old)
+        removeTree(old)
     }
 
     private func path(_ id: String) -> String { "\(directory)/\(id)" }

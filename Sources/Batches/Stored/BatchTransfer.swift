@@ -1,4 +1,5 @@
 import Glibc
+import Host
 import Storage
 import Trust
 
@@ -74,18 +75,18 @@ package struct BatchTransfer: Sendable {
         if access(to, F_OK) != 0, rename(from, to) != 0 {
             guard errno == EXDEV else { throw .ofFile("move", from) }
             let staging = to + unfinished
-            removeFolder(staging)
+            removeTree(staging)
             do throws(StorageError) {
                 try copyFolder(from, to: staging)
                 guard rename(staging, to) == 0 else { throw .ofFile("make", to) }
             } catch {
-                removeFolder(staging)
+                removeTree(staging)
                 throw error
             }
         }
         try syncFolder(String(to[..<(to.lastIndex(of: "/") ?? to.startIndex)]))
         // Rename first, so that a partly removed item is not mistaken for a complete one.
-        if rename(from, from + Self.goneSuffix) == 0 { removeFolder(from + Self.goneSuffix) }
+        if rename(from, from + Self.goneSuffix) == 0 { removeTree(from + Self.goneSuffix) }
     }
 
     private func copyFolder(_ from: String, to: String) throws(StorageError) {
