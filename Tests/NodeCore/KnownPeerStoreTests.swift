@@ -40,11 +40,12 @@ private func started() throws -> StorageThread {
         let opened = try KnownPeerStore.open(path, thread: try started(), now: 0)
         let many = (0..<(KnownPeerStore.nodesKept + 100)).map { node("site-\($0)", heardAt: Int64($0)) }
         try await opened.memory.keep(many, now: 2000)
-        let kept = try await opened.memory.nodes()
+        let kept = try KnownPeerStore.look(at: path, now: 2000)
         #expect(kept.count == KnownPeerStore.nodesKept)
         #expect(kept.first == many.last)
         try await opened.memory.keep([], now: 1200 + KnownPeerStore.keptSeconds)
-        #expect(try await opened.memory.nodes().isEmpty)
+        // At the earlier time the nodes would still be listed, had they not been deleted.
+        #expect(try KnownPeerStore.look(at: path, now: 2000).isEmpty)
     }
 
     @Test func aDamagedFileIsSetAsideAndNamed() async throws {
@@ -56,7 +57,7 @@ private func started() throws -> StorageThread {
         #expect(opened.damagedFile == path + ".damaged-77")
         #expect(opened.nodes.isEmpty)
         try await opened.memory.keep([node("alpha")], now: 78)
-        #expect(try await opened.memory.nodes().count == 1)
+        #expect(try KnownPeerStore.look(at: path, now: 78).count == 1)
     }
 
     @Test func aDirectoryInItsPlaceIsSetAside() throws {

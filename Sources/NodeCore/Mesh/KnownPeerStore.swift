@@ -47,7 +47,7 @@ package actor KnownPeerStore {
     /// - Throws: if the file is unusable. A corrupt file is moved aside instead.
     package static func open(_ path: String, thread: StorageThread, now: Int64) throws(StorageError) -> Opened {
         let database = try DatabaseFile.open(path, migrations: migrations, nowSeconds: UInt64(max(0, now)))
-        let nodes = try read(database, since: now - keptSeconds, until: now + futureSeconds)
+        let nodes = try read(database, now: now)
         let damaged = database.damagedFile
         return Opened(memory: KnownPeerStore(database, thread), nodes: nodes, damagedFile: damaged)
     }
@@ -56,7 +56,7 @@ package actor KnownPeerStore {
     package static func look(at path: String, now: Int64) throws(StorageError) -> [Node] {
         let database = try Database(path: path, creates: false)
         try database.execute("PRAGMA query_only=ON")
-        return try read(database, since: now - keptSeconds, until: now + futureSeconds)
+        return try read(database, now: now)
     }
 
     private init(_ database: consuming Database, _ thread: StorageThread) {
@@ -96,19 +96,15 @@ package actor KnownPeerStore {
     }
 
     /// The stored nodes, most promising first.
-    package func nodes(since: Int64 = 0) throws(StorageError) -> [Node] { try Self.read(database, since: since) }
-
-    private static func read(
-        _ database: borrowing Database, since: Int64, until: Int64 = .max
-    ) throws(StorageError) -> [Node] {
+    private static func read(_ database: borrowing Database, now: Int64) throws(StorageError) -> [Node] {
         var rows = try database.prepare(
             """
             SELECT site, node, address, generation, state, heardAt FROM nodes WHERE heardAt BETWEEN ?1 AND ?3
             ORDER BY state = 'alive' DESC, heardAt DESC, site, node LIMIT ?2
             """)
-        try rows.bind(1, since)
+        try rows.bind(1, now - keptSeconds)
         try rows.bind(2, Int64(nodesKept))
-        try rows.bind(3, until)
+        try rows.bind(3, now + futureSeconds)
         var found: [Node] = []
         while try rows.step() {
             found.append(
