@@ -1,3 +1,5 @@
+import Base
+
 /// The fields of an object. Reading a key marks it as known; keys that are never read are errors.
 package final class ConfigurationFields {
     /// The object itself.
@@ -142,7 +144,7 @@ package enum NearMisses {
         var ranked: [(distance: Int, order: Int, name: String)] = []
         for (order, candidate) in candidates.enumerated() {
             let name = Array(candidate.lowercased().unicodeScalars.prefix(scalarsCompared))
-            var distance = edits(from: asked, to: name)
+            var distance = editDistance(asked, name)
             let isPart = asked.count >= 3 && (name.starts(with: asked) || asked.starts(with: name) && name.count >= 3)
             if isPart { distance = min(distance, 2) }
             if distance <= max(1, min(asked.count, name.count) / 3) || isPart { ranked.append((distance, order, candidate)) }
@@ -155,22 +157,5 @@ package enum NearMisses {
     package static func question(_ word: String, among candidates: [String], quote: String = "`") -> String {
         let names = of(word, among: candidates).map { quote + $0 + quote }
         return names.isEmpty ? "" : "; did you mean \(names.joined(separator: " or "))?"
-    }
-
-    /// Insertions, deletions, replacements and swaps of neighbours that lead from one word to the other
-    /// (optimal string alignment distance).
-    private static func edits(from a: [Unicode.Scalar], to b: [Unicode.Scalar]) -> Int {
-        var beforeLast = [Int](repeating: 0, count: b.count + 1)
-        var last = Array(0...b.count)
-        for i in 0..<a.count {
-            var row = [i + 1]
-            for j in 0..<b.count {
-                var least = min(last[j + 1] + 1, row[j] + 1, last[j] + (a[i] == b[j] ? 0 : 1))
-                if i > 0, j > 0, a[i] == b[j - 1], a[i - 1] == b[j] { least = min(least, beforeLast[j - 1] + 1) }
-                row.append(least)
-            }
-            (beforeLast, last) = (last, row)
-        }
-        return last[b.count]
     }
 }
