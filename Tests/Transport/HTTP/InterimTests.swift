@@ -110,11 +110,18 @@ import Testing
             } catch {}
         }
         let comment = "3\r\n:\n\n\r\n"
-        let parts = text.split(separator: String(repeating: "x", count: bytes), omittingEmptySubsequences: false)
-        #expect(parts.count == 2)
-        #expect(parts.first?.hasSuffix("\r\n1000000\r\n") == true)
-        #expect(parts.last?.hasPrefix("\r\n\(comment)\(comment)") == true)
-        #expect(parts.last?.hasSuffix("\(comment)9\r\ndata: 2\n\n\r\n0\r\n\r\n") == true)
+        // Searching by characters would take seconds.
+        let (start, length) = text.withCString { all in
+            let start = strstr(all, "xxxx").map { UnsafePointer($0) - all } ?? 0
+            return (start, Int(strspn(all + start, "x")))
+        }
+        try #require(length == bytes)
+        let before = String(decoding: text.utf8.prefix(start), as: UTF8.self)
+        let after = String(decoding: text.utf8.dropFirst(start + length), as: UTF8.self)
+        #expect(before.hasSuffix("\r\n1000000\r\n"))
+        #expect(after.hasPrefix("\r\n\(comment)\(comment)"))
+        #expect(after.hasSuffix("\(comment)9\r\ndata: 2\n\n\r\n0\r\n\r\n"))
+        #expect(!after.utf8.contains(UInt8(ascii: "x")))
     }
 
     @Test func aQuickAnswerIsAsEver() async throws {

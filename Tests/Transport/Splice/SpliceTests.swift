@@ -43,6 +43,27 @@ private func onThread(_ body: @escaping @Sendable () -> [UInt8]) async -> [UInt8
     }
 }
 
+/// Runs a splice in a task that prefers the worker's loop, as `Loop` requires and as a connection's task does. Any other task is suspended
+/// at each call, where it can miss a wake-up and then sleeps until the idle limit.
+private func runSplice(
+    _ left: OwnedSocket, _ right: OwnedSocket, on worker: Worker, idleLimit: UInt64 = 60_000_000_000,
+    count: @escaping @Sendable (Int) -> Void = { _ in }
+) async -> TransportError? {
+    await Task(executorPreference: worker.loop) {
+        await worker.run { context in await Splice(left, right, on: context.loop, idleLimit: idleLimit, count: count)?.run()
+        }
+    }.value
+}
+
+/// The bytes 0, `step`, 2 × `step` and so on. They repeat after 256, so they are copied in bulk: tests are not optimized.
+private func pattern(step: Int, count: Int) -> [UInt8] {
+    var bytes = (0..<256).map { UInt8(truncatingIfNeeded: $0 * step) }
+    while bytes.count < count { bytes += bytes }
+    return Array(bytes[..<count])
+}
+
+private func areEqual(_ a: [UInt8], _ b: [UInt8]) -> Bool { a.count == b.count && memcmp(a, b, a.count) == 0 }
+
 @Suite struct SpliceTests {
     /// Many times what sockets hold, both ways at once, with a reader that begins late: nothing is lost, and ends are passed on.
     @Test func bytesGoBothWaysWithBackPressure() async throws {
@@ -51,12 +72,10 @@ private func onThread(_ body: @escaping @Sendable () -> [UInt8]) async -> [UInt8
         defer { worker.stop() }
         let (left, farLeft) = try pair()
         let (right, farRight) = try pair()
-        let there = (0..<3_000_000).map { UInt8(truncatingIfNeeded: $0 &* 7) }
-        let back = (0..<2_000_000).map { UInt8(truncatingIfNeeded: $0 &* 13) }
+        let there = pattern(step: 7, count: 3_000_000)
+        let back = pattern(step: 13, count: 2_000_000)
         let counted = Counter64()
-        async let ended: TransportError? = worker.run { context in
-            await Splice(left, right, on: context.loop, idleLimit: 60_000_000_000) { counted.add($0) }?.run()
-        }
+        async let ended = runSplice(left, right, on: worker) { counted.add($0) }
         async let written: [UInt8] = onThread {
             write(farLeft, there)
             shutdown(farLeft, Int32(SHUT_WR))
@@ -70,8 +89,8 @@ private func onThread(_ body: @escaping @Sendable () -> [UInt8]) async -> [UInt8
             return readAll(farRight)
         }
         _ = await written
-        #expect(await atRight == there)
-        #expect(await atLeft == back)
+        #expect(areEqual(await atRight, there))
+        #expect(areEqual(await atLeft, back))
         #expect(await ended == nil)
         #expect(counted.sum == there.count + back.count)
         close(farLeft)
@@ -84,9 +103,7 @@ private func onThread(_ body: @escaping @Sendable () -> [UInt8]) async -> [UInt8
         defer { worker.stop() }
         let (left, farLeft) = try pair()
         let (right, farRight) = try pair()
-        let why = await worker.run { context in
-            await Splice(left, right, on: context.loop, idleLimit: 50_000_000) { _ in }?.run()
-        }
+        let why = await runSplice(left, right, on: worker, idleLimit: 50_000_000)
         #expect(why?.code == .timedOut)
         #expect(readAll(farLeft).isEmpty)
         #expect(readAll(farRight).isEmpty)
@@ -103,9 +120,7 @@ private func onThread(_ body: @escaping @Sendable () -> [UInt8]) async -> [UInt8
         var ends: [Int32] = [0, 0]
         socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue), 0, &ends)
         let right = OwnedSocket(descriptor: ends[0], peer: "mallory")
-        async let ended: TransportError? = worker.run { context in
-            await Splice(left, right, on: context.loop, idleLimit: 60_000_000_000) { _ in }?.run()
-        }
+        async let ended = runSplice(left, right, on: worker)
         let error = TransportError(.revoked, "no longer trusted")
         while await worker.endConnections(error, where: { $0 as? String == "mallory" }) == 0 { await Task.yield() }
         let why = await ended
