@@ -1,5 +1,6 @@
 import API
 import Base
+import Globus
 import Host
 import Routing
 import Transport
@@ -86,11 +87,6 @@ struct FirstControlFields {
         var type: String
     }
 
-    /// Fields that FIRST reserves for internal use.
-    static let reserved: Set<String> = [
-        "api_port", "cache_salt", "openai_endpoint", "stream_task_id", "stream_task_token", "streaming_server_host",
-        "streaming_server_port", "streaming_server_protocol",
-    ]
     /// Longer keys are skipped: they cannot match any field of interest, even if fully escaped.
     private static let nameBytes = 6 * 25
 
@@ -103,7 +99,7 @@ struct FirstControlFields {
     init(_ body: UnsafeRawBufferPointer, _ route: InferenceRoute) throws(JSONSyntaxError) {
         var members = Members(body: body)
         try JSONScanner.object(body, visitor: &members)
-        taken = members.found.keys.filter(Self.reserved.contains).sorted()
+        taken = members.found.keys.filter(FIRSTPayload.reservedNames.contains).sorted()
         readModel(members)
         readStream(members, route)
         switch route {
@@ -122,7 +118,10 @@ struct FirstControlFields {
         mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
             guard key.count <= nameBytes else { return }
             let name = JSONScanner.text(body, in: key)
-            guard reserved.contains(name) || ["model", "stream", "messages", "prompt", "input"].contains(name) else {
+            guard
+                FIRSTPayload.reservedNames.contains(name)
+                    || ["model", "stream", "messages", "prompt", "input"].contains(name)
+            else {
                 return
             }
             found[name] = (value, kind)
