@@ -175,7 +175,7 @@ enum SiteRootCommand {
                 present: answer.bundleStatement,
                 serial: answer.bundle.serial)
         }
-        _ = try client.get("/mesh/federation/statements", method: "POST", json: token + [UInt8(ascii: "\n")])
+        try client.submit(statements: [token])
         if invocation.flag(.json) { return Output.write(#"{"site":"\#(site)","hasRoot":\#(file != nil)}"# + "\n") }
         Output.write(
             file == nil

@@ -64,3 +64,11 @@ struct FederationAnswer: Decodable {
         decodedStatements.compactMap { if case .bundle(let bundle) = $0.body { bundle } else { nil } }.first
     }
 }
+
+extension NodeClient {
+    /// Submits signed statements to the node, which propagates them.
+    func submit(statements tokens: [[UInt8]]) throws(CommandFailure) {
+        guard !tokens.isEmpty else { return }
+        _ = try get("/mesh/federation/statements", method: "POST", json: tokens.flatMap { $0 + [UInt8(ascii: "\n")] })
+    }
+}

@@ -181,6 +181,6 @@ enum RevokeCommand {
                 reason: order.reason)
             return try issuer.sign(.revocation(revocation), now: now, previous: serial)
         }
-        _ = try client.get("/mesh/federation/statements", method: "POST", json: token + [UInt8(ascii: "\n")])
+        try client.submit(statements: [token])
     }
 }

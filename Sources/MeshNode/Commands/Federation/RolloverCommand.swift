@@ -33,13 +33,6 @@ enum RolloverCommand {
             }
         }
 
-        /// Submits statements to the node, which propagates them.
-        func submit(_ tokens: [[UInt8]]) throws(CommandFailure) {
-            guard !tokens.isEmpty else { return }
-            let lines = tokens.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "\n") + "\n"
-            _ = try client.get("/mesh/federation/statements", method: "POST", json: Array(lines.utf8))
-        }
-
         /// Waits until the phase is `wanted`, for at most `--wait-seconds`.
         mutating func wait(for wanted: RolloverState.Phase) throws(CommandFailure) {
             let limit = mesh_monotonic_ns() + UInt64(invocation.number(.waitSeconds) ?? 30) * 1_000_000_000
@@ -152,7 +145,7 @@ enum RolloverCommand {
 
     private static func submitStatements(_ context: Context, _ tokens: [[UInt8]]) throws(TrustError) {
         do throws(CommandFailure) {
-            try context.submit(tokens)
+            try context.client.submit(statements: tokens)
         } catch { throw TrustError(.file, error.message) }
     }
 
