@@ -81,11 +81,7 @@ enum CreateCommand {
 
     private static func request(_ name: String, _ directory: String, _ file: String) throws(TrustError) {
         let request = try FederationAuthority.request(federation: name, directory: directory)
-        if file == "-" {
-            Output.write(String(decoding: request.pem, as: UTF8.self))
-        } else {
-            try PublicFile.write(file, request.pem)
-        }
+        try FileArgument.write(file, request.pem)
         Output.note(
             "have \(file) signed as an authority with path length 0, its names kept (openssl x509 -req -copy_extensions "
                 + "copyall, or step-ca); then: meshnode federation create \(name) --cert-in FILE --ca-cert ROOT")
@@ -116,9 +112,7 @@ enum SignCommand {
         }
         try orFail {
             let authority = try FederationAuthority.load(directory: invocation.text(.signingDirectory) ?? "")
-            let bytes =
-                file == "-"
-                ? StandardInput.read(atMost: CertificateRequest.maximumBytes * 2) : try PublicFile.read(file)
+            let bytes = try FileArgument.read(file, inputBytes: CertificateRequest.maximumBytes * 2)
             let request = try CertificateRequest(pem: bytes)
             let id = try SPIFFEID(federation: authority.federation, site: site, node: node)
             guard request.uris.isEmpty || request.uris == [id.uri] else {

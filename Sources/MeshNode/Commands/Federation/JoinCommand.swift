@@ -91,11 +91,7 @@ enum JoinCommand {
             let request = try CertificateRequest(
                 key: try folder.key(), id: id, dnsNames: names.filter { !HostAndPort.isAddress($0) },
                 addresses: names.filter { HostAndPort.isAddress($0) })
-            if file == "-" {
-                Output.write(String(decoding: request.pem, as: UTF8.self))
-            } else {
-                try PublicFile.write(file, request.pem)
-            }
+            try FileArgument.write(file, request.pem)
         }
         Output.note(
             "key created in \(folder.path); have \(file) signed: meshnode federation sign \(file) --site \(site) --node \(node) "
@@ -105,7 +101,7 @@ enum JoinCommand {
     /// Installs a manually signed certificate, for a new or an existing node.
     private static func take(_ file: String, _ invocation: Invocation) throws(CommandFailure) {
         let answer = try orFail(exitCode: 2) {
-            let bytes = file == "-" ? StandardInput.read(atMost: JoinResponse.maximumBytes) : try PublicFile.read(file)
+            let bytes = try FileArgument.read(file, inputBytes: JoinResponse.maximumBytes)
             guard let read = JSONCoding.decode(JoinResponse.self, bytes), Names.isLabel(read.site), !read.roots.isEmpty
             else {
                 throw TrustError(.malformedEncoding, "\(file) is not what meshnode federation sign writes")
