@@ -36,9 +36,8 @@ package enum BatchCommand {
         let body = try client.post(path, order)
         let batch = try decode(BatchAnswer.self, body)
         guard invocation.flag(.watch) else {
-            return Output.write(
-                invocation.flag(.json)
-                    ? String(decoding: body, as: UTF8.self) + "\n" : "\(Quoting.cut(batch.id, scalars: 200))\n")
+            if invocation.flag(.json) { return Output.writeLine(body) }
+            return Output.write("\(Quoting.cut(batch.id, scalars: 200))\n")
         }
         Output.note("batch \(Quoting.cut(batch.id, scalars: 200)); it keeps running if you exit")
         try BatchWatch(client, batch.id, asJSON: invocation.flag(.json)).run()

@@ -16,10 +16,8 @@ package enum DrainCommand {
     package static func undrain(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/undrain", method: "POST")
         let answer = try decode(Answer.self, body)
-        Output.write(
-            invocation.flag(.json)
-                ? String(decoding: body, as: UTF8.self) + "\n"
-                : "the node accepts requests again; \(counted(answer.inFlight, "request")) in flight\n")
+        if invocation.flag(.json) { return Output.writeLine(body) }
+        Output.write("the node accepts requests again; \(counted(answer.inFlight, "request")) in flight\n")
     }
 
     package static func drain(_ invocation: Invocation) throws(CommandFailure) {
@@ -50,12 +48,11 @@ package enum DrainCommand {
                 throw CommandFailure(exitCode: 1, message: "someone else ended the drain in the meantime")
             }
         }
+        if invocation.flag(.json) { return Output.writeLine(body) }
         Output.write(
-            invocation.flag(.json)
-                ? String(decoding: body, as: UTF8.self) + "\n"
-                : answer.inFlight == 0
-                    ? "the node is drained: no requests are in flight\n"
-                    : "other nodes no longer send requests here; \(counted(answer.inFlight, "request")) in flight\n")
+            answer.inFlight == 0
+                ? "the node is drained: no requests are in flight\n"
+                : "other nodes no longer send requests here; \(counted(answer.inFlight, "request")) in flight\n")
     }
 
     private static let pollIntervalMicroseconds: useconds_t = 200_000

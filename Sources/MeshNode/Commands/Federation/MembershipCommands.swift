@@ -117,10 +117,8 @@ enum InviteCommand {
         if let id = invocation.text(.withdrawn) {
             let body = try client.get("\(path)/\(percentEncoded(id))", method: "DELETE")
             let gone = try decode(InviteList.Invite.self, body)
-            return Output.write(
-                invocation.flag(.json)
-                    ? String(decoding: body, as: UTF8.self) + "\n"
-                    : "withdrew the invitation for \(Quoting.cut(gone.site))\n")
+            if invocation.flag(.json) { return Output.writeLine(body) }
+            return Output.write("withdrew the invitation for \(Quoting.cut(gone.site))\n")
         }
         let body = try client.get(path)
         if invocation.flag(.json) { return Output.writeLine(body) }
