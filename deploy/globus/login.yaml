@@ -13,5 +13,5 @@ engine:
     init_blocks: 1
     min_blocks: 1
     max_blocks: 1
-    # No task may ask a server from here.
+    # No task may call a server from here.
     worker_init: export MESHNODE_SERVERS=none

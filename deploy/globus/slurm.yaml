@@ -2,21 +2,21 @@
 # `meshnode globus setup` fills it in. By hand, change what is in CAPITALS, the number of GPUs, and `walltime` with `drain_period`.
 # Needs globus-compute-endpoint 4.8.0 and Python 3.10, or newer.
 
-# The endpoint itself stays; jobs end by max_idletime.
+# The endpoint itself keeps running; jobs end after max_idletime.
 idle_heartbeats_soft: 0
 
 engine:
   type: GlobusComputeEngine
   # The model's id in node.json5, with "-" for all but letters, digits, "." and "_". The node finds the job by it.
   label: "LABEL"
-  # Seconds after which the workers take no new task: the walltime, less 30 minutes to load the model and 30 for the last answers.
+  # Seconds after which the workers accept no new task: the walltime, less 30 minutes to load the model and 30 for the last responses.
   drain_period: 39600
-  # Requests at once: `slots` of the backend in node.json5, and one spare. They wait more than they work.
+  # Concurrent requests: `slots` of the backend in node.json5, and one spare. Workers mostly wait for I/O.
   max_workers_per_node: 33
   cores_per_worker: 0.1
   encrypted: true
   job_status_kwargs:
-    # Seconds without a request after which a job is given back: `jobIdleSeconds` of the backend in node.json5.
+    # Seconds without a request after which a job is released: `jobIdleSeconds` of the backend in node.json5.
     max_idletime: 7200
 
   provider:
@@ -32,8 +32,8 @@ engine:
     max_blocks: 1
 
     # The environment needs globus-compute-endpoint and vllm. Each job makes its own key, which keeps other users of the node out.
-    # Servers that MESHNODE_SERVERS does not name are not asked, whatever a task says. The workers begin when vLLM answers. When it
-    # ends, the job does, and its last words become the model's reason.
+    # Tasks can call only the servers that MESHNODE_SERVERS lists. The workers start when vLLM responds. When it
+    # exits, the job ends, and its last output is reported as the reason for the model's failure.
     worker_init: |
       source ENVIRONMENT/bin/activate || exit 1
       export VLLM_API_KEY=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')

@@ -1,4 +1,4 @@
-# One node of a site. Before it: a secret with the invitation, which is used once.
+# One node of a site. First create a secret with the invitation, which is used once.
 #   kubectl create secret generic meshnode-invitation --from-file=token=INVITATION
 #   kubectl apply -f meshnode.yaml
 # Change what is marked CHANGE. docs/install.md explains it.
@@ -40,7 +40,7 @@ metadata:
   name: meshnode
   labels: { app.kubernetes.io/name: meshnode }
 spec:
-  # One process has a node's state; more nodes of a site are more of these, each with a name of its own.
+  # One process owns a node's state. For more nodes, create more StatefulSets, each with its own name.
   replicas: 1
   serviceName: meshnode
   selector:
@@ -50,7 +50,7 @@ spec:
       labels: { app.kubernetes.io/name: meshnode }
     spec:
       automountServiceAccountToken: false
-      # A node ends what is under way before it stops, 30 s at most.
+      # A node finishes in-flight requests before it stops, for at most 30 s.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -61,7 +61,7 @@ spec:
       initContainers:
         - name: join
           image: registry.example.org/meshnode:0.1.0 # CHANGE
-          # Joins once; what it makes stays on the volume.
+          # Joins once; the files it creates stay on the volume.
           command:
             - /bin/sh
             - -ec
@@ -100,7 +100,7 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # The cluster goes on sending new connections for a moment after it has decided to stop a pod.
+            # The cluster keeps sending new connections for a moment after it has decided to stop a pod.
             preStop: { exec: { command: [sleep, "5"] } }
           volumeMounts:
             - { name: state, mountPath: /var/lib/meshnode }
@@ -113,7 +113,7 @@ spec:
   volumeClaimTemplates:
     - metadata: { name: state }
       spec:
-        # A disk of one machine: databases are damaged on NFS and its like.
+        # Use a local or block volume: NFS and other shared file systems corrupt databases.
         accessModes: [ReadWriteOnce]
         resources:
           requests: { storage: 10Gi }

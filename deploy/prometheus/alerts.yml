@@ -1,4 +1,4 @@
-# What operators of MeshNode want to be woken or written to for. Each alert's runbook says what it means and what to do.
+# Prometheus alerts for MeshNode. Each alert's runbook says what it means and what to do.
 # A finding of /mesh/health becomes one alert if at least half of the scraped nodes have it: a node that is cut off has lost all others.
 groups:
   - name: meshnode
@@ -18,7 +18,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is not responding"
           runbook: docs/monitoring.md#meshnodedown
 
       - alert: MeshNodeNotReady
@@ -26,7 +26,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} runs and is not ready for requests"
+          summary: "{{ $labels.instance }} is running but not ready for requests"
           runbook: docs/monitoring.md#meshnodenotready
 
       - alert: MeshNodeRevoked
@@ -41,14 +41,14 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot renew its certificate: {{ $value }} tries have failed"
+          summary: "{{ $labels.instance }} cannot renew its certificate: {{ $value }} attempts have failed"
           runbook: docs/monitoring.md#meshnodecertificatenotrenewed
 
       - alert: MeshNodeCertificateExpires
         expr: meshnode_certificate_expires_timestamp_seconds - time() < 6 * 3600
         labels: { severity: critical }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/monitoring.md#meshnodecertificateexpires
 
       - alert: MeshNodeModelAway
@@ -81,7 +81,7 @@ groups:
             unless on (site) ALERTS{alertname=~"MeshNodePeersAway|MeshNodeSiteFails"}
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} answers of {{ $labels.site }} broke off in 15 minutes"
+          summary: "{{ $value | humanize }} responses from {{ $labels.site }} were interrupted in 15 minutes"
           runbook: docs/monitoring.md#meshnodestreamsbreak
 
       - alert: MeshNodeQueueLong
@@ -106,7 +106,7 @@ groups:
         expr: increase(meshnode_gossip_greylisted_total[15m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "A peer of {{ $labels.instance }} hands over forgeries or nonsense"
+          summary: "A peer of {{ $labels.instance }} sends forged or invalid data"
           runbook: docs/monitoring.md#meshnodepeergreylisted
 
       - alert: MeshNodeDiskFull
@@ -128,7 +128,7 @@ groups:
         expr: increase(meshnode_accounts_compared_total{result="disputed"}[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} and another node do not agree on what requests took"
+          summary: "{{ $labels.instance }} and another node disagree on the usage of requests"
           runbook: docs/monitoring.md#meshnodeaccountsdisputed
 
       - alert: MeshNodeFilesRunOut
@@ -136,12 +136,12 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the connections open that it may have"
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its open file limit in use"
           runbook: docs/monitoring.md#meshnodefilesrunout
 
       - alert: MeshNodeTracesLost
         expr: increase(meshnode_trace_spans_dropped_total[15m]) > 0
         labels: { severity: info }
         annotations:
-          summary: "{{ $labels.instance }} loses traces"
+          summary: "{{ $labels.instance }} is dropping traces"
           runbook: docs/monitoring.md#meshnodetraceslost

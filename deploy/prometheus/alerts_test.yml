@@ -12,7 +12,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
-              summary: "a1 does not answer"
+              summary: "a1 is not responding"
               runbook: docs/monitoring.md#meshnodedown
 
   - interval: 1m
@@ -24,7 +24,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
-              summary: "a1 runs and is not ready for requests"
+              summary: "a1 is running but not ready for requests"
               runbook: docs/monitoring.md#meshnodenotready
 
   - interval: 1m
@@ -48,7 +48,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a1, job: meshnode, severity: warning }
             exp_annotations:
-              summary: "a1 cannot renew its certificate: 4 tries have failed"
+              summary: "a1 cannot renew its certificate: 4 attempts have failed"
               runbook: docs/monitoring.md#meshnodecertificatenotrenewed
 
   - interval: 1m
@@ -60,7 +60,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
-              summary: "The certificate of a1 ends in 1h 0m 0s"
+              summary: "The certificate of a1 expires in 1h 0m 0s"
               runbook: docs/monitoring.md#meshnodecertificateexpires
 
   - interval: 1m
@@ -72,7 +72,7 @@ tests:
         exp_alerts:
           - exp_labels: { site: b, severity: warning }
             exp_annotations:
-              summary: "15 answers of b broke off in 15 minutes"
+              summary: "15 responses from b were interrupted in 15 minutes"
               runbook: docs/monitoring.md#meshnodestreamsbreak
 
   - interval: 1m
@@ -112,7 +112,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
-              summary: "A peer of a1 hands over forgeries or nonsense"
+              summary: "A peer of a1 sends forged or invalid data"
               runbook: docs/monitoring.md#meshnodepeergreylisted
 
   - interval: 1m
@@ -148,7 +148,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a1, job: meshnode, result: disputed, severity: warning }
             exp_annotations:
-              summary: "a1 and another node do not agree on what requests took"
+              summary: "a1 and another node disagree on the usage of requests"
               runbook: docs/monitoring.md#meshnodeaccountsdisputed
 
   - interval: 1m
@@ -161,7 +161,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a1, job: meshnode, severity: warning }
             exp_annotations:
-              summary: "a1 has 90% of the connections open that it may have"
+              summary: "a1 has 90% of its open file limit in use"
               runbook: docs/monitoring.md#meshnodefilesrunout
 
   - interval: 1m
@@ -173,7 +173,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a1, job: meshnode, severity: info }
             exp_annotations:
-              summary: "a1 loses traces"
+              summary: "a1 is dropping traces"
               runbook: docs/monitoring.md#meshnodetraceslost
 
   - name: a bad day, on which c1 is cut off and d1 dies
