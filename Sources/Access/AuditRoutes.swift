@@ -91,7 +91,7 @@ extension AccessCapability {
         guard let value = UInt64(text), allowed.contains(value) else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: name,
-                "\(name) takes a number from \(allowed.lowerBound) to \(allowed.upperBound)")
+                "\(name) must be a number from \(allowed.lowerBound) to \(allowed.upperBound)")
         }
         return value
     }

@@ -73,7 +73,7 @@ extension AccessCapability {
             guard let at = name.lastIndex(of: "@"), let model = api.routes(of: String(name[..<at])) else { continue }
             throw APIError(
                 400, code: "invalid_parameter", parameter: "models",
-                "a key is for a model wherever it runs: write \(model.id) instead of \(name)")
+                "a key applies to a model at all sites: use \(model.id) instead of \(name)")
         }
         // A user whom the federation does not admit gets no keys either.
         var needs = RequestNeeds(model: "")
@@ -100,7 +100,7 @@ extension AccessCapability {
         let all = call.exchange.query("all") == "true"
         if all, caller.role < .operate {
             throw APIError(
-                403, type: "permission_error", code: "role_too_low", "listing all keys is for operators; leave out `all`")
+                403, type: "permission_error", code: "role_too_low", "only operators may list all keys; omit `all`")
         }
         let found = keys.list(of: all ? nil : caller.user.identity.subject)
         await call.json(

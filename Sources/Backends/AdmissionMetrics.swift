@@ -29,7 +29,7 @@ extension BackendsCapability {
         page.family(.histogram, "meshnode_admission_wait_seconds", "Queue time of requests that got a slot.") {
             for gate in gates { $0.add(["model": gate.id], gate.state.statistics.waits) }
         }
-        page.family(.counter, "meshnode_admission_refused_total", "Requests that had no slot, by cause.") { series in
+        page.family(.counter, "meshnode_admission_refused_total", "Requests that got no slot, by cause.") { series in
             for gate in gates {
                 for cause in Gate.Refusal.allCases {
                     series.add(
@@ -40,7 +40,7 @@ extension BackendsCapability {
         page.family(.counter, "meshnode_starts_total", "Starts of models that were not running, including failed starts.") {
             for model in models { if let counts = model.starter?.counts { $0.add(["model": model.id], counts.starts) } }
         }
-        page.family(.counter, "meshnode_releases_total", "Models stopped because nobody used them.") {
+        page.family(.counter, "meshnode_releases_total", "Models stopped because they were idle.") {
             for model in models { if let counts = model.starter?.counts { $0.add(["model": model.id], counts.releases) } }
         }
     }

@@ -122,7 +122,8 @@ extension BatchesCapability {
         case (.get, nil), (.head, nil): verb = .read
         case (.post, "cancel"): verb = .cancel
         case (_, nil), (_, "cancel"):
-            throw APIError(405, code: "method_not_allowed", "a batch takes GET, or POST on /v1/batches/ID/cancel")
+            throw APIError(
+                405, code: "method_not_allowed", "allowed methods: GET for a batch, or POST on /v1/batches/ID/cancel")
         default: throw APIError(404, code: "unknown_route", "only /cancel may follow a batch id")
         }
         guard let id = StoredObjectID(parts[0]), id.kind == .batch else {

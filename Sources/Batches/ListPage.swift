@@ -15,10 +15,10 @@ struct ListPage {
         after = exchange.query("after").flatMap { $0.isEmpty ? nil : $0 }
         let order = exchange.query("order") ?? "desc"
         guard let limit = Int(exchange.query("limit") ?? "\(defaultLimit)"), (1...most).contains(limit) else {
-            throw APIError(400, code: "invalid_parameter", parameter: "limit", "`limit` is a number from 1 to \(most)")
+            throw APIError(400, code: "invalid_parameter", parameter: "limit", "`limit` must be a number from 1 to \(most)")
         }
         guard order == "asc" || order == "desc" else {
-            throw APIError(400, code: "invalid_parameter", parameter: "order", "`order` is asc or desc")
+            throw APIError(400, code: "invalid_parameter", parameter: "order", "`order` must be asc or desc")
         }
         self.limit = limit
         isDescending = order == "desc"
@@ -65,7 +65,7 @@ extension [OperationDescription.Parameter] {
     /// Pagination parameters.
     static func page(_ most: Int) -> Self {
         [
-            .init(name: "after", text: "the id of the last one seen"),
+            .init(name: "after", text: "start after the item with this id"),
             .init(name: "limit", text: "maximum number of items", schema: .count(1...most)),
             .init(name: "order", text: "by creation time; default `desc`", schema: .word(["asc", "desc"])),
         ]

@@ -14,8 +14,8 @@ extension BatchesCapability {
             .init(
                 .kept, "List your message batches at this node, newest first (Anthropic)",
                 query: [
-                    .init(name: "after_id", text: "the id of the last one seen"),
-                    .init(name: "before_id", text: "the id of the first one seen"),
+                    .init(name: "after_id", text: "start after the item with this id"),
+                    .init(name: "before_id", text: "end before the batch with this id"),
                     .init(
                         name: "limit", text: "maximum number of batches; default 20",
                         schema: .count(1...MessageBatchPage.most)),
@@ -165,7 +165,7 @@ struct MessageBatchPage {
         before = call.exchange.query("before_id")
         guard let limit = Int(call.exchange.query("limit") ?? "20"), (1...Self.most).contains(limit) else {
             throw APIError(
-                400, code: "invalid_parameter", parameter: "limit", "`limit` is a number from 1 to \(Self.most)")
+                400, code: "invalid_parameter", parameter: "limit", "`limit` must be a number from 1 to \(Self.most)")
         }
         self.limit = limit
     }

@@ -76,7 +76,7 @@ package final class Logger: Sendable {
             return before
         }
         guard let suppressed else { return }
-        write(.warning, suppressed == 0 ? message : "\(message) (and \(suppressed) times more in the last minute)")
+        write(.warning, suppressed == 0 ? message : "\(message) (and \(suppressed) more times in the last minute)")
     }
 
     /// Logs a batch of events at level `info`.

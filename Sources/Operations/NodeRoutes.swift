@@ -93,7 +93,7 @@ extension OperationsCapability {
         guard let level = LogLevel.allCases.first(where: { $0.name == order?.level }) else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: "level",
-                "level takes \(LogLevel.allCases.map(\.name).joined(separator: ", "))")
+                "level must be one of \(LogLevel.allCases.map(\.name).joined(separator: ", "))")
         }
         let who = call.actor
         audit.record(.operator, actor: who, subject: "node", detail: "log level \(level.name)")
@@ -116,7 +116,7 @@ extension OperationsCapability {
         else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: "user",
-                "user takes the name of the user to purge, 1 to \(Block.subjectBytes) bytes")
+                "user must be the name of the user to purge, 1 to \(Block.subjectBytes) bytes")
         }
         var removed: [(holds: String, count: Int)] = []
         var failed: [String] = []

@@ -107,7 +107,7 @@ extension ModelMetrics {
         }
         page.family(
             .counter, "meshnode_inference_requests_total",
-            "Inference requests that came to this node, by the site that answered or failed, and how they ended."
+            "Inference requests received by this node, by the site that answered or failed, and by outcome."
         ) { series in
             for (name, meter) in meters {
                 for (outcome, count) in zip(RequestRecord.Outcome.allCases, meter.outcomes) where count.value > 0 {
@@ -115,13 +115,13 @@ extension ModelMetrics {
                 }
             }
         }
-        family(.counter, "meshnode_input_tokens_total", "Prompt tokens of requests that came to this node.") {
+        family(.counter, "meshnode_input_tokens_total", "Prompt tokens of requests received by this node.") {
             $0.add($1, $2.inputTokens.total)
         }
         family(.counter, "meshnode_cached_tokens_total", "Prompt tokens served from a server's cache.") {
             $0.add($1, $2.cachedTokens.value)
         }
-        family(.counter, "meshnode_output_tokens_total", "Output tokens of requests that came to this node.") {
+        family(.counter, "meshnode_output_tokens_total", "Output tokens of requests received by this node.") {
             $0.add($1, $2.outputTokens.total)
         }
         family(.histogram, "meshnode_time_to_first_token_seconds", "Time from request headers to the first response chunk.")
@@ -152,13 +152,13 @@ extension ModelMetrics {
                 for (name, meter) in meters { series.add(["model_name": name.model], histogram(meter).counts) }
             }
         }
-        counter("vllm:prompt_tokens_total", "Tokens of prompts.") { $0.inputTokens.total }
+        counter("vllm:prompt_tokens_total", "Prompt tokens.") { $0.inputTokens.total }
         counter("vllm:generation_tokens_total", "Output tokens.") { $0.outputTokens.total }
-        histogram("vllm:request_prompt_tokens", "Tokens of a prompt.") { $0.inputTokens }
+        histogram("vllm:request_prompt_tokens", "Prompt tokens per request.") { $0.inputTokens }
         histogram("vllm:request_generation_tokens", "Output tokens per request.") { $0.outputTokens }
-        histogram("vllm:time_to_first_token_seconds", "From a request's arrival to its first token.") { $0.firstToken }
-        histogram("vllm:request_time_per_output_token_seconds", "From one token to the next, by request.") { $0.tokenTime }
-        histogram("vllm:e2e_request_latency_seconds", "From a request's arrival to its last token.") { $0.duration }
+        histogram("vllm:time_to_first_token_seconds", "Time from a request's arrival to its first token.") { $0.firstToken }
+        histogram("vllm:request_time_per_output_token_seconds", "Time between output tokens, per request.") { $0.tokenTime }
+        histogram("vllm:e2e_request_latency_seconds", "Time from a request's arrival to its last token.") { $0.duration }
         page.family(.histogram, "vllm:request_queue_time_seconds", "Time queued for a slot.") { series in
             for model in models { series.add(["model_name": model.id], model.gate.snapshot.statistics.waits) }
         }

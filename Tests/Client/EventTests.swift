@@ -21,7 +21,7 @@ private let stream =
             found.map(\.id) == [7, nil, 11] && found.map(\.leftOut) == [0, 3, 0]
                 && found.map(\.kind) == ["node", "", "route"])
         #expect(found[0].text(.plain) == "2026-12-19T12:00:00Z  node        a/a1 is dead, it was alive")
-        #expect(found[1].text(.plain) == "3 more, not told" && found[1].json == #"{"leftOut":3}"#)
+        #expect(found[1].text(.plain) == "3 more, not shown" && found[1].json == #"{"leftOut":3}"#)
         #expect(found[2].text(.plain) == "-  route       req_1 for m: failed: x")
         #expect(found[2].json.hasPrefix(#"{"id":11,"event":"route","data":{"requestId""#))
     }

@@ -54,9 +54,9 @@ private func findings(replacing old: String = "", with new: String = "") throws 
                 #""clockAheadSeconds":0.2"#, #""problem":"no answer""#, .warn, "link",
                 "b/b1 does not report its health: no answer"
             ),
-            ("2026-12-23T12", "2026-12-21T11", .warn, "certificate", "of a/a1 ends in 47 h 0 min"),
-            ("2026-12-23T12", "2026-12-19T23", .fail, "certificate", "of a/a1 ends in 11 h 0 min"),
-            ("2026-12-23T12", "2026-12-19T11", .fail, "certificate", "has ended"),
+            ("2026-12-23T12", "2026-12-21T11", .warn, "certificate", "of a/a1 expires in 47 h 0 min"),
+            ("2026-12-23T12", "2026-12-19T23", .fail, "certificate", "of a/a1 expires in 11 h 0 min"),
+            ("2026-12-23T12", "2026-12-19T11", .fail, "certificate", "has expired"),
             (
                 #""b1","state":"running""#, #""b1","state":"offline","stateReason":"refused""#, .warn, "backend",
                 "n is offline at b/b1: refused"

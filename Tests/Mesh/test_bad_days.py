@@ -60,11 +60,11 @@ def test_idle_connections_lock_nobody_out(place: Place):
         assert resource.prlimit(process.pid, resource.RLIMIT_NOFILE) == (1024, 1024)
         for _ in range(1100):
             stack.enter_context(socket.create_connection(address(place)))
-        wait_for("the log says so", lambda: "descriptors are scarce" in place.log(), SECONDS)
+        wait_for("the log says so", lambda: "descriptors are running low" in place.log(), SECONDS)
         assert run("status", "--node", place.api, token=place.headers("viewer")["Authorization"]).returncode == 0
         place.chat()
         place.make_key("written meanwhile")
-    assert place.log().count("descriptors are scarce") == 1 and "Too many open files" not in place.log()
+    assert place.log().count("descriptors are running low") == 1 and "Too many open files" not in place.log()
 
 
 @pytest.mark.timeout(600)

@@ -149,10 +149,10 @@ def test_any_node_will_do(batching: Mesh, client: openai.OpenAI):
 @pytest.mark.parametrize("second, code, words", [
     ("{nonsense", "invalid_json_line", "line 2: this line is not a JSON object"),
     (line(0), "duplicate_custom_id", 'line 2: an earlier line has the custom_id "line-0" too'),
-    (line(1, "slow"), "mismatched_model", "line 2: all lines of a batch are for one model"),
+    (line(1, "slow"), "mismatched_model", "line 2: all lines of a batch must use one model"),
     (line(1, url="/v1/completions"), "mismatched_url",
      "line 2: this line's `url` is /v1/completions, and the batch is for /v1/chat/completions"),
-    (line(1, filler="x" * 5000), "line_too_long", "line 2: a line has at most 4096 bytes"),
+    (line(1, filler="x" * 5000), "line_too_long", "line 2: a line may have at most 4096 bytes"),
 ])
 def test_bad_lines_are_told_by_number(client: openai.OpenAI, second: str, code: str, words: str):
     with pytest.raises(openai.BadRequestError) as refused:
@@ -168,7 +168,7 @@ def test_a_file_in_utf_16_is_refused_by_name(client: openai.OpenAI, encoding: st
 
 def test_limits(client: openai.OpenAI, batching: Mesh):
     file = upload(client, "\ufeff" + "\r\n".join(line(number) for number in range(3000)))
-    with pytest.raises(openai.BadRequestError, match="line 3001: a batch has at most 3000 requests"):
+    with pytest.raises(openai.BadRequestError, match="line 3001: a batch may have at most 3000 requests"):
         upload(client, "\n".join(line(number) for number in range(3001)))
     before = len(client.files.list().data)
     assert upload(client, b"x" * 2_000_000, purpose="user_data").bytes == 2_000_000

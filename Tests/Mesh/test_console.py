@@ -133,7 +133,7 @@ def test_a_chat_shows_where_it_ran(page: Page):
     show(page, "#/try", "Send")
     page.wait("document.querySelectorAll('select[name=model] option').length === 3")
     page.evaluate("document.querySelector('select[name=model]').value = 'common'; document.querySelector('.say').requestSubmit()")
-    page.wait("document.querySelector('.ran')?.innerText.includes('First word after')")
+    page.wait("document.querySelector('.ran')?.innerText.includes('First token after')")
     assert "Ran at alpha" in page.text(".ran") and page.text(".said")
 
 

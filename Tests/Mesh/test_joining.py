@@ -660,7 +660,7 @@ def test_what_is_signed_by_hand_is_checked(tmp_path):
     (tmp_path / "theirs/answer.json").write_text(good.stdout)
     taken = subprocess.run([PROGRAM, "federation", "join", "--cert-in", "answer.json"], cwd=tmp_path / "theirs",
                            capture_output=True, text=True, timeout=30)
-    assert taken.returncode == 1 and "another key" in taken.stderr
+    assert taken.returncode == 1 and "not for this node's key" in taken.stderr
     assert not (tmp_path / "theirs/guest/node.pem").exists()
     (tmp_path / "theirs/answer.json").write_text("{}")
     assert subprocess.run([PROGRAM, "federation", "join", "--cert-in", "answer.json"], cwd=tmp_path / "theirs",

@@ -190,7 +190,7 @@ def test_a_request_that_no_site_can_take(mesh: Mesh):
     [step] = receipt["decision"]["steps"]
     assert step.get("picked") is None and step["loads"] == [None] * len(receipt["candidates"])
     told = command(mesh, "receipts", receipt["id"])
-    assert "nothing was left to try" in told.stdout
+    assert "no candidate was left" in told.stdout
     assert command(mesh, "receipts", receipt["id"], "--replay").returncode == 0
 
 
@@ -207,7 +207,7 @@ def test_commands(mesh: Mesh):
     explained = command(mesh, "route", "pair", "--explain", "--tokens", 100)
     assert explained.returncode == 0 and "ROUND TRIP" in explained.stdout and "SENT SINCE" in explained.stdout
     too_long = command(mesh, "route", "pair", "--tokens", 99_000_000)
-    assert "no site can take a request now" in too_long.stdout and "context" in too_long.stdout
+    assert "no site can accept a request now" in too_long.stdout and "context" in too_long.stdout
 
 
 @pytest.mark.parametrize(("arguments", "code", "word"), [
@@ -246,7 +246,7 @@ def test_a_receipt_that_was_changed_does_not_replay(mesh: Mesh, tmp_path: pathli
     server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     try:
-        for number, word in (("1", "does not replay"), ("2", "not understood"), ("3", "holds no choices")):
+        for number, word in (("1", "does not replay"), ("2", "cannot parse the receipt"), ("3", "holds no choices")):
             result = run("receipts", number, "--replay", "--node", f"http://127.0.0.1:{server.server_port}", token="x" * 20)
             assert result.returncode == 1 and word in result.stderr, result
     finally:

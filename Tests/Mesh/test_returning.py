@@ -93,7 +93,7 @@ def test_an_authority_renews_nobody_before_it_has_heard_a_peer(tmp_path: pathlib
         second.kill()
         second.clock.set(10 * DAY)
         home.start()
-        member.start().await_log("has not heard what second/n1 may have revoked")
+        member.start().await_log("has not learned what second/n1 may have revoked")
         second.start()
         member.await_log("stolen")
         assert "certificate renewed" not in member.log.read_text()

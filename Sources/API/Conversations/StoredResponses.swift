@@ -56,8 +56,10 @@ extension NodeAPI {
                 "only background responses can be cancelled, and this node has none; close the connection of one "
                     + "that is in flight")
         case (_, nil), (_, "input_items"), (_, "cancel"):
-            throw APIError(405, code: "method_not_allowed", "a stored response takes GET and DELETE, its input_items GET")
-        default: throw APIError(404, code: "unknown_route", "a stored response has input_items and cancel, and nothing else")
+            throw APIError(
+                405, code: "method_not_allowed",
+                "allowed methods: GET and DELETE for a stored response, GET for its input_items")
+        default: throw APIError(404, code: "unknown_route", "only /input_items or /cancel may follow a response id")
         }
         if call.exchange.query("stream") == "true" {
             throw APIError(400, code: "unsupported_parameter", parameter: "stream", "a stored response cannot be streamed")
@@ -100,7 +102,7 @@ extension NodeAPI {
             case .inputItems:
                 guard let page = InputItems.page(Self.read(found.input).items ?? [], question.arguments) else {
                     return .refusal(
-                        400, "invalid_parameter", "`limit` is 1 to 100, `order` asc or desc, `after` the id of an item")
+                        400, "invalid_parameter", "`limit` must be 1 to 100, `order` asc or desc, `after` the id of an item")
                 }
                 return MeshResponse(200, "application/json", page.json)
             case .context:

@@ -21,7 +21,7 @@ extension NodeAPI {
         guard let key = keys.first, keys.count == 1, (1...Self.keyBytes).contains(key.utf8.count) else {
             throw APIError(
                 400, code: "invalid_header", parameter: "Idempotency-Key",
-                "Idempotency-Key takes one value of 1 to \(Self.keyBytes) bytes")
+                "Idempotency-Key must be one value of 1 to \(Self.keyBytes) bytes")
         }
         let body: Range<Int>
         do throws(HTTPSyntaxError) {

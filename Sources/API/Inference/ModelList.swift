@@ -12,7 +12,7 @@ extension NodeAPI {
         await awaitFirstView(on: call.exchange.worker.loop)
         let view = router.view
         guard let showsAll = Bool(call.exchange.query("all") ?? "false") else {
-            throw APIError(400, code: "invalid_parameter", parameter: "all", "all takes true or false")
+            throw APIError(400, code: "invalid_parameter", parameter: "all", "all must be true or false")
         }
         let text = JSONWriter.object { root in
             root.field("object", "list")

@@ -28,8 +28,8 @@ enum OpenAPIDocument {
             $0.field("version", "1")
             $0.field(
                 "description",
-                "One node of a federation of inference sites. Any node takes a request and sends it to the best site. "
-                    + "Objects may have more fields than are described here: ignore those that you do not know.")
+                "One node of a federation of inference sites. Any node accepts a request and routes it to the best site. "
+                    + "Objects may have more fields than are described here: ignore unknown fields.")
         }
         root.array("servers") { $0.object { $0.field("url", "/") } }
         root.array("tags") { list in
@@ -147,7 +147,7 @@ extension OpenAPIDocument {
         }
         var errors: [(String, String)] = []
         if let role = route.role {
-            errors.append(("401", "The token is missing or not known"))
+            errors.append(("401", "The token is missing or unknown"))
             errors.append(("403", role > .user ? "The role \(role.name) is needed" : "Access denied"))
         }
         if route.kind.inference != nil { errors += inferenceErrors.map { ("\($0.0)", $0.1) } }
@@ -170,7 +170,7 @@ extension OpenAPIDocument {
                 ("X-Request-Id", "the request id, as in its receipt"), ("X-Mesh-Site", "the site that ran it"),
                 ("X-Mesh-Variant", "revision and dtype of the model, as known"),
                 ("X-Mesh-Route", "why that site was chosen"),
-                ("Deprecation", "when the model ends or ended (RFC 9745)"), ("Sunset", "the same moment (RFC 8594)"),
+                ("Deprecation", "when the model is or was retired (RFC 9745)"), ("Sunset", "the same time (RFC 8594)"),
             ] {
                 headers.object(name) {
                     $0.field("description", text)

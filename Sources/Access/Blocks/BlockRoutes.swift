@@ -170,7 +170,7 @@ extension AccessCapability {
         guard parts.count <= 2, node.isValid, halves[0] != "" else {
             throw .invalidParameter(
                 "subject",
-                "a peer is SITE or SITE/NODE, as meshnode peers lists them; of a linked federation FEDERATION:SITE, or "
+                "a peer is SITE or SITE/NODE, as meshnode peers lists them; for a linked federation FEDERATION:SITE, or "
                     + "FEDERATION:* for all of it")
         }
         if node.federation != nil { return }

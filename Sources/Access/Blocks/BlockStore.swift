@@ -220,10 +220,10 @@ extension BlockRequest {
     init(json: [UInt8]) throws(APIError) {
         let body = try Self.read(json)
         guard let kind = body.kind.flatMap({ BlockKind(rawValue: $0) }), kind != .isolation else {
-            throw .invalidParameter("kind", "kind takes peer, user, key or model")
+            throw .invalidParameter("kind", "kind must be peer, user, key or model")
         }
         guard let subject = body.subject, subject.isLine(maximumBytes: Block.subjectBytes) else {
-            throw .invalidParameter("subject", "subject takes what is to be blocked, 1 to \(Block.subjectBytes) bytes")
+            throw .invalidParameter("subject", "subject must name what to block, in 1 to \(Block.subjectBytes) bytes")
         }
         self.init(
             kind: kind, subject: subject, reason: try Self.reason(body.reason),
@@ -233,7 +233,7 @@ extension BlockRequest {
     /// Parses the body of `POST /mesh/isolate`. Returns nil if it asks to end the isolation.
     static func isolation(json: [UInt8]) throws(APIError) -> BlockRequest? {
         let body = try read(json)
-        guard let isolated = body.isolated else { throw .invalidParameter("isolated", "isolated takes true or false") }
+        guard let isolated = body.isolated else { throw .invalidParameter("isolated", "isolated must be true or false") }
         guard isolated else { return nil }
         return BlockRequest(
             kind: .isolation, subject: "", reason: try reason(body.reason),
@@ -250,7 +250,7 @@ extension BlockRequest {
     private static func reason(_ given: String?) throws(APIError) -> String {
         guard let given, given.isLine(maximumBytes: Block.reasonBytes) else {
             throw .invalidParameter(
-                "reason", "reason takes an explanation for other operators, 1 to \(Block.reasonBytes) bytes")
+                "reason", "reason must be an explanation for other operators, 1 to \(Block.reasonBytes) bytes")
         }
         return given
     }

@@ -107,7 +107,7 @@ extension AccessCapability {
     func protectedResource() throws(APIError) -> String {
         let servers = [api.login?.authorizationServer].compactMap(\.self) + api.issuers.map(\.url)
         guard !servers.isEmpty else {
-            throw APIError(404, code: "no_authorization_server", "this node takes static tokens and API keys only")
+            throw APIError(404, code: "no_authorization_server", "this node accepts static tokens and API keys only")
         }
         return JSONWriter.object {
             $0.field("resource", api.settings.apiURL)

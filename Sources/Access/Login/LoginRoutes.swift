@@ -81,7 +81,7 @@ extension AccessCapability {
         }
         if let problem = exchange.query("error") {
             let words = exchange.query("error_description") ?? problem
-            return await show(call, 403, LoginPage.failed("The identity provider said: \(words.prefix(300))"))
+            return await show(call, 403, LoginPage.failed("The identity provider reported: \(words.prefix(300))"))
         }
         guard let code = exchange.query("code"), !code.isEmpty, code.utf8.count <= 4096 else {
             return await show(call, 400, LoginPage.failed("The identity provider sent no code."))

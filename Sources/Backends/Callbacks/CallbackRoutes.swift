@@ -54,7 +54,7 @@ struct CallbackRoutes: Sendable {
             callback.answer.end(
                 error.status == 499
                     ? TransportError(.connectionLost, "the worker at the endpoint exited before the response was complete")
-                    : TransportError(.protocolViolation, "the function sent an invalid answer: \(error.reason)"))
+                    : TransportError(.protocolViolation, "the function sent an invalid response: \(error.reason)"))
             // Respond before closing the connection, so that the function cancels its own request at once.
             return await exchange.refuse(error.status == 499 ? 400 : error.status, "bad_answer", error.reason)
         }
@@ -107,7 +107,9 @@ struct CallbackRoutes: Sendable {
                 throw HTTPSyntaxError(status: 409, reason: "the client is no longer waiting for this response")
             }
         }
-        guard frames.hasEnded else { throw HTTPSyntaxError(status: 400, reason: "the answer ended without its last frame") }
+        guard frames.hasEnded else {
+            throw HTTPSyntaxError(status: 400, reason: "the response ended without its last frame")
+        }
     }
 
     private func take(
@@ -128,7 +130,7 @@ struct CallbackRoutes: Sendable {
             }
         case .end:
             guard value["bytes"]?.integer == frames.dataCount else {
-                throw HTTPSyntaxError(status: 400, reason: "bytes of the answer are missing")
+                throw HTTPSyntaxError(status: 400, reason: "bytes of the response are missing")
             }
             callback.answer.end()
         case .error:

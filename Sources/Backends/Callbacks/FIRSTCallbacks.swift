@@ -17,8 +17,8 @@ enum FIRSTCallback {
 extension CallbackRoutes {
     func registerFIRSTCallbacks(in registry: inout Registry) {
         let kinds: [(FIRSTCallback, name: String, path: String, what: String)] = [
-            (.data, "firstData", "data", "a piece of an answer"), (.error, "firstError", "error", "a failure"),
-            (.done, "firstDone", "done", "the end of an answer"),
+            (.data, "firstData", "data", "a response chunk"), (.error, "firstError", "error", "a failure"),
+            (.done, "firstDone", "done", "the end of a response"),
         ]
         for (kind, name, path, what) in kinds {
             registry.route(
@@ -34,7 +34,7 @@ extension CallbackRoutes {
     func takeFIRSTCallback(_ call: HTTPCall, _ kind: FIRSTCallback) async {
         let exchange = call.exchange
         guard let secret = internalSecret else {
-            return await exchange.refuse(404, "unknown_route", "this node runs no functions of FIRST")
+            return await exchange.refuse(404, "unknown_route", "this node runs no FIRST functions")
         }
         guard proves(exchange, "x-internal-secret", secret) else {
             counters.refused.add(1, ordering: .relaxed)

@@ -277,7 +277,7 @@ extension GlobusSite {
         let figures = service.figures
         let counters = figures.counters
         page.counter("meshnode_globus_orders_total", "Requests sent to Globus Compute as tasks.", counters.orders)
-        page.counter("meshnode_globus_submits_total", "Submissions, each of one task or more.", counters.submits)
+        page.counter("meshnode_globus_submits_total", "Submissions, each with one or more tasks.", counters.submits)
         page.counter("meshnode_globus_polls_total", "Polls for results.", counters.polls)
         page.counter("meshnode_globus_questions_total", "Status and registration requests.", counters.questions)
         page.counter("meshnode_globus_results_total", "Results fetched.", counters.results)
@@ -291,7 +291,7 @@ extension GlobusSite {
         page.gauge("meshnode_globus_callbacks", "Tasks whose function may call back.", callbacks.count)
         let rows: [(String, String, (EndpointStatistics) -> Double?)] = [
             ("queued", "Tasks not yet submitted", { Double($0.queued) }),
-            ("outstanding", "Submitted tasks whose outcome is not known", { Double($0.outstanding) }),
+            ("outstanding", "Submitted tasks whose outcome is unknown", { Double($0.outstanding) }),
             ("submission_wait_seconds", "Median wait for submission in the last minute", { $0.medianWaitSeconds }),
             ("queue_delay_seconds", "How long a new task would wait for submission", { $0.queueDelaySeconds }),
         ]

@@ -65,7 +65,8 @@ extension BatchesCapability {
         case (.delete, nil): await api.pass(try await api.ask(.delete, id, call), call)
         case (.get, "content"), (.head, "content"): try await sendContent(of: id, call)
         case (_, nil), (_, "content"):
-            throw APIError(405, code: "method_not_allowed", "a file takes GET and DELETE, its content GET")
+            throw APIError(
+                405, code: "method_not_allowed", "allowed methods: GET and DELETE for a file, GET for its content")
         default: throw APIError(404, code: "unknown_route", "only /content may follow a file id")
         }
     }
@@ -241,7 +242,7 @@ extension BatchesCapability {
     }
 
     private static func tooLarge(_ limit: Int) -> APIError {
-        APIError(413, code: "file_too_large", parameter: "file", "a file has at most \(limit) bytes here")
+        APIError(413, code: "file_too_large", parameter: "file", "a file may have at most \(limit) bytes here")
     }
 
     private func read(

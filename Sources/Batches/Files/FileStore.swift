@@ -166,7 +166,7 @@ extension FileStore {
     func append(_ id: String, of owner: ResourceOwner, _ piece: [UInt8]) throws(StorageError) {
         guard let upload = uploads[id]?.file else { throw StorageError(.file, "the upload \(id) was aborted") }
         guard upload.bytes + piece.count <= limits.fileBytes else {
-            throw StorageError(.limit, "a file has at most \(limits.fileBytes) bytes here")
+            throw StorageError(.limit, "a file may have at most \(limits.fileBytes) bytes here")
         }
         try checkRoom(piece.count, of: owner)
         try upload.append(piece)

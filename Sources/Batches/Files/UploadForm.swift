@@ -77,14 +77,14 @@ struct UploadForm {
     mutating func check() throws(APIError) {
         guard hasFile else { throw .invalidParameter("file", "the form has no field `file`") }
         guard Self.purposes.contains(purpose) else {
-            throw .invalidParameter("purpose", "`purpose` is one of \(Self.purposes.joined(separator: ", "))")
+            throw .invalidParameter("purpose", "`purpose` must be one of \(Self.purposes.joined(separator: ", "))")
         }
         if text("expires_after[anchor]") != nil || text("expires_after[seconds]") != nil {
             guard text("expires_after[anchor]") == "created_at", let seconds = expirySeconds,
                 CreateBatchRequest.expiryAllowed.contains(Int64(clamping: seconds))
             else {
                 throw .invalidParameter(
-                    "expires_after", "`expires_after` has the anchor created_at and 3600 to 2592000 seconds")
+                    "expires_after", "`expires_after` must have the anchor created_at and 3600 to 2592000 seconds")
             }
         }
         guard purpose == "batch" else { return }

@@ -32,7 +32,7 @@ struct BatchDriver: Sendable {
         } catch {
             if !job.isLeft {
                 if error.code == .taken { manager.handOver(job) }
-                let what = error.code == .taken ? "is no longer this node's" : "is suspended until the node restarts"
+                let what = error.code == .taken ? "is no longer owned by this node" : "is suspended until the node restarts"
                 api.log.error("\(job.id) \(what): \(error.message)")
             }
         }

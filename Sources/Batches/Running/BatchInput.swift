@@ -133,17 +133,17 @@ struct BatchInput {
             return add(
                 BatchFault(
                     "json_array",
-                    "the file is a JSON array: write one request a line, without the brackets around them and the commas between them"
+                    "the file is a JSON array: write one request per line, without the brackets around them and the commas between them"
                 ))
         }
         guard !isTooLong, bytes.count <= limits.lineBytes else {
-            return add(BatchFault("line_too_long", "a line has at most \(limits.lineBytes) bytes"))
+            return add(BatchFault("line_too_long", "a line may have at most \(limits.lineBytes) bytes"))
         }
         guard first != nil else { return }
         guard count < limits.lines else {
             // Every further line would repeat this error.
             hasGivenUp = true
-            return add(BatchFault("too_many_requests", "a batch has at most \(limits.lines) requests"))
+            return add(BatchFault("too_many_requests", "a batch may have at most \(limits.lines) requests"))
         }
         do throws(BatchFault) {
             let request = try BatchLine(bytes)
@@ -178,11 +178,11 @@ struct BatchInput {
             guard request.route == .messages else {
                 throw BatchFault(
                     "mismatched_model", parameter: "model",
-                    "all lines of a batch are for one model, which is \(model.prefix(200))")
+                    "all lines of a batch must use one model, which is \(model.prefix(200))")
             }
             guard models.count < Self.modelsAllowed else {
                 throw BatchFault(
-                    "too_many_models", parameter: "model", "a batch is for at most \(Self.modelsAllowed) models")
+                    "too_many_models", parameter: "model", "a batch may use at most \(Self.modelsAllowed) models")
             }
         }
         route = request.route
@@ -257,7 +257,7 @@ struct BatchLine {
             }
         }
         guard !scan.stream else {
-            throw BatchFault("invalid_value", parameter: "stream", "batches do not support streaming: leave `stream` out")
+            throw BatchFault("invalid_value", parameter: "stream", "batches do not support streaming: omit `stream`")
         }
         self.customID = customID
         self.body = body

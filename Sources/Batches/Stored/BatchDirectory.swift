@@ -81,7 +81,7 @@ struct BatchDirectory: Sendable, Equatable {
     /// - Throws: `.taken` if a later owner has claimed the batch.
     func check(_ epoch: Int) throws(StorageError) {
         guard access(folder(epoch + 1), F_OK) != 0 else {
-            throw StorageError(.taken, "\(path) has another owner now: this one stops")
+            throw StorageError(.taken, "\(path) has a new owner: this node stops processing it")
         }
         if errno == ENOENT, access(folder(epoch), F_OK) == 0 { return }
         // If the file system is briefly unavailable, the parent directory is missing too.

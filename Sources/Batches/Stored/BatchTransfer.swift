@@ -60,7 +60,8 @@ package struct BatchTransfer: Sendable {
         var status = stat()
         guard stat(folder, &status) == 0 else { throw .ofFile("read", folder) }
         guard status.st_uid == geteuid() else {
-            throw StorageError(.file, "\(folder) is user \(status.st_uid)'s: run this as that user, as the node itself")
+            throw StorageError(
+                .file, "\(folder) belongs to user \(status.st_uid): run this as that user, like the node itself")
         }
     }
 

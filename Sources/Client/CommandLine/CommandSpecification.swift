@@ -327,7 +327,7 @@ extension CommandSpecification {
             discussion: "Other sites serve its users until you run meshnode undrain. \(needsOperator)",
             options: [.waitForEnd, .drainTimeout] + clientOptions),
         CommandSpecification(
-            name: .undrain, summary: "let a node take requests again", discussion: needsOperator, options: clientOptions),
+            name: .undrain, summary: "let a node accept requests again", discussion: needsOperator, options: clientOptions),
         CommandSpecification(
             name: .block, summary: "block a peer, user, key or model at one node, immediately",
             discussion:

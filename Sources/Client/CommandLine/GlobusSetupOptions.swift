@@ -22,7 +22,7 @@ package enum GlobusSetupOptions {
         name: "--environment", value: .text, placeholder: "DIR", summary: "the Python environment with vLLM and the endpoint"
     )
     package static let gpus = OptionSpecification(
-        name: "--gpus", value: .integer(1...64), placeholder: "N", summary: "GPUs of a job", fallback: "4")
+        name: "--gpus", value: .integer(1...64), placeholder: "N", summary: "GPUs per job", fallback: "4")
     package static let walltime = OptionSpecification(
         name: "--walltime-hours", value: .integer(1...720), placeholder: "N", summary: "a job's walltime", fallback: "12")
     package static let directory = OptionSpecification(

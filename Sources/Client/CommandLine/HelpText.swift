@@ -12,7 +12,7 @@ enum HelpText {
             Commands:
             \(table(commands.map { (usage($0), $0.summary) }))
 
-            Stand-ins, which demo and up start automatically:
+            Emulators, which demo and up start automatically:
             \(table(standIns.map { ($0.name.rawValue, $0.summary) }))
 
             Options:

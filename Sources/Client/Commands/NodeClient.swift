@@ -35,7 +35,7 @@ package struct NodeClient {
             throw CommandFailure(exitCode: 2, message: "the token contains invalid characters")
         }
         guard node.hasPrefix("http://") || node.hasPrefix("https://") else {
-            throw CommandFailure(exitCode: 2, message: "--node takes an http or https URL, not \(node)")
+            throw CommandFailure(exitCode: 2, message: "--node must be an http or https URL, not \(node)")
         }
         self.node = node.withoutTrailingSlashes
         self.credential = credential

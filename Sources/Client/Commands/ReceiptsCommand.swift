@@ -67,7 +67,7 @@ package enum ReceiptsCommand {
         } catch {
             throw CommandFailure(
                 exitCode: 1,
-                message: "the receipt is not understood: another version of meshnode wrote it; --json shows it unparsed")
+                message: "cannot parse the receipt: another version of meshnode wrote it; --json shows it unparsed")
         }
     }
 
@@ -160,8 +160,8 @@ extension Decision {
         let step = steps[number]
         let after = "after \(seconds(step.afterSeconds))"
         guard let picked = name(step.picked, number) else {
-            guard let direct = step.direct else { return "\(after): nothing was left to try" }
-            return "\(after): nothing was left but the endpoint of \(line(direct)): \(line(step.ended)), "
+            guard let direct = step.direct else { return "\(after): no candidate was left" }
+            return "\(after): no candidate was left but the endpoint of \(line(direct)): \(line(step.ended)), "
                 + "which took \(seconds(step.tookSeconds))"
         }
         let beside = step.hedge == true ? " as a hedge" : ""

@@ -21,7 +21,7 @@ package enum RouteCommand {
 extension RouteAnswer {
     fileprivate var sentence: String {
         guard let chosen else {
-            guard let start else { return "no site can take a request now" }
+            guard let start else { return "no site can accept a request now" }
             let expected = start.etaSeconds.map { $0 > 0 ? ", expected in \(Int($0.rounded(.up))) s" : "" } ?? ""
             return start.underWay
                 ? "it is not running anywhere, and is being started at \(Quoting.cut(start.site))\(expected): a request would wait for that"
@@ -87,7 +87,7 @@ extension RouteAnswer {
         return """
             \(drawing(palette))
             \(table.text(palette))
-            CHANCE: of a free slot, by the load last heard, what this node sent since, and their age. A site with a free slot of its own
+            CHANCE: of a free slot, from the last reported load, what this node sent since, and their age. A site with a free slot of its own
             comes first; else the one that is expected to answer the soonest: round trip, and what a refusal would cost.
 
             """

@@ -88,7 +88,7 @@ struct ConnectFiles: Sendable {
             saveMachineAddress(new)
             if let old {
                 Output.note(
-                    "another program holds port \(old.port): taking port \(new.port) and a new key; restart your tools")
+                    "another program uses port \(old.port): switching to port \(new.port) and a new key; restart your tools")
                 for path in old.clientFiles { update(path, from: old, to: new) }
             }
             return (new, socket)

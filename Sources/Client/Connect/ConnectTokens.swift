@@ -54,7 +54,7 @@ final class ConnectTokens: Sendable {
     }
 
     func summary(for node: String) async -> String {
-        guard given == nil else { return "a token that was given" }
+        guard given == nil else { return "a user-supplied token" }
         switch await read(node, renewing: false) {
         case .success(let token): return "logged in; the token is renewed before \(Timestamp.text(seconds: token.expires))"
         case .failure(let failure): return failure.message

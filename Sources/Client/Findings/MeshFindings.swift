@@ -124,7 +124,7 @@ package struct MeshFindings {
             guard let text = place.node.certificateExpires, let end = Timestamp.seconds(text),
                 end - now < Self.certificateSeconds.few
             else { return nil }
-            let left = end > now ? "ends in \(Lifetime.text(seconds: end - now))" : "has ended"
+            let left = end > now ? "expires in \(Lifetime.text(seconds: end - now))" : "has expired"
             return Finding(
                 level: end - now < Self.certificateSeconds.tooFew ? .fail : .warn, name: "certificate",
                 what: "the certificate of \(place.name) \(left)",

@@ -128,7 +128,8 @@ extension NodeDiscovery {
             throw CommandFailure(
                 exitCode: 2,
                 message:
-                    "\(node) \(problem); --issuer takes: \(names.isEmpty ? "nothing here" : names.joined(separator: ", "))")
+                    "\(node) \(problem); --issuer accepts: \(names.isEmpty ? "nothing here" : names.joined(separator: ", "))"
+            )
         }
         guard Names.isLabel(issuer.name), Names.isIssuer(issuer.issuer), issuer.scopes.allSatisfy(Names.isVisible) else {
             throw CommandFailure(

@@ -70,7 +70,7 @@ struct ManualPage {
             .I COMMAND
             .RI [ OPTIONS ]
             .SH DESCRIPTION
-            Every site of a federation runs a node; any node takes an OpenAI request and sends it to the best site.
+            Every site of a federation runs a node; any node accepts an OpenAI request and routes it to the best site.
             .PP
             Each command has a page of its own, such as
             .BR meshnode\\-status (1).

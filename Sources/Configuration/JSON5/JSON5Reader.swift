@@ -121,7 +121,7 @@ package struct JSON5Reader {
 
     private mutating func enter() throws(JSON5Error) {
         guard depth < Self.depthAllowed else {
-            throw failure("objects and arrays are nested more than \(Self.depthAllowed) deep, the most allowed")
+            throw failure("objects and arrays are nested more than \(Self.depthAllowed) deep, which is the limit")
         }
         depth += 1
         index += 1
@@ -431,7 +431,7 @@ package struct JSON5Source: Sendable {
             let start = SourcePosition(line: 1, column: 1)
             throw JSON5Error(
                 position: start, field: "",
-                message: "the file is longer than 1 MiB (\(Self.bytesAllowed) bytes), the most allowed")
+                message: "the file is longer than 1 MiB (\(Self.bytesAllowed) bytes), which is the limit")
         }
         var scalars: [Unicode.Scalar] = []
         scalars.reserveCapacity(bytes.count)

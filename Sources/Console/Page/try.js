@@ -76,7 +76,7 @@ async function ask(name, question) {
         where.replaceChildren(...ran);
         const figures = await take(answer, said, seconds);
         messages.push({ role: "assistant", content: said.textContent });
-        where.append(`. First word after ${span(figures.first)}, ${many(figures.tokens, "token")}`
+        where.append(`. First token after ${span(figures.first)}, ${many(figures.tokens, "token")}`
             + (figures.rate ? `, ${Math.round(figures.rate)} tokens/s.` : "."));
     } catch (error) {
         messages.pop();

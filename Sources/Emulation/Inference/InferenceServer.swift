@@ -106,14 +106,14 @@ struct ServerMetrics {
         }
         one("num_requests_running", "gauge", "Requests that have a slot (simulated).", running)
         one("num_requests_waiting", "gauge", "Requests queued for a slot (simulated).", waiting)
-        one("prompt_tokens_total", "counter", "Prompt tokens taken in.", promptTokens)
+        one("prompt_tokens_total", "counter", "Prompt tokens processed.", promptTokens)
         one("generation_tokens_total", "counter", "Tokens sent or ready to be sent.", generationTokens)
         text += "# HELP vllm:request_success_total Requests ended.\n# TYPE vllm:request_success_total counter\n"
         for (reason, count) in ended {
             text += "vllm:request_success_total{finished_reason=\"\(reason)\",\(label)} \(count)\n"
         }
         text += timeToFirstToken.text("vllm:time_to_first_token_seconds", "Time to first token.", label: label)
-        text += latency.text("vllm:e2e_request_latency_seconds", "Time of whole requests.", label: label)
+        text += latency.text("vllm:e2e_request_latency_seconds", "End-to-end request latency.", label: label)
         return text
     }
 }

@@ -67,10 +67,10 @@ extension InviteRequest {
         address = body.address
         guard Self.nodesAllowed.contains(nodes) else {
             throw .invalidParameter(
-                "nodes", "nodes takes \(Self.nodesAllowed.lowerBound) to \(Self.nodesAllowed.upperBound)")
+                "nodes", "nodes must be from \(Self.nodesAllowed.lowerBound) to \(Self.nodesAllowed.upperBound)")
         }
         guard Self.expiresInSecondsAllowed.contains(expiresInSeconds) else {
-            throw .invalidParameter("expiresInSeconds", "an invitation lasts 1 minute to 30 days")
+            throw .invalidParameter("expiresInSeconds", "an invitation must last 1 minute to 30 days")
         }
         guard (domains ?? []).count <= Self.domainsAllowed else {
             throw .invalidParameter("domains", "at most \(Self.domainsAllowed) domains")

@@ -130,7 +130,7 @@ package struct Recovery: Sendable {
         let others = trustService.otherAuthorities.names
         try require(
             others.isEmpty || trustService.agreesWithPeer,
-            "the authority has not heard what \(others.listed) may have revoked: start that node, or revoke it if it is gone"
+            "the authority has not learned what \(others.listed) may have revoked: start that node, or revoke it if it is gone"
         )
         try require(trustService.hasHeardOfRevocations, "the authority has just started")
         try MeshTrust.admit(node, trustService.router.blocks)

@@ -54,7 +54,7 @@ extension TrustService {
         }
         guard !news.isEmpty else { return taken }
         for statement in taken.news {
-            log.warning("the federation's operator says: \(statement.summary)")
+            log.warning("statement from the federation's operator: \(statement.summary)")
             writeDown(statement, from: peer)
         }
         await changed(bundle: ledger.bundle.serial != serial)

@@ -208,7 +208,7 @@ extension SiteBatches {
         let task: ComputeTask
         do throws(ComputeFailure) {
             task = try service.adopt(taskID: taskID, endpoint: batch.endpoint, deadlineSeconds: Double(Self.longestSeconds))
-        } catch { return log(.warning, "\(batch.id) is not followed: \(error.message)") }
+        } catch { return log(.warning, "\(batch.id) cannot be tracked: \(error.message)") }
         hold(task, batch.id)
         await follow(batch, task)
     }
@@ -233,7 +233,7 @@ extension SiteBatches {
         case .deadline:
             // A task is tracked for at most a day at a time.
             guard let name = task.taskID else {
-                return await end(batch.id, .failed, failure: "Globus Compute did not take it within a day.")
+                return await end(batch.id, .failed, failure: "Globus Compute did not accept it within a day.")
             }
             guard wallSeconds() < batch.createdAt + Self.longestSeconds else {
                 return await end(batch.id, .failed, failure: "Timeout after \(Self.longestSeconds / 86_400) days.")

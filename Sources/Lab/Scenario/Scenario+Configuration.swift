@@ -281,7 +281,7 @@ extension NodeGroup {
         guard given.count == 1, let way = given.first else {
             let found = given.isEmpty ? "none" : given.joined(separator: " and ")
             let allowed = ways.joined(separator: ", ")
-            fields.cursor.fail("found \(found) of its ways to say who is in it; allowed: one of \(allowed)")
+            fields.cursor.fail("found \(found) of the ways to select its members; allowed: one of \(allowed)")
             _ = fields["mayBeSeeds"]
             return .rest
         }

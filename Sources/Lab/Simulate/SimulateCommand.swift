@@ -20,12 +20,12 @@ package enum SimulateCommand {
             isJSON: invocation.flag(.json))
         let isSeeds = request.range != nil
         try refuse(request.seed != nil && isSeeds, "--seed and --seeds are both given; allowed: one of them")
-        try refuse(request.isTraced && isSeeds, "--trace goes with one --seed, not with --seeds")
+        try refuse(request.isTraced && isSeeds, "--trace requires one --seed, not --seeds")
         try refuse(request.isTraced && request.isJSON, "--trace and --json are both given; allowed: one of them")
         var files: [SimulatedFile] = []
         for path in [invocation.positional(CommandSpecification.scenario) ?? ""] + invocation.more {
             let file = try load(path)
-            if case .study = file { try refuse(request.isTraced, "--trace goes with a scenario, not with a study") }
+            if case .study = file { try refuse(request.isTraced, "--trace requires a scenario, not a study") }
             files.append(file)
         }
         Signals.unblock()

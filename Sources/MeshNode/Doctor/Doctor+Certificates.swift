@@ -78,7 +78,7 @@ extension Doctor {
         guard let tls = configuration.tls else {
             let behind =
                 configuration.trustedProxies.isEmpty ? "on loopback" : "behind \(configuration.trustedProxies.count) proxies"
-            return [.ok("tls", "the API speaks plain HTTP, \(behind)")]
+            return [.ok("tls", "the API uses plain HTTP, \(behind)")]
         }
         let certificate: Certificate
         do {

@@ -191,7 +191,7 @@ extension Doctor {
         }
         globus(log)
         if configuration.models.isEmpty {
-            add([.ok("backend", "no models: this node only takes requests and sends them to other sites")])
+            add([.ok("backend", "no models: this node only accepts requests and routes them to other sites")])
         }
     }
 

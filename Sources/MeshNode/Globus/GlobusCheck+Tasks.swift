@@ -80,7 +80,7 @@ extension GlobusCheck {
         let url = model.backend.settings.callbackURL
         guard isAwaited, let arrival = await check.arrival() else {
             throw CheckFailure(
-                "the answer went to \(url) and did not reach this node" + (value["why"]?.text.map { ": \($0)" } ?? ""),
+                "the response went to \(url) and did not reach this node" + (value["why"]?.text.map { ": \($0)" } ?? ""),
                 advice: isAwaited
                     ? "set globusCompute.callbackURL to this node's own API port, as compute nodes reach it"
                     : "no node runs with this state directory: start it, and run this as its user on its machine")
@@ -97,7 +97,7 @@ extension GlobusCheck {
                 advice:
                     "is \(Quoting.excerpt(model.name)) the model's name there? see upstreamModel and server of the backend")
         }
-        return "the inference server answers \(status), and the answer was streamed to this node"
+        return "the inference server answers \(status), and the response was streamed to this node"
     }
 
     /// Runs the status function as the node does.

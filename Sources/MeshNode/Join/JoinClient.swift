@@ -161,7 +161,7 @@ struct JoinCheck {
     /// - Throws: `.revoked` if it does not.
     func server(_ stream: Stream, _ ledger: TrustLedger) throws(TransportError) {
         guard let shown = stream.peerIdentity as? PeerCertificates else {
-            throw TransportError(.revoked, "\(token.address) showed no certificate")
+            throw TransportError(.revoked, "\(token.address) presented no certificate")
         }
         do throws(TrustError) {
             var chain = [try Certificate(der: shown.leaf)]
@@ -206,10 +206,10 @@ struct JoinCheck {
         do throws(TrustError) {
             let chain = try EncodedCertificates.decode(given.certificates, atMost: JoinResponse.certificatesAllowed)
             guard let leaf = chain.first, leaf.publicKey.subjectPublicKeyInfo == key.subjectPublicKeyInfo else {
-                throw TrustError(.unusableCertificate, "it is for another key than this node's")
+                throw TrustError(.unusableCertificate, "it is not for this node's key")
             }
             try verify(chain, ledger, expected: (given.site, given.node))
-        } catch { throw JoinFailure("the certificate that was given cannot be used: \(error)") }
+        } catch { throw JoinFailure("the issued certificate cannot be used: \(error)") }
     }
 
     private func verify(

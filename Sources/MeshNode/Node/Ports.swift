@@ -86,7 +86,7 @@ struct Ports: Sendable {
             onShortage: { [log = environment.log] in
                 log.warnThrottled(
                     "descriptors",
-                    "file descriptors are scarce, so idle connections are closed: raise LimitNOFILE or ulimit -Hn; limit=\(Descriptors.limit)"
+                    "file descriptors are running low, so idle connections are closed: raise LimitNOFILE or ulimit -Hn; limit=\(Descriptors.limit)"
                 )
             })
     }

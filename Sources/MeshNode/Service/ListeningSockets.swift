@@ -41,7 +41,7 @@ struct ListeningSockets: Sendable {
             throw CommandFailure(
                 exitCode: 2,
                 message:
-                    "the socket at \(socket.address) was handed over for the API, where tokens would cross the network in the "
+                    "the socket at \(socket.address) was inherited for the API, where tokens would cross the network in the "
                     + "clear; allowed: a loopback address, or a certificate in `tls`, or the proxies in front of it in `trustedProxies`"
             )
         }
@@ -51,7 +51,7 @@ struct ListeningSockets: Sendable {
             throw CommandFailure(
                 exitCode: 2,
                 message:
-                    "the socket at \(socket.address) was handed over, which is not a reachable address; specify in `advertise.\(name)` "
+                    "the socket at \(socket.address) was inherited, which is not a reachable address; specify in `advertise.\(name)` "
                     + "where others reach it")
         }
     }
@@ -80,7 +80,7 @@ struct SocketActivation: Equatable {
         }
         guard count <= Self.maximumSockets else {
             throw CommandFailure(
-                exitCode: 2, message: "\(count) sockets were handed over; allowed: at most \(Self.maximumSockets)")
+                exitCode: 2, message: "\(count) sockets were inherited; allowed: at most \(Self.maximumSockets)")
         }
         let given = (variable("LISTEN_FDNAMES") ?? "").split(separator: ":", omittingEmptySubsequences: false).map(
             String.init)
@@ -92,8 +92,8 @@ struct SocketActivation: Equatable {
                 throw CommandFailure(
                     exitCode: 2,
                     message: areNamed
-                        ? "a socket with the name “\(name)” was handed over; allowed in FileDescriptorName=: api, mesh, admin"
-                        : "\(count) sockets without names were handed over; allowed: one for the API, one for the mesh, one for "
+                        ? "a socket with the name “\(name)” was inherited; allowed in FileDescriptorName=: api, mesh, admin"
+                        : "\(count) sockets without names were inherited; allowed: one for the API, one for the mesh, one for "
                             + "operators, or more with FileDescriptorName=")
             }
             descriptors[name, default: []].append(Self.firstDescriptor + Int32(index))

@@ -59,14 +59,14 @@ struct GossipLog: Sendable {
     }
 
     func notUnderstood(_ peer: NodeID, _ error: CodecError) {
-        log.warnThrottled("gossip from \(peer)", "gossip from \(peer) is not understood: \(error)")
+        log.warnThrottled("gossip from \(peer)", "gossip from \(peer) cannot be decoded: \(error)")
     }
 }
 
 /// The gossip metrics for `/metrics`.
 package struct GossipMetrics: Sendable {
     var counters: Counters
-    /// Bytes of all signed records held.
+    /// Size of all stored signed records, in bytes.
     var recordBytes: Int
     var tombstones: Int
     /// The number of nodes in each state, including this one.
@@ -77,7 +77,7 @@ package struct GossipMetrics: Sendable {
         page.family(.counter, "meshnode_gossip_refusals_total", "Records refused, by cause.") { series in
             for cause in RecordRefusal.allCases { series.add(["cause": cause.rawValue], counters.refusals[cause] ?? 0) }
         }
-        page.gauge("meshnode_gossip_record_bytes", "Bytes of all signed records held.", recordBytes)
+        page.gauge("meshnode_gossip_record_bytes", "Size of all stored signed records, in bytes.", recordBytes)
         page.gauge("meshnode_gossip_graves", "Nodes that died or left, whose records are refused.", tombstones)
         page.family(
             .gauge, "meshnode_gossip_nodes", "Nodes of the federation, by state."
@@ -90,36 +90,36 @@ package struct GossipMetrics: Sendable {
         [
             ("meshnode_gossip_exchanges_total", "Gossip exchanges started.", counters.exchangesBegun),
             ("meshnode_gossip_exchanges_failed_total", "Gossip exchanges that failed.", counters.exchangesFailed),
-            ("meshnode_gossip_exchanges_answered_total", "Gossip exchanges of peers answered.", counters.exchangesAnswered),
+            ("meshnode_gossip_exchanges_answered_total", "Inbound gossip exchanges answered.", counters.exchangesAnswered),
             (
                 "meshnode_gossip_exchanges_put_off_total",
                 "Gossip exchanges deferred because the budget or the round was exhausted.", counters.exchangesDeferred
             ),
             (
-                "meshnode_gossip_requests_refused_total", "Gossip exchanges of peers rejected by the rate limit.",
+                "meshnode_gossip_requests_refused_total", "Inbound gossip exchanges rejected by the rate limit.",
                 counters.requestsRefused
             ),
             (
                 "meshnode_gossip_replies_cut_total",
-                "Replies cut to an acknowledgement, or omitted, because the budget was exhausted.",
+                "Replies reduced to an acknowledgement, or omitted, because the budget was exhausted.",
                 counters.repliesCut
             ),
             (
-                "meshnode_gossip_deltas_cut_total", "Messages that did not hold all the records asked for.",
+                "meshnode_gossip_deltas_cut_total", "Messages truncated to fewer records than were requested.",
                 counters.deltasCut
             ),
             (
                 "meshnode_gossip_greylisted_total", "Times that a peer was greylisted, so that its messages are ignored.",
                 counters.peersGreylisted
             ),
-            ("meshnode_gossip_sent_bytes_total", "Bytes of gossip sent, with their HTTP heads.", counters.bytesSent),
+            ("meshnode_gossip_sent_bytes_total", "Bytes of gossip sent, including HTTP headers.", counters.bytesSent),
             (
-                "meshnode_gossip_received_bytes_total", "Bytes of gossip received, with their HTTP heads.",
+                "meshnode_gossip_received_bytes_total", "Bytes of gossip received, including HTTP headers.",
                 counters.bytesReceived
             ),
-            ("meshnode_gossip_records_total", "Records of other nodes accepted.", counters.recordsAccepted),
+            ("meshnode_gossip_records_total", "Records accepted from other nodes.", counters.recordsAccepted),
             ("meshnode_gossip_records_opened_total", "Records whose signatures were checked.", counters.recordsOpened),
-            ("meshnode_gossip_records_sent_total", "Records sent, other nodes' among them.", counters.recordsSent),
+            ("meshnode_gossip_records_sent_total", "Records sent, including those of other nodes.", counters.recordsSent),
         ]
     }
 }

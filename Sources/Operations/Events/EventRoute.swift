@@ -33,7 +33,7 @@ extension OperationsCapability {
         let exchange = call.exchange
         let follows = exchange.query("follow") ?? "true"
         guard follows == "true" || follows == "false" else {
-            throw APIError(400, code: "invalid_parameter", parameter: "follow", "follow takes true or false")
+            throw APIError(400, code: "invalid_parameter", parameter: "follow", "follow must be true or false")
         }
         let last = try lastEvent(exchange, unnamed: follows == "true" ? api.events.latest : api.events.firstID - 1)
         guard let reader = api.events.join() else {
@@ -114,7 +114,7 @@ extension OperationsCapability {
         guard let id = UInt64(text) else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: "Last-Event-ID",
-                "Last-Event-ID takes the id of an event, or 0 for all retained events")
+                "Last-Event-ID must be the id of an event, or 0 for all retained events")
         }
         return min(max(id, api.events.firstID - 1), api.events.latest)
     }

@@ -33,7 +33,7 @@ package struct HealthExchange {
     private func route(_ path: StaticString, isFull: Bool) -> MeshRoute {
         MeshRoute(path, bodyLimit: 0) { call in
             guard call.peer.federation == nil else {
-                return .refusal(403, "other_federation", "this is for nodes of the federation")
+                return .refusal(403, "other_federation", "this route is only for nodes of the federation")
             }
             let body = Task.detached { try? JSONEncoder().encode(own(isFull: isFull)) }
             guard let body = await body.value else {

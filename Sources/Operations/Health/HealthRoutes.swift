@@ -61,7 +61,9 @@ extension OperationsCapability {
                 }
             }
         }
-        page.family(.gauge, "meshnode_findings", "Findings of /mesh/health at this node, which the labels name.") {
+        page.family(
+            .gauge, "meshnode_findings", "Number of /mesh/health findings at this node; the labels identify the node."
+        ) {
             $0.add(["site": router.me.site, "node": router.me.node], findings.count)
         }
         page.family(.gauge, "meshnode_finding", "1 for each finding of /mesh/health that has an alert.") { series in

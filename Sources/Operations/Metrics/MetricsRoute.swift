@@ -37,12 +37,12 @@ extension OperationsCapability {
         }
         count("meshnode_routed_home_total", "Requests answered by this node's own site.", counters.attachRun)
         count("meshnode_routed_away_total", "Requests answered by another site.", counters.ranElsewhere)
-        count("meshnode_served_for_peers_total", "Requests of other nodes run here.", counters.ranForOthers)
+        count("meshnode_served_for_peers_total", "Requests from other nodes that ran here.", counters.ranForOthers)
         count("meshnode_bounces_total", "Refusals by sites that were full.", counters.bounces)
         count("meshnode_load_probes_total", "Load probes that other nodes answered.", counters.probes)
-        count("meshnode_refusals_total", "Requests of other nodes refused here.", counters.refusals)
+        count("meshnode_refusals_total", "Requests from other nodes that were refused here.", counters.refusals)
         count("meshnode_failovers_total", "Attempts that failed before their first byte.", counters.failovers)
-        count("meshnode_interrupted_total", "Streams that broke after their first byte.", counters.interrupted)
+        count("meshnode_interrupted_total", "Streams interrupted after their first byte.", counters.interrupted)
         count(
             "meshnode_first_bytes_late_total", "Attempts abandoned because their first byte was late.",
             counters.firstBytesLate)
@@ -94,7 +94,7 @@ extension OperationsCapability {
             let sample = candidate.load.sample()
             return sample.heard == 0 ? nil : sample
         }
-        gauge("meshnode_model_up", "1 where a model runs, at a node that answers.") {
+        gauge("meshnode_model_up", "1 if the model is running at a reachable node.") {
             $0.variant.state == .running && $0.nodeState == .alive ? 1 : 0
         }
         gauge("meshnode_model_slots", "Requests that a model can run at once, by site.") { load($0)?.slots }

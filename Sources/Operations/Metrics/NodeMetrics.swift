@@ -17,13 +17,13 @@ struct ProcessMetrics: Sendable {
         }
         var used = timespec()
         clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used)
-        page.family(.counter, "process_cpu_seconds_total", "Processor time taken.") {
+        page.family(.counter, "process_cpu_seconds_total", "CPU time used, in seconds.") {
             $0.add([:], Double(used.tv_sec) + Double(used.tv_nsec) * 1e-9)
         }
         page.gauge("process_start_time_seconds", "When the process started, seconds since 1970.", startedAt)
         if let bytes = residentBytes { page.gauge("process_resident_memory_bytes", "Memory in use.", bytes) }
         if let count = openFiles { page.gauge("process_open_fds", "Open files and connections.", count) }
-        page.gauge("process_max_fds", "Open files and connections that are allowed.", mesh_descriptor_limit())
+        page.gauge("process_max_fds", "Limit on open files and connections.", mesh_descriptor_limit())
     }
 
     /// The second number of proc_pid_statm(5) counts pages.

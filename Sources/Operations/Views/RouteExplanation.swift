@@ -26,7 +26,7 @@ extension OperationsCapability {
         if let text = call.exchange.query("tokens") {
             guard let tokens = Int(text), (0...100_000_000).contains(tokens) else {
                 throw APIError(
-                    400, code: "invalid_parameter", parameter: "tokens", "tokens takes a number from 0 to 100000000")
+                    400, code: "invalid_parameter", parameter: "tokens", "tokens must be a number from 0 to 100000000")
             }
             needs.contextTokens = tokens
         }
@@ -53,7 +53,7 @@ extension OperationsCapability {
         let given = ["user", "as"].filter { exchange.query($0) != nil }
         guard given.count < 2 else {
             throw APIError(
-                400, code: "invalid_parameter", parameter: "as", "user and as are the same thing: give one of them")
+                400, code: "invalid_parameter", parameter: "as", "user and as are synonyms: specify only one")
         }
         return given.isEmpty ? nil : try DescribedUser(exchange, by: given[0]).identity
     }

@@ -111,16 +111,16 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .data(let refusal): refusal.description
         case .localOnly: "the site serves this model to its own users only"
         case .lacks(let missing): "the variant lacks \(missing.names.joined(separator: ", "))"
-        case .contextTooShort(let has, let needs): "its context holds \(has) tokens, the request needs about \(needs)"
+        case .contextTooShort(let has, let needs): "its context length is \(has) tokens, the request needs about \(needs)"
         case .otherRevision(let found): "its revision is \(found ?? "unknown")"
         case .otherDtype(let found): "its dtype is \(found ?? "unknown")"
         case .otherVariant:
-            "it has another variant, whose embeddings are not to be mixed with the default variant's (Mesh-Require: variant=any allows it)"
+            "it has another variant, whose embeddings must not be mixed with the default variant's (Mesh-Require: variant=any allows it)"
         case .endsTooSoon(let left, let takes):
             "its job ends in \(Int(min(left, 1e6))) s, the request would take about \(Int(min(takes, 1e6).rounded(.up))) s"
         case .notPinned: "the model's routing policy names other sites"
         case .alreadyTried: "already tried for this request"
-        case .failedLately: "it failed a moment ago"
+        case .failedLately: "it failed recently"
         }
     }
 

@@ -190,7 +190,7 @@ extension InferenceRoute {
         guard isForm else { return try InferenceBody.scan(bytes) }
         let types = contentTypes()
         guard types.count == 1, let boundary = InferenceBody.boundary(of: types[0]) else {
-            throw JSONSyntaxError(offset: 0, reason: "this route takes multipart/form-data with a boundary")
+            throw JSONSyntaxError(offset: 0, reason: "this route requires multipart/form-data with a boundary")
         }
         return try InferenceBody.scanForm(bytes, boundary: boundary)
     }

@@ -55,7 +55,7 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
                 held.append(part)
                 if isEventStream { await passEvents() }
                 guard held.count <= Self.heldBytes else {
-                    throw TransportError(.connectionLost, "the answer is larger than \(Self.heldBytes) bytes")
+                    throw TransportError(.connectionLost, "the response is larger than \(Self.heldBytes) bytes")
                 }
             } else {
                 isEnded = true

@@ -301,7 +301,7 @@ struct EndpointAssessment: Sendable {
             seen.reason = failure
             seen.endsStart = true
         } else if history.isStalled, seen.reason == nil {
-            seen.reason = "no worker at the endpoint has taken a task"
+            seen.reason = "no worker at the endpoint has picked up a task"
             seen.endsStart = endpoint == .offline
         }
         if case .online(managers: nil, _) = endpoint { seen.startsForAnyone = report == nil || report == .noJob }

@@ -114,7 +114,7 @@ public final class MeshPort: HTTPHandler {
             return await refuse(exchange, nil, "not_proven")
         }
         guard exchange.request.head.method == .post else {
-            return await answer(exchange, 405, "method_not_allowed", "the mesh port takes POST only")
+            return await answer(exchange, 405, "method_not_allowed", "the mesh port accepts only POST")
         }
         if let other = peer.federation { return await handleLinked(exchange, peer, of: other) }
         if let route = exchange.withPath(Self.inferenceRoute) { return await serve(exchange, route, peer) }

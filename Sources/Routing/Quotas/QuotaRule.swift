@@ -212,7 +212,7 @@ public struct QuotaRefusal: Error, Sendable {
             let milliseconds = max(1, Int((min(max(stand.resetSeconds, 0), 86_400) * 1000).rounded(.up)))
             retryAfterMilliseconds = milliseconds
             let left = max(0, stand.remaining)
-            let wants = unit == .tokens ? "\(left) are left, and this request may take \(amount)" : "all are in use"
+            let wants = unit == .tokens ? "\(left) are left, and this request may need \(amount)" : "all are in use"
             message = "\(rule) \(allowed); \(wants): retry in \((milliseconds + 999) / 1000) s"
         }
         self.met = met

@@ -17,7 +17,7 @@ extension Router {
         _ request: InferenceRequest, _ routes: ModelRoutes,
         from origin: Candidate, _ broken: StreamBreak, _ progress: inout Progress
     ) async -> RoutingFailure? {
-        guard let answer = request.answer else { preconditionFailure("only an answer that is kept breaks silently") }
+        guard let answer = request.answer else { preconditionFailure("only a resumable response is interrupted silently") }
         var broken = broken
         var gone = [origin.node]
         if answer.lacksDoneOnly { return await end(answer, request, broken, &progress) }
@@ -62,7 +62,9 @@ extension Router {
             else { return nil }
             request.trace?.tries(progress.receipt)
             let candidate = eligible.candidates[step.index]
-            guard let style = candidate.variant.prefixStyle else { preconditionFailure("a place that cannot go on") }
+            guard let style = candidate.variant.prefixStyle else {
+                preconditionFailure("a candidate that cannot resume the response")
+            }
             request.wording.splices = answer.splices(style)
             request.isContinuation = answer.hasText
             answer.goesOn(at: candidate.node.siteName)

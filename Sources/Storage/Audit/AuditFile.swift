@@ -93,7 +93,7 @@ struct AuditFile: ~Copyable {
     static func chain(_ database: borrowing Database) throws(StorageError) -> (owner: AuditOwner, start: ChainHead) {
         var statement = try database.prepare("SELECT federation, site, node, sequence, hash FROM chain")
         guard try statement.step(), let hash = SHA256Digest(hex: statement.text(4) ?? "") else {
-            throw StorageError(.damaged, "\(database.path) does not say whose audit log it is")
+            throw StorageError(.damaged, "\(database.path) does not identify its node")
         }
         let owner = AuditOwner(
             federation: statement.text(0) ?? "", site: statement.text(1) ?? "", node: statement.text(2) ?? "")

@@ -55,7 +55,7 @@ public struct FormReader {
                 guard held[at] == 13, held[at + 1] == 10 else { throw Self.malformed("a boundary is followed by text") }
                 parts += 1
                 guard parts <= InferenceBody.partsAllowed else {
-                    throw Self.malformed("a form has at most \(InferenceBody.partsAllowed) parts")
+                    throw Self.malformed("a form may have at most \(InferenceBody.partsAllowed) parts")
                 }
                 state = .head
             case .head:

@@ -59,7 +59,7 @@ extension InferenceBody {
             }
             at = end + next.count
         }
-        throw JSONSyntaxError(offset: at, reason: "a form has at most \(partsAllowed) parts")
+        throw JSONSyntaxError(offset: at, reason: "a form may have at most \(partsAllowed) parts")
     }
 
     private mutating func note(

@@ -32,7 +32,7 @@ public enum FIPS {
             throw refused("its provider `base` cannot be loaded (\(firstReason()))")
         }
         guard EVP_set_default_properties(nil, "fips=yes") == 1 else {
-            throw refused("it takes no default properties (\(firstReason()))")
+            throw refused("it rejects the default properties (\(firstReason()))")
         }
         guard OSSL_PROVIDER_self_test(provider) == 1 else {
             throw refused("the self-test of its provider `fips` fails (\(firstReason()))")

@@ -60,7 +60,7 @@ public final class PrivateKey: @unchecked Sendable {
         var der: UnsafeMutablePointer<UInt8>?
         ERR_clear_error()
         let count = i2d_PUBKEY(handle, &der)
-        guard count > 0, let der else { throw .library("take the public half of a key") }
+        guard count > 0, let der else { throw .library("extract the public key") }
         defer { mesh_OPENSSL_free(der) }
         return try PublicKey(subjectPublicKeyInfo: Array(UnsafeBufferPointer(start: der, count: Int(count))))
     }

@@ -73,7 +73,7 @@ public struct PeerVerifier: Sendable {
 
         // 2) The chain, at the current time.
         guard intermediates.count <= Self.maximumIntermediatesShown else {
-            throw .untrustedChain(reason: "more than \(Self.maximumIntermediatesShown) issuers were shown")
+            throw .untrustedChain(reason: "more than \(Self.maximumIntermediatesShown) issuers were presented")
         }
         let store = domain.bySite[identity.site] ?? domain.common
         let path = try store.path(leaf: leaf, intermediates: intermediates, now: now)
@@ -152,7 +152,7 @@ public enum PeerRefusal: Error, Hashable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
-        case .noCertificate: "the peer showed no certificate"
+        case .noCertificate: "the peer presented no certificate"
         case .expired(let notAfter): "the certificate expired on \(Timestamp.text(seconds: notAfter)): renew it"
         case .notYetValid(let notBefore):
             "the certificate is not valid before \(Timestamp.text(seconds: notBefore)): compare the clocks"

@@ -94,6 +94,6 @@ private func make(_ stub: AuthStub, _ time: AuthClock) -> ClientToken {
         #expect(try await make(stub, AuthClock()).token() == "S")
         stub.answer { _ in answer("A", server: "a") }
         let error = await #expect(throws: GlobusError.self) { try await make(stub, AuthClock()).token() }
-        #expect(error?.message == "Globus Auth gave no token for s")
+        #expect(error?.message == "Globus Auth returned no token for s")
     }
 }

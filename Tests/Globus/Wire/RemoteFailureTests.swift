@@ -5,7 +5,7 @@ import Testing
     static let expected: [String: (kind: RemoteFailure.Kind, summary: String)] = [
         "exception": (.raised, "Exception: API request failed with status code: 404"),
         "too_large": (
-            .resultTooLarge, "MaxResultSizeExceeded: the result has 15581488 characters; the site passes on 10485760"
+            .resultTooLarge, "MaxResultSizeExceeded: the result has 15581488 characters; the site's limit is 10485760"
         ),
         "json_cannot": (.serializerRefused, "SerializationError: Serialization failed: All strategies failed."),
         "bad_serializer_path": (.serializerRefused, "SerializationError: Serialization failed: All strategies failed."),

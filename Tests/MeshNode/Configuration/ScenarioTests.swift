@@ -163,7 +163,7 @@ private func expectation(_ fields: String) -> String {
                 scenario("groups: [{ name: 'a', count: 1 },\n{ name: 'a', count: 1 }]"),
                 "3: groups[1].name: found \"a\", which line 2"
             ),
-            (scenario("groups: [{ name: 'a' }]"), "2: groups[0]: found none of its ways to say who is in it"),
+            (scenario("groups: [{ name: 'a' }]"), "2: groups[0]: found none of the ways to select its members"),
             (scenario("groups: [{ name: 'a', count: 1, share: 1 }]"), "2: groups[0]: found count and share"),
             (
                 scenario("groups: [{ name: 'a', nodes: [12] }]"),

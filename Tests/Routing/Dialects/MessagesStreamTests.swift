@@ -194,7 +194,7 @@ private func json(_ index: Int, _ part: String) -> String {
                 call(3, #""function":{"arguments":"{}"}"#), "api_error",
                 "the server sent a part of a tool call that has no beginning"
             ),
-            (end("abort") + "\n\n" + done, "api_error", "the server aborted its answer"),
+            (end("abort") + "\n\n" + done, "api_error", "the server aborted its response"),
         ])
     func failure(_ event: String, _ type: String, _ why: String) throws {
         let emitted = message(

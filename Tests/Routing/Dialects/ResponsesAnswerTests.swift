@@ -160,7 +160,7 @@ private func names(_ events: [WireValue]) -> [String] {
             #"data: {"object":"error","message":"long","code":"context_length_exceeded"}"# + "\n\n", "long",
             "context_length_exceeded"
         ),
-        (chunk("{}", reason: "abort") + "data: [DONE]\n\n", "the server aborted its answer", "server_error"),
+        (chunk("{}", reason: "abort") + "data: [DONE]\n\n", "the server aborted its response", "server_error"),
     ])
     func whatFailsSaysSo(_ last: String, _ message: String, _ code: String) throws {
         let (events, rest) = try events([chunk(#"{"content":"Hi"}"#), last, chunk(#"{"content":"late"}"#)])

@@ -250,23 +250,24 @@ extension CreateKeyRequest {
     package func check() throws(APIError) {
         func isText(_ text: String) -> Bool { text.isLine(maximumBytes: KeyLimits.textBytesAllowed) }
         guard isText(name), name.utf8.count <= 64 else {
-            throw .invalidParameter("name", "a name has 1 to 64 bytes, no control characters")
+            throw .invalidParameter("name", "the name must have 1 to 64 bytes and no control characters")
         }
         if let project = limits.project, !isText(project) { throw .invalidParameter("project", "invalid project name") }
         if let models = limits.models {
             guard (1...KeyLimits.modelsAllowed).contains(models.count), models.allSatisfy(isText) else {
-                throw .invalidParameter("models", "models takes 1 to \(KeyLimits.modelsAllowed) ids of models")
+                throw .invalidParameter("models", "models must list 1 to \(KeyLimits.modelsAllowed) model ids")
             }
         }
         if let tokens = limits.tokensPerDay, !KeyLimits.tokensPerDayAllowed.contains(tokens) {
-            throw .invalidParameter("tokensPerDay", "tokensPerDay takes 1 to \(KeyLimits.tokensPerDayAllowed.upperBound)")
+            throw .invalidParameter(
+                "tokensPerDay", "tokensPerDay must be from 1 to \(KeyLimits.tokensPerDayAllowed.upperBound)")
         }
         if let networks = limits.networks {
             guard (1...KeyLimits.networksAllowed).contains(networks.count) else {
-                throw .invalidParameter("networks", "networks takes 1 to \(KeyLimits.networksAllowed) blocks")
+                throw .invalidParameter("networks", "networks must list 1 to \(KeyLimits.networksAllowed) blocks")
             }
             if let wrong = networks.first(where: { NetworkBlock($0) == nil }) {
-                throw .invalidParameter("networks", "\(wrong.prefix(64)) is not a block of addresses such as 10.0.0.0/8")
+                throw .invalidParameter("networks", "\(wrong.prefix(64)) is not an address block such as 10.0.0.0/8")
             }
         }
     }

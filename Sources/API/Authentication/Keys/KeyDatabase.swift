@@ -161,6 +161,6 @@ package actor KeyDatabase {
     private static func json(_ value: some Encodable) throws(StorageError) -> String {
         do {
             return String(decoding: try JSONEncoder().encode(value), as: UTF8.self)
-        } catch { throw StorageError(.library, "a key's description cannot be written: \(error)") }
+        } catch { throw StorageError(.library, "cannot encode a key's metadata: \(error)") }
     }
 }

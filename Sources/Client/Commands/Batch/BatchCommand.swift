@@ -49,7 +49,7 @@ package enum BatchCommand {
         for pair in pairs {
             guard let mark = pair.firstIndex(of: "="), mark != pair.startIndex else {
                 throw CommandFailure(
-                    exitCode: 2, message: "batch submit: --metadata takes KEY=VALUE, not \(Quoting.excerpt(pair))")
+                    exitCode: 2, message: "batch submit: --metadata must be KEY=VALUE, not \(Quoting.excerpt(pair))")
             }
             metadata[String(pair[..<mark])] = String(pair[pair.index(after: mark)...])
         }

@@ -110,7 +110,7 @@ extension NodeEvent {
 
     /// One human-readable line.
     func text(_ palette: Palette) -> String {
-        guard id != nil else { return palette.paint("\(leftOut) more, not told", .faint) }
+        guard id != nil else { return palette.paint("\(leftOut) more, not shown", .faint) }
         guard let fields else { return "\(Quoting.cut(kind)) \(Quoting.cut(data, scalars: 200))" }
         let name = kind + String(repeating: " ", count: max(0, 11 - kind.count))
         let (what, ink) = sentence(fields)

@@ -48,7 +48,7 @@ package enum UsageCommand {
                 users.add([user, "\(days.reduce(0) { $0 + $1.requests })", days.compactMap { $0.names["day"] }.max() ?? "-"])
             }
             let heading = Set(dates).sorted().map { Quoting.cut("\(model.id) retires \($0)", scalars: 600) + "\n" }.joined()
-            return "\n" + heading + (users.isEmpty ? "nobody used it\n" : users.text(.output))
+            return "\n" + heading + (users.isEmpty ? "no usage\n" : users.text(.output))
         }.joined()
     }
 
@@ -57,7 +57,7 @@ package enum UsageCommand {
         guard let month = Month(text) else {
             throw CommandFailure(
                 exitCode: 2,
-                message: "usage report: --month takes a year and a month such as 2026-12; found \(Quoting.excerpt(text))")
+                message: "usage report: --month must be a year and a month such as 2026-12; found \(Quoting.excerpt(text))")
         }
         let scope = invocation.text(.usageScope).map { "&scope=\($0)" } ?? ""
         let table = try UsageTable.fetch(
@@ -76,7 +76,7 @@ package enum UsageCommand {
             )
         case (true, false): Output.write(table.csv)
         case (false, true): Output.write(table.json)
-        case (false, false): Output.write(table.rows.isEmpty ? "nothing was used\n" : text())
+        case (false, false): Output.write(table.rows.isEmpty ? "no usage\n" : text())
         }
     }
 

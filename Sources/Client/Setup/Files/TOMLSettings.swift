@@ -44,7 +44,7 @@ struct TOMLSettings {
             if let known = entries.first(where: { $0.path == path && !$0.key.isEmpty }) {
                 edits.replace(known.value, with: setting.value.inline.utf8)
             } else if let table = entries.first(where: { $0.path.starts(with: path) }) {
-                throw failure("\(setting.key) is a table here, where a value is wanted", at: table.start)
+                throw failure("\(setting.key) is a table here, where a value is expected", at: table.start)
             } else {
                 missing.append(setting)
             }

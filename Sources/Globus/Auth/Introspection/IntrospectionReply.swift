@@ -33,7 +33,7 @@ struct IntrospectionReply: Sendable {
     /// - Throws: If the response has no `active` field.
     init(_ value: WireValue) throws(GlobusError) {
         guard let active = value["active"]?.truth else {
-            throw GlobusError(.protocolViolation, "Globus Auth answered without saying whether the token is active")
+            throw GlobusError(.protocolViolation, "Globus Auth did not report whether the token is active")
         }
         isActive = active
         scope = (value["scope"]?.text ?? "").split(separator: " ").map(String.init)

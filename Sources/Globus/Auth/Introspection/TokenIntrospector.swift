@@ -242,7 +242,7 @@ struct TokenQuery: Sendable {
             throw GlobusError(error.code, error.message, status: error.status, name: Self.consentMissing)
         }
         guard let found = GlobusToken.all(answer).first(where: { $0.resourceServer == Self.groupsServer }) else {
-            throw GlobusError(.protocolViolation, "Globus Auth gave no token for Groups", name: Self.consentMissing)
+            throw GlobusError(.protocolViolation, "Globus Auth returned no token for Groups", name: Self.consentMissing)
         }
         dependents.put(digest, found, now)
         return found.accessToken

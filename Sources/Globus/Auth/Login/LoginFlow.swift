@@ -59,7 +59,7 @@ struct LoginFlow: Sendable {
 
     private func tokens(_ form: [(String, String)]) async throws(GlobusError) -> [GlobusToken] {
         let tokens = GlobusToken.all(try await service.post("/v2/oauth2/token", clientFields + form, credentials))
-        guard !tokens.isEmpty else { throw GlobusError(.protocolViolation, "Globus Auth answered without a token") }
+        guard !tokens.isEmpty else { throw GlobusError(.protocolViolation, "Globus Auth returned no token") }
         return tokens
     }
 

@@ -161,7 +161,7 @@ public final class ClientToken: Sendable {
         let answer = try await service.post(
             "/v2/oauth2/token", [("grant_type", "client_credentials"), ("scope", scope)], .confidential(client))
         guard let token = GlobusToken.all(answer).first(where: { $0.resourceServer == resourceServer }) else {
-            throw GlobusError(.badRequest, "Globus Auth gave no token for \(resourceServer)")
+            throw GlobusError(.badRequest, "Globus Auth returned no token for \(resourceServer)")
         }
         return token
     }

@@ -205,7 +205,7 @@ enum SubmitVerdict: Sendable, Equatable {
                         "The site does not allow this service's function on its Globus Compute endpoint."))
             case (_, _) where (400..<500).contains(status) && words.contains("quota"):
                 self = .refusedAll(
-                    refusal(.quotaExceeded, "A quota of the site or of Globus Compute is used up.", retryAfter: 60))
+                    refusal(.quotaExceeded, "A quota of the site or of Globus Compute is exhausted.", retryAfter: 60))
             case (422, _) where RemoteFailure.isRestart(words):
                 self = .startRefused(refusal(.endpointStartFailed, Self.startFailed, retryAfter: 30))
             case (422, _): self = .refusedAll(refusal(.endpointStartFailed, Self.startFailed))

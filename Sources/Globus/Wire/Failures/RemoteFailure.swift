@@ -108,11 +108,11 @@ public struct RemoteFailure: Error, Sendable, Equatable, CustomStringConvertible
     private mutating func readSizes(_ exception: PythonException) {
         let numbers = exception.message.split { !(UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
             .map { Int(String(decoding: $0, as: UTF8.self)) }
-        summary = "MaxResultSizeExceeded: the result is larger than what the site passes on"
+        summary = "MaxResultSizeExceeded: the result exceeds the site's limit"
         guard numbers.count == 2, let size = numbers[0], let limit = numbers[1] else { return }
         resultCharacters = size
         limitCharacters = limit
-        summary = "MaxResultSizeExceeded: the result has \(size) characters; the site passes on \(limit)"
+        summary = "MaxResultSizeExceeded: the result has \(size) characters; the site's limit is \(limit)"
     }
 }
 

@@ -72,7 +72,7 @@ public final class Callback: Sendable {
     /// Releases the waiting client because no worker has picked up the task.
     func didStall() {
         state.withLock { $0.isStalled = true }
-        answer.end(TransportError(.cancelled, "no worker has taken the task"))
+        answer.end(TransportError(.cancelled, "no worker has picked up the task"))
     }
 
     var isStalled: Bool { state.withLock { $0.isStalled } }

@@ -369,7 +369,7 @@ extension GlobusBackend {
         let isFirst = changeHistory { $0.onStall() }
         run.callback.didStall()
         guard isFirst else { return run.task.giveUp() }
-        log("no worker has taken a task: \(fields(request: run.requestID))")
+        log("no worker has picked up a task: \(fields(request: run.requestID))")
         Task.detached { await self.awaitWorker(keeping: run) }
     }
 

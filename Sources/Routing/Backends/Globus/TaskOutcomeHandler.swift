@@ -100,8 +100,8 @@ struct TaskOutcomeHandler {
                 let lost = (report.chunks ?? 0) - (report.chunksSent ?? 0)
                 let message =
                     lost > 0
-                    ? "\(lost) of \(report.chunks ?? 0) parts of the answer were lost between the function and this node"
-                    : "the function could not send all of the answer"
+                    ? "\(lost) of \(report.chunks ?? 0) response chunks were lost between the function and this node"
+                    : "the function could not send the whole response"
                 return fail(callback, 502, "upstream_truncated", message)
             }
             guard callback.answer.hasBegun else {

@@ -17,7 +17,7 @@ final class MessageRewriter: ResponseRewriter {
         guard let chat = try? WireJSON.parse(body), let choice = chat["choices"]?.items?.first,
             let said = choice["message"], said.pairs != nil
         else { return fail("the server's response is not a chat completion") }
-        if MessageStop.isAborted(choice) { return fail("the server aborted its answer") }
+        if MessageStop.isAborted(choice) { return fail("the server aborted its response") }
         let calls = said["tool_calls"]?.items ?? []
         var content: [WireValue] = []
         if let reasoning = said.reasoning {

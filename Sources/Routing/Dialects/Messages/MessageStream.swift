@@ -185,7 +185,7 @@ struct MessageStream {
     private mutating func end() {
         isOver = true
         guard let last else { return }
-        if MessageStop.isAborted(last) { return fail(FirstError(status: 502, message: "the server aborted its answer")) }
+        if MessageStop.isAborted(last) { return fail(FirstError(status: 502, message: "the server aborted its response")) }
         // Clients read the first block, so emit one even if it is empty.
         if blocks.isEmpty, ended == 0 { begin(.text) }
         while !blocks.isEmpty { endFirst() }

@@ -170,7 +170,7 @@ struct ResponseAssembler {
     /// - Parameter now: Seconds since 1970.
     mutating func finish(now: UInt64) -> WireValue {
         begin()
-        if ["abort", "error"].contains(finishReason) { return fail("the server aborted its answer") }
+        if ["abort", "error"].contains(finishReason) { return fail("the server aborted its response") }
         // Clients expect a text part, even an empty one.
         if items.isEmpty { _ = itemIndex(for: .text) }
         let reason: String? =

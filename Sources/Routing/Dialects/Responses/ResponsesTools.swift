@@ -68,7 +68,7 @@ struct ResponsesTools {
         default:
             throw ResponsesTranslation.refusal(
                 "tool_choice",
-                "`tool_choice` is auto, none, required, one of your own tools, or allowed_tools of them; a \(type.prefix(100)) does not run here"
+                "`tool_choice` must be auto, none, required, one of your own tools, or allowed_tools of them; a \(type.prefix(100)) does not run here"
             )
         }
     }

@@ -161,7 +161,7 @@ final class ResponsesRewriter: ResponseRewriter {
             }
             if assembly.bytes > mostBytes, !isOver {
                 isOver = true
-                _ = assembly.fail("the answer is larger than \(mostBytes) bytes")
+                _ = assembly.fail("the response is larger than \(mostBytes) bytes")
             }
             output += assembly.events.take()
         }
