@@ -66,11 +66,11 @@ package final class EventBuffer: Sendable {
         let waiting: [OneShotWaiter] = state.withLock { state in
             state.next += leftOut
             for event in events {
-                let made = MeshEvent(id: state.next, kind: event.kind, data: event.data)
+                let numbered = MeshEvent(id: state.next, kind: event.kind, data: event.data)
                 if event.kind == .route || event.kind == .batch {
-                    state.requests.append(made)
+                    state.requests.append(numbered)
                 } else {
-                    state.changes.append(made)
+                    state.changes.append(numbered)
                 }
                 state.next += 1
             }
@@ -80,7 +80,7 @@ package final class EventBuffer: Sendable {
             for reader in state.readers.keys { state.readers[reader] = .some(nil) }
             return waiting
         }
-        for parking in waiting { parking.grant() }
+        for waiter in waiting { waiter.grant() }
     }
 
     // MARK: Reading
@@ -108,9 +108,9 @@ package final class EventBuffer: Sendable {
             guard news.isEmpty else {
                 return .events(Array(news.sorted { $0.id < $1.id }.prefix(limits.batch)))
             }
-            let parking = OneShotWaiter()
-            state.readers[reader] = parking
-            return .wait(parking)
+            let waiter = OneShotWaiter()
+            state.readers[reader] = waiter
+            return .wait(waiter)
         }
     }
 

@@ -81,16 +81,16 @@ extension AccessCapability {
         if let project = order.limits.project, let projects = api.projects {
             try api.check(project, projects.membership(of: caller.user.identity))
         }
-        let made = try await keys.make(
+        let created = try await keys.make(
             order, for: caller.user.identity, token: caller.token, nowSeconds: wallSeconds())
         audit.record(
-            .operator, actor: caller.user.identity.auditName, subject: "key \(made.key.id)",
-            detail: "made, until \(Timestamp.text(seconds: made.key.expiresAt))")
-        log.info("key \(made.key.id) created by \(caller.name)")
+            .operator, actor: caller.user.identity.auditName, subject: "key \(created.key.id)",
+            detail: "made, until \(Timestamp.text(seconds: created.key.expiresAt))")
+        log.info("key \(created.key.id) created by \(caller.name)")
         await call.json(
             JSONWriter.object {
-                $0.field("key", made.text)
-                describe(made.key, &$0)
+                $0.field("key", created.text)
+                describe(created.key, &$0)
             }, status: 201)
     }
 

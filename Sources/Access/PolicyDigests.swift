@@ -55,8 +55,8 @@ struct PolicyDigests: Equatable {
         let added = parts.keys.filter { old.parts[$0] == nil }.sorted()
         let removed = old.parts.keys.filter { parts[$0] == nil }.sorted()
         let changed = parts.keys.filter { old.parts[$0] != nil && old.parts[$0] != parts[$0] }.sorted()
-        let words = [("changed", changed), ("added", added), ("removed", removed)].filter { !$0.1.isEmpty }
-        return words.isEmpty ? nil : words.map { "\($0.0): \($0.1.joined(separator: ", "))" }.joined(separator: "; ")
+        let sections = [("changed", changed), ("added", added), ("removed", removed)].filter { !$0.1.isEmpty }
+        return sections.isEmpty ? nil : sections.map { "\($0.0): \($0.1.joined(separator: ", "))" }.joined(separator: "; ")
     }
 
     /// The names of tokens whose value has changed. A change of role alone does not count.

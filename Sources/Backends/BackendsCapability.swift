@@ -37,7 +37,7 @@ package final class BackendsCapability: Capability {
     private let startsForOthers: RemoteStartLimiter
     private let callbacks: CallbackRoutes
     /// Indices of the servers and endpoints that have not been polled yet.
-    private let unheard: Locked<Set<Int>>
+    private let unprobed: Locked<Set<Int>>
     private let onNodeTime: @Sendable ([ScheduledJob]) -> Void
 
     /// - Parameter onNodeTime: records the node-hours that a model's jobs have used.
@@ -49,7 +49,7 @@ package final class BackendsCapability: Capability {
         inForce = Locked(ActiveConfiguration(configuration: configuration, backends: local.backends))
         starts = ModelStartStore(directory: configuration.stateDirectory, log: node.environment.log)
         startsForOthers = RemoteStartLimiter(limit: configuration.limits.startsForOthers)
-        unheard = Locked(Set(0..<local.backends.servers.count + local.backends.endpoints.count))
+        unprobed = Locked(Set(0..<local.backends.servers.count + local.backends.endpoints.count))
         callbacks = CallbackRoutes(
             callbacks: local.globus?.callbacks ?? CallbackTable(), counters: node.api.callbackCounters,
             timeout: nanoseconds(Self.callbackSeconds(configuration.timeouts)),
@@ -68,7 +68,7 @@ package final class BackendsCapability: Capability {
         registry.metrics.append(addMetrics)
         registry.healthReports.append { $0.globusQueueSeconds = self.globus?.longestQueueSeconds }
         registry.readinessChecks.append {
-            let left = self.unheard.withLock { $0.count }
+            let left = self.unprobed.withLock { $0.count }
             return left > 0 ? "\(left) inference servers have not been probed yet" : nil
         }
     }
@@ -79,7 +79,7 @@ package final class BackendsCapability: Capability {
     }
 
     /// Whether every server and endpoint has been polled once.
-    package var knowsOwnModels: Bool { unheard.withLock { $0.isEmpty } }
+    package var knowsOwnModels: Bool { unprobed.withLock { $0.isEmpty } }
 
     package func start() { watch(inForce.withLock { $0.backends }) }
 
@@ -132,7 +132,7 @@ package final class BackendsCapability: Capability {
 
     // MARK: Polling
 
-    private func heard(_ server: Int) { unheard.withLock { _ = $0.remove(server) } }
+    private func heard(_ server: Int) { unprobed.withLock { _ = $0.remove(server) } }
 
     /// Starts monitoring the backends, and publishes changes.
     private func watch(_ backends: ModelBackends) {
@@ -171,7 +171,7 @@ package final class BackendsCapability: Capability {
             model.installHooks(
                 changed: { Task { await mesh.publishCatalog() } }, spawn: { worker.spawn($0) }, log: { log.info($0) },
                 mayStart: { router.mayStart(id) }, others: startsForOthers, remembered: starts.memory(of: id),
-                saveStartState: { starts.keep($0, of: id) })
+                saveStartState: { starts.save($0, of: id) })
         }
     }
 

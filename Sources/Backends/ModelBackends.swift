@@ -37,19 +37,19 @@ package struct ModelBackends: Sendable {
         var models: [LocalModel] = []
         var globus: [(model: LocalModel, backend: GlobusBackend, configured: GlobusComputeBackend)] = []
         for model in configuration.models {
-            if let kept = running?.model(like: model) {
-                models.append(kept)
-                if case .server(let server) = kept.backend, !order.contains(where: { $0 === server }) {
+            if let existing = running?.model(like: model) {
+                models.append(existing)
+                if case .server(let server) = existing.backend, !order.contains(where: { $0 === server }) {
                     order.append(server)
                 }
                 continue
             }
             if case .globusCompute(let compute) = model.backend, let site {
                 let backend = site.backend(model, compute)
-                let made = Self.model(
+                let created = Self.model(
                     model, .globus(backend), configuration, direct: site.offer(model, compute))
-                models.append(made)
-                globus.append((made, backend, compute))
+                models.append(created)
+                globus.append((created, backend, compute))
                 continue
             }
             guard let (key, make) = Self.describe(model.backend, configuration, proxy, log) else { continue }

@@ -35,7 +35,7 @@ final class ModelStartStore: Sendable {
 
     func memory(of model: String) -> PersistedStartState? { memories.withLock { $0[model] } }
 
-    func keep(_ memory: PersistedStartState, of model: String) {
+    func save(_ memory: PersistedStartState, of model: String) {
         memories.withLock { memories in
             if let known = memories[model], Self.isSame(known, memory) { return }
             if memories[model] == nil, memory == PersistedStartState() { return }

@@ -13,22 +13,22 @@ extension BatchesCapability {
     func registerBatches(in registry: inout Registry) {
         registry.route(
             "batches", .get, "/v1/batches", role: .user, handler: batches,
-            .init(.kept, "List your batches at this node", query: .page(100), answer: .page(.batch)))
+            .init(.storedData, "List your batches at this node", query: .page(100), answer: .page(.batch)))
         registry.route(
             "batches", .post, "/v1/batches", role: .user, handler: batches,
             .init(
-                .kept, "Create a batch: run a file's requests on spare capacity, behind interactive requests",
+                .storedData, "Create a batch: run a file's requests on spare capacity, behind interactive requests",
                 body: .init(
                     schema: .batchRequest,
                     example: #"{"input_file_id":"file-…","endpoint":"/v1/chat/completions","completion_window":"24h"}"#),
                 answer: .batch))
         registry.route(
             "batch", .post, "/v1/batches/{id}/cancel", role: .user, handler: batch,
-            .init(.kept, "Cancel a batch", answer: .batch))
+            .init(.storedData, "Cancel a batch", answer: .batch))
         registry.route(
             "batch", .get, "/v1/batches/{id}", role: .user, handler: batch,
             .init(
-                .kept, "Get a batch and its progress",
+                .storedData, "Get a batch and its progress",
                 text: "Any node forwards to the node that runs it. A 503 names that node if it is offline.", answer: .batch))
     }
 
@@ -36,9 +36,9 @@ extension BatchesCapability {
     package func batches(_ call: HTTPCall) async throws(APIError) {
         let manager = try requireManager()
         guard call.exchange.request.head.method == .post else {
-            let asker = api.asker(call)
-            let page = try ListPage(call, defaultLimit: 20, most: 100)
-            let own = manager.all.filter { asker.owns($0.manifest.owner) }
+            let requester = api.requester(call)
+            let page = try ListPage(call, defaultLimit: 20, maxLimit: 100)
+            let own = manager.all.filter { requester.owns($0.manifest.owner) }
                 .sorted { ($0.manifest.createdAt, $0.id) < ($1.manifest.createdAt, $1.id) }
             return await call.json(try page.json(own, id: \.id) { $0.write(to: &$1) })
         }
@@ -133,10 +133,10 @@ extension BatchesCapability {
     }
 
     /// Handles a query about a batch stored on this node.
-    func answerOnBatch(_ question: StoredObjectQuery, _: StoredObjectID, _ asker: StoredObjectRequester) async
+    func answerOnBatch(_ question: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        guard let job = self.manager?.find(question.id), asker.owns(job.manifest.owner) else {
+        guard let job = self.manager?.find(question.id), requester.owns(job.manifest.owner) else {
             if self.manager?.isLoaded == false {
                 return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
             }
@@ -195,7 +195,7 @@ extension BatchesCapability {
         }
         if id.storingNode == router.me { return ("\(id)", false) }
         let copy = StoredObjectID(.file, at: router.me)
-        try await keep(copy, for: owner, manager) { (file) throws(APIError) in
+        try await storeFile(copy, for: owner, manager) { (file) throws(APIError) in
             try await self.fetch(id, bytes: Int(bytes), to: file, manager, call)
         }
         return ("\(copy)", true)
@@ -205,7 +205,7 @@ extension BatchesCapability {
     func make(
         _ manifest: BatchManifest, ofLines lines: [UInt8], in id: StoredObjectID, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) {
-        try await keep(id, for: manifest.owner, manager) { (file) throws(APIError) in
+        try await storeFile(id, for: manifest.owner, manager) { (file) throws(APIError) in
             for start in stride(from: 0, to: lines.count, by: Self.pieceBytes) {
                 try await self.write(
                     Array(lines[start..<min(start + Self.pieceBytes, lines.count)]), to: file, manager, call)
@@ -221,7 +221,7 @@ extension BatchesCapability {
     }
 
     /// Stores a temporary file to create a batch from.
-    private func keep(
+    private func storeFile(
         _ id: StoredObjectID, for owner: ResourceOwner, _ manager: BatchManager,
         fill: (StoredFile) async throws(APIError) -> Void
     ) async throws(APIError) {

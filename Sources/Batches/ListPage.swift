@@ -10,12 +10,13 @@ struct ListPage {
     private let isDescending: Bool
 
     /// - Throws: 400 for an invalid parameter.
-    init(_ call: HTTPCall, defaultLimit: Int, most: Int) throws(APIError) {
+    init(_ call: HTTPCall, defaultLimit: Int, maxLimit: Int) throws(APIError) {
         let exchange = call.exchange
         after = exchange.query("after").flatMap { $0.isEmpty ? nil : $0 }
         let order = exchange.query("order") ?? "desc"
-        guard let limit = Int(exchange.query("limit") ?? "\(defaultLimit)"), (1...most).contains(limit) else {
-            throw APIError(400, code: "invalid_parameter", parameter: "limit", "`limit` must be a number from 1 to \(most)")
+        guard let limit = Int(exchange.query("limit") ?? "\(defaultLimit)"), (1...maxLimit).contains(limit) else {
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "limit", "`limit` must be a number from 1 to \(maxLimit)")
         }
         guard order == "asc" || order == "desc" else {
             throw APIError(400, code: "invalid_parameter", parameter: "order", "`order` must be asc or desc")
@@ -27,12 +28,12 @@ struct ListPage {
     /// The response body for the page.
     ///
     /// - Parameters:
-    ///   - things: all items, oldest first.
+    ///   - items: all items, oldest first.
     ///   - write: writes one item.
-    func json<Thing>(_ things: [Thing], id: (Thing) -> String, _ write: (Thing, inout JSONWriter) -> Void) throws(APIError)
+    func json<Item>(_ items: [Item], id: (Item) -> String, _ write: (Item, inout JSONWriter) -> Void) throws(APIError)
         -> String
     {
-        var rest = (isDescending ? things.reversed() : things)[...]
+        var rest = (isDescending ? items.reversed() : items)[...]
         if let after {
             guard let index = rest.firstIndex(where: { id($0) == after }) else {
                 throw APIError(
@@ -63,10 +64,10 @@ extension Schema {
 
 extension [OperationDescription.Parameter] {
     /// Pagination parameters.
-    static func page(_ most: Int) -> Self {
+    static func page(_ maxLimit: Int) -> Self {
         [
             .init(name: "after", text: "start after the item with this id"),
-            .init(name: "limit", text: "maximum number of items", schema: .count(1...most)),
+            .init(name: "limit", text: "maximum number of items", schema: .count(1...maxLimit)),
             .init(name: "order", text: "by creation time; default `desc`", schema: .word(["asc", "desc"])),
         ]
     }

@@ -12,13 +12,13 @@ extension BatchesCapability {
         registry.route(
             "messageBatches", .get, "/v1/messages/batches", role: .user, dialect: .anthropic, handler: messageBatches,
             .init(
-                .kept, "List your message batches at this node, newest first (Anthropic)",
+                .storedData, "List your message batches at this node, newest first (Anthropic)",
                 query: [
                     .init(name: "after_id", text: "start after the item with this id"),
                     .init(name: "before_id", text: "end before the batch with this id"),
                     .init(
                         name: "limit", text: "maximum number of batches; default 20",
-                        schema: .count(1...MessageBatchPage.most)),
+                        schema: .count(1...MessageBatchPage.maxLimit)),
                 ],
                 answer: [
                     "data": [.messageBatch], "has_more": .boolean, "first_id": .maybe(.text), "last_id": .maybe(.text),
@@ -26,7 +26,7 @@ extension BatchesCapability {
         registry.route(
             "messageBatches", .post, "/v1/messages/batches", role: .user, dialect: .anthropic, handler: messageBatches,
             .init(
-                .kept, "Create a message batch, run on spare capacity behind interactive requests (Anthropic)",
+                .storedData, "Create a message batch, run on spare capacity behind interactive requests (Anthropic)",
                 body: .init(
                     schema: ["requests": [["custom_id": .text, "params": [:]]]],
                     example:
@@ -36,29 +36,31 @@ extension BatchesCapability {
         registry.route(
             "messageBatch", .post, "/v1/messages/batches/{id}/cancel", role: .user, dialect: .anthropic,
             handler: messageBatch,
-            .init(.kept, "Cancel a message batch (Anthropic)", answer: .messageBatch))
+            .init(.storedData, "Cancel a message batch (Anthropic)", answer: .messageBatch))
         registry.route(
             "messageBatch", .get, "/v1/messages/batches/{id}/results", role: .user, dialect: .anthropic,
             handler: messageBatch,
             .init(
-                .kept, "Get the results of a message batch (Anthropic)",
+                .storedData, "Get the results of a message batch (Anthropic)",
                 answers: [.init(type: "application/x-jsonl", schema: .text)]))
         registry.route(
             "messageBatch", .get, "/v1/messages/batches/{id}", role: .user, dialect: .anthropic, handler: messageBatch,
-            .init(.kept, "Get a message batch (Anthropic)", answer: .messageBatch))
+            .init(.storedData, "Get a message batch (Anthropic)", answer: .messageBatch))
         registry.route(
             "messageBatch", .delete, "/v1/messages/batches/{id}", role: .user, dialect: .anthropic, handler: messageBatch,
             .init(
-                .kept, "Delete a finished message batch (Anthropic)", answer: ["id": .text, "type": .text]))
+                .storedData, "Delete a finished message batch (Anthropic)", answer: ["id": .text, "type": .text]))
     }
 
     /// `/v1/messages/batches`: lists the caller's batches on this node, or creates one.
     func messageBatches(_ call: HTTPCall) async throws(APIError) {
         let manager = try requireManager()
         guard call.exchange.request.head.method == .post else {
-            let asker = api.asker(call)
-            let own = manager.all.filter { asker.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint }
-                .sorted { ($0.manifest.createdAt, $0.id) > ($1.manifest.createdAt, $1.id) }
+            let requester = api.requester(call)
+            let own = manager.all.filter {
+                requester.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint
+            }
+            .sorted { ($0.manifest.createdAt, $0.id) > ($1.manifest.createdAt, $1.id) }
             return await call.json(try MessageBatchPage(call).json(own))
         }
         let body: Range<Int>
@@ -155,7 +157,7 @@ extension BatchesCapability {
 
 /// Pagination in Anthropic's style: newest first, with `after_id` or `before_id`, and `limit`.
 struct MessageBatchPage {
-    static let most = 1000
+    static let maxLimit = 1000
     private let after: String?
     private let before: String?
     private let limit: Int
@@ -163,9 +165,9 @@ struct MessageBatchPage {
     init(_ call: HTTPCall) throws(APIError) {
         after = call.exchange.query("after_id")
         before = call.exchange.query("before_id")
-        guard let limit = Int(call.exchange.query("limit") ?? "20"), (1...Self.most).contains(limit) else {
+        guard let limit = Int(call.exchange.query("limit") ?? "20"), (1...Self.maxLimit).contains(limit) else {
             throw APIError(
-                400, code: "invalid_parameter", parameter: "limit", "`limit` must be a number from 1 to \(Self.most)")
+                400, code: "invalid_parameter", parameter: "limit", "`limit` must be a number from 1 to \(Self.maxLimit)")
         }
         self.limit = limit
     }

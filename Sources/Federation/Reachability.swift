@@ -62,12 +62,12 @@ final class Reachability: Sendable {
                 let answer = try? await mesh.post(
                     MeshPort.dialBackPath, to: peer.id, at: address, body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
                     seconds: 10),
-                let said = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body), !isReached
+                let dialBack = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body), !isReached
             else { continue }
             hasFailed.withLock { $0 = true }
             trustService.log.warnThrottled(
                 "unreachable",
-                "other nodes cannot reach this one, so they are not offered its models: \(DialBack.advice); peer=\(peer.id) address=\(Quoting.cut(said.dialled))"
+                "other nodes cannot reach this one, so they are not offered its models: \(DialBack.advice); peer=\(peer.id) address=\(Quoting.cut(dialBack.dialled))"
             )
         }
     }

@@ -8,7 +8,7 @@ import Glibc
 /// as two never use it at once (SQLITE_OPEN_NOMUTEX; sqlite.org/threadsafe.html, multi-thread).
 public struct Database: ~Copyable, @unchecked Sendable {
     private let handle: OpaquePointer
-    private let kept = StatementCache()
+    private let statementCache = StatementCache()
     public let path: String
     /// Where the previous file at this path was moved if it was corrupt; otherwise nil.
     public internal(set) var damagedFile: String?
@@ -59,19 +59,21 @@ public struct Database: ~Copyable, @unchecked Sendable {
 
     /// Prepares a statement. Pass values with `bind`, never in the SQL text.
     public func prepare(_ sql: String) throws(StorageError) -> Statement {
-        var made: OpaquePointer?
-        let result = sqlite3_prepare_v2(handle, sql, -1, &made, nil)
-        guard result == SQLITE_OK, let made else { throw Self.error(handle, result, path) }
-        return Statement(adopting: made, path: path)
+        var created: OpaquePointer?
+        let result = sqlite3_prepare_v2(handle, sql, -1, &created, nil)
+        guard result == SQLITE_OK, let created else { throw Self.error(handle, result, path) }
+        return Statement(adopting: created, path: path)
     }
 
     /// Like `prepare`, but caches the statement, so that frequently used SQL is parsed only once.
     public func statement(_ sql: String) throws(StorageError) -> Statement {
-        if let waiting = kept.take(sql) { return Statement(adopting: waiting, path: path, cacheKey: sql, in: kept) }
-        var made: OpaquePointer?
-        let result = sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &made, nil)
-        guard result == SQLITE_OK, let made else { throw Self.error(handle, result, path) }
-        return Statement(adopting: made, path: path, cacheKey: sql, in: kept)
+        if let waiting = statementCache.take(sql) {
+            return Statement(adopting: waiting, path: path, cacheKey: sql, in: statementCache)
+        }
+        var created: OpaquePointer?
+        let result = sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &created, nil)
+        guard result == SQLITE_OK, let created else { throw Self.error(handle, result, path) }
+        return Statement(adopting: created, path: path, cacheKey: sql, in: statementCache)
     }
 
     /// Runs a cached statement that returns no rows.
@@ -147,21 +149,21 @@ public struct Statement: ~Copyable {
     private let handle: OpaquePointer
     private let path: String
     private let sql: String
-    private let kept: StatementCache?
+    private let statementCache: StatementCache?
 
     /// Takes ownership of a statement handle.
     ///
     /// - Parameters:
     ///   - sql: the SQL text, if the statement is to be cached.
-    ///   - kept: the cache to return it to; if nil, it is finalized.
-    init(adopting handle: OpaquePointer, path: String, cacheKey sql: String = "", in kept: StatementCache? = nil) {
+    ///   - statementCache: the cache to return it to; if nil, it is finalized.
+    init(adopting handle: OpaquePointer, path: String, cacheKey sql: String = "", in statementCache: StatementCache? = nil) {
         self.handle = handle
         self.path = path
         self.sql = sql
-        self.kept = kept
+        self.statementCache = statementCache
     }
 
-    deinit { if let kept { kept.put(handle, sql) } else { sqlite3_finalize(handle) } }
+    deinit { if let statementCache { statementCache.put(handle, sql) } else { sqlite3_finalize(handle) } }
 
     // MARK: Binding
 

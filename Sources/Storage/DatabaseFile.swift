@@ -70,7 +70,7 @@ public enum DatabaseFile {
         try database.execute(
             "PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL; PRAGMA foreign_keys=ON; PRAGMA secure_delete=ON")
         if found > 0, found < migrations.count {
-            try MigrationBackup.keep(database, version: Int(found), nowSeconds: nowSeconds)
+            try MigrationBackup.create(database, version: Int(found), nowSeconds: nowSeconds)
         } else {
             MigrationBackup.removeOld(of: path, nowSeconds: nowSeconds)
         }

@@ -144,9 +144,9 @@ package final class RequestLog: Sendable {
             return names.withLock { names in
                 if let known = names[user] { return known }
                 if names.count >= Self.maxCachedNames { names.removeAll() }
-                let made = Self.digest(of: user)
-                names[user] = made
-                return made
+                let computed = Self.digest(of: user)
+                names[user] = computed
+                return computed
             }
         }
     }

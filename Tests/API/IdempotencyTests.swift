@@ -181,7 +181,7 @@ private func run(
     #expect(
         [UInt8](repeating: 7, count: max(0, bytes - SharedResponse.baseBytes)).withUnsafeBytes { requests.offer($0, run) })
     #expect(answer.settle { _, _ in true })
-    _ = requests.keep(name, answer, now: now)
+    _ = requests.store(name, answer, now: now)
     answer.end(isWhole: true)
 }
 

@@ -29,7 +29,8 @@ import Testing
         ]
             as [(Double, String, String)])
     func bars(share: Double, fine: String, plain: String) {
-        #expect(Bar.text(share, width: 4, isFine: true) == fine && Bar.text(share, width: 4, isFine: false) == plain)
+        #expect(
+            Bar.text(share, width: 4, usesUnicode: true) == fine && Bar.text(share, width: 4, usesUnicode: false) == plain)
     }
 
     @Test func aPictureIsCutWithItsColours() {
@@ -48,7 +49,7 @@ import Testing
                 {"site":"c","node":"c1","state":"stopped","excluded":"it does not run there"}]}
                 """.utf8))
         #expect(
-            route.drawing(.plain, isFine: false) == """
+            route.drawing(.plain, usesUnicode: false) == """
                    SITE  EXPECTED WAIT
                 >  b/b1  500 ms         ########                          spill
                    a/a1  2.00 s         ################################

@@ -35,9 +35,9 @@ private let stream =
     @Test func whatIsShown() throws {
         let node = NodeEvent(id: 1, kind: "node", data: #"{"at":"2026-12-19T12:00:00Z"}"#)
         let noon = try #require(Timestamp.seconds("2026-12-19T12:00:00Z"))
-        #expect(EventFilter().takes(node) && EventFilter(kinds: ["node"], since: noon).takes(node))
-        #expect(!EventFilter(kinds: ["route"]).takes(node) && !EventFilter(since: noon + 1).takes(node))
-        #expect(!EventFilter(since: 0).takes(NodeEvent(id: 2, kind: "node", data: "{}")))
+        #expect(EventFilter().matches(node) && EventFilter(kinds: ["node"], since: noon).matches(node))
+        #expect(!EventFilter(kinds: ["route"]).matches(node) && !EventFilter(since: noon + 1).matches(node))
+        #expect(!EventFilter(since: 0).matches(NodeEvent(id: 2, kind: "node", data: "{}")))
     }
 
     @Test func nothingOfANodeMovesTheCursor() {

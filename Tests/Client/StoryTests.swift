@@ -38,25 +38,25 @@ import Testing
     }
 
     @Test func eachChoiceIsToldWithItsNumbers() throws {
-        let story = try receipt().story
+        let narrative = try receipt().narrative
         for line in [
             "receipt 0: request req_7", "alice@example.org asked home/h1 for m at 2025-11-25T15:06:16.123Z",
             "answered by alpha (failover): 2 tries, 0 refusals",
             "1. after 0.000 s to beta/n1 (spill): failed: site beta could not be reached, which took 0.250 s",
             "2. after 0.250 s to alpha/n1 (failover, queued): answered, which took 1.000 s",
             ">  beta/n1", "the node is dead", "12.0 ms", "2.0 s ago",
-        ] { #expect(story.contains(line), "\(line)\n\(story)") }
+        ] { #expect(narrative.contains(line), "\(line)\n\(narrative)") }
     }
 
     /// Names and messages are others': they stay on their line.
     @Test func noOneElseWritesALine() throws {
-        let story = try receipt {
+        let narrative = try receipt {
             $0.user = "mallory\n1. after 0.000 s to \u{1b}[2J"
             $0.outcome = "failed: a\nb\u{7}"
             $0.decision?.steps[0].ended = "failed: x\ny\u{9b}"
             $0.decision?.places[0].node = "n\n1"
-        }.story
-        #expect(story.split(separator: "\n").count { $0.hasPrefix("1. ") } == 1)
-        #expect(!story.unicodeScalars.contains { $0.value < 32 && $0 != "\n" || $0.value == 0x9b })
+        }.narrative
+        #expect(narrative.split(separator: "\n").count { $0.hasPrefix("1. ") } == 1)
+        #expect(!narrative.unicodeScalars.contains { $0.value < 32 && $0 != "\n" || $0.value == 0x9b })
     }
 }

@@ -96,7 +96,7 @@ import Trust
         let (old, new) = (try leaf(), try leaf("beta"))
         let other = NodeID(site: "beta", node: "a1")
         proven.add(old, intermediates: [], of: node)
-        proven.keep { _, _ in
+        proven.retain { _, _ in
             proven.add(new, intermediates: [], of: other)
             return false
         }

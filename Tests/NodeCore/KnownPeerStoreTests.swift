@@ -26,8 +26,8 @@ private func started() throws -> StorageThread {
         let thread = try started()
         let first = try KnownPeerStore.open(path, thread: thread, now: 1000)
         #expect(first.nodes.isEmpty && first.damagedFile == nil)
-        try await first.memory.keep([node("beta"), node("alpha")], now: 1000)
-        try await first.memory.keep([node("beta", "unreachable", heardAt: 1030, address: "10.0.0.9:1")], now: 1030)
+        try await first.memory.save([node("beta"), node("alpha")], now: 1000)
+        try await first.memory.save([node("beta", "unreachable", heardAt: 1030, address: "10.0.0.9:1")], now: 1030)
         let second = try KnownPeerStore.open(path, thread: thread, now: 1100)
         // Those alive come first, however long ago they were heard of.
         #expect(second.nodes == [node("alpha"), node("beta", "unreachable", heardAt: 1030, address: "10.0.0.9:1")])
@@ -38,12 +38,12 @@ private func started() throws -> StorageThread {
         let folder = try Folder()
         let path = folder.path + "/mesh.db"
         let opened = try KnownPeerStore.open(path, thread: try started(), now: 0)
-        let many = (0..<(KnownPeerStore.nodesKept + 100)).map { node("site-\($0)", heardAt: Int64($0)) }
-        try await opened.memory.keep(many, now: 2000)
+        let many = (0..<(KnownPeerStore.maxNodes + 100)).map { node("site-\($0)", heardAt: Int64($0)) }
+        try await opened.memory.save(many, now: 2000)
         let kept = try KnownPeerStore.look(at: path, now: 2000)
-        #expect(kept.count == KnownPeerStore.nodesKept)
+        #expect(kept.count == KnownPeerStore.maxNodes)
         #expect(kept.first == many.last)
-        try await opened.memory.keep([], now: 1200 + KnownPeerStore.keptSeconds)
+        try await opened.memory.save([], now: 1200 + KnownPeerStore.keptSeconds)
         // At the earlier time the nodes would still be listed, had they not been deleted.
         #expect(try KnownPeerStore.look(at: path, now: 2000).isEmpty)
     }
@@ -56,7 +56,7 @@ private func started() throws -> StorageThread {
         let opened = try KnownPeerStore.open(path, thread: try started(), now: 77)
         #expect(opened.damagedFile == path + ".damaged-77")
         #expect(opened.nodes.isEmpty)
-        try await opened.memory.keep([node("alpha")], now: 78)
+        try await opened.memory.save([node("alpha")], now: 78)
         #expect(try KnownPeerStore.look(at: path, now: 78).count == 1)
     }
 

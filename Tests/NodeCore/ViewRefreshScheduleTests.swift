@@ -9,7 +9,7 @@ private let second: UInt64 = 1_000_000_000
 @Suite struct ViewPaceTests {
     private func pace(_ changes: Change..., madeAt: UInt64 = 10 * second) -> ViewRefreshSchedule {
         var pace = ViewRefreshSchedule()
-        pace.made(at: madeAt)
+        pace.didRefresh(at: madeAt)
         for change in changes { pace.note(change) }
         return pace
     }
@@ -46,7 +46,7 @@ private let second: UInt64 = 1_000_000_000
         var pace = pace(.record(node, .load))
         pace.note(.now)
         #expect(pace.dueAt(nodes: 1000) == 0)
-        pace.made(at: 11 * second)
+        pace.didRefresh(at: 11 * second)
         #expect(pace.dueAt(nodes: 1000) == 16 * second)
     }
 }

@@ -11,13 +11,15 @@ import Testing
         return world
     }
 
-    private func sight(_ generation: UInt64, _ state: NodeState, identity: UInt32 = 0, buried: UInt64 = 0) -> ObservedNode {
-        var sight = ObservedNode()
-        sight.generation = generation
-        sight.identity = identity
-        sight.state = state
-        sight.buried = buried
-        return sight
+    private func observation(_ generation: UInt64, _ state: NodeState, identity: UInt32 = 0, buried: UInt64 = 0)
+        -> ObservedNode
+    {
+        var observation = ObservedNode()
+        observation.generation = generation
+        observation.identity = identity
+        observation.state = state
+        observation.buried = buried
+        return observation
     }
 
     @Test func aCalmWorldIsSound() {
@@ -29,17 +31,17 @@ import Testing
     @Test(arguments: [NodeState.alive, .suspect, .unreachable])
     func ghostsAreSeen(state: NodeState) {
         let world = world()
-        let dead = sight(7, .dead, buried: 7)
-        #expect(world.checkObservation(0, 1, dead, sight(7, state, buried: 7))?.kind == .ghost)
-        #expect(world.checkObservation(0, 1, dead, sight(8, state, buried: 7)) == nil)
+        let dead = observation(7, .dead, buried: 7)
+        #expect(world.checkObservation(0, 1, dead, observation(7, state, buried: 7))?.kind == .ghost)
+        #expect(world.checkObservation(0, 1, dead, observation(8, state, buried: 7)) == nil)
         // Forgotten, and back.
         var forgotten = ObservedNode()
         forgotten.buried = 7
-        #expect(world.checkObservation(0, 1, forgotten, sight(6, state))?.kind == .ghost)
+        #expect(world.checkObservation(0, 1, forgotten, observation(6, state))?.kind == .ghost)
     }
 
     @Test func theDeadAreBuriedWithTheirGeneration() {
-        var shown = sight(7, .alive)
+        var shown = observation(7, .alive)
         shown.take(NodeSnapshot(state: .dead, digest: DigestEntry(origin: 0, generation: 7)), at: 0)
         #expect(shown.buried == 7)
         shown.take(nil, at: 0)
@@ -63,7 +65,7 @@ import Testing
         var before = known
         before.identity = 0
         #expect(world.checkObservation(0, 1, known, before)?.kind == .wentBack)
-        before = sight(known.generation - 1, .alive)
+        before = observation(known.generation - 1, .alive)
         #expect(world.checkObservation(0, 1, known, before)?.kind == .wentBack)
         #expect(world.checkObservation(0, 1, known, known) == nil)
     }

@@ -4,13 +4,13 @@ import Testing
 @testable import Simulation
 
 @Suite struct NetworkTests {
-    private func seconds(_ passage: DeliveryOutcome) -> Double? {
-        if case .arrives(let after) = passage { VirtualTime.seconds(after) } else { nil }
+    private func seconds(_ delivery: DeliveryOutcome) -> Double? {
+        if case .arrives(let after) = delivery { VirtualTime.seconds(after) } else { nil }
     }
 
     private func passages(_ model: NetworkModel, bytes: Int = 100, count: Int = 2000) -> [DeliveryOutcome] {
         var random = SeededGenerator(seed: 3)
-        return (0..<count).map { _ in model.passage(bytes: bytes, pathSeconds: 0.02, &random) }
+        return (0..<count).map { _ in model.delivery(bytes: bytes, pathSeconds: 0.02, &random) }
     }
 
     @Test func eachPairHasItsDelayBothWays() {
@@ -28,8 +28,8 @@ import Testing
     }
 
     @Test func withoutLossAllArriveWithinTheJitter() {
-        for passage in passages(NetworkModel()) {
-            let time = seconds(passage) ?? .infinity
+        for delivery in passages(NetworkModel()) {
+            let time = seconds(delivery) ?? .infinity
             #expect((0.02...0.0221).contains(time))
         }
     }

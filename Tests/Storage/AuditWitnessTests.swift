@@ -51,5 +51,5 @@ func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ reported: AuditWitness, _ wo
 @Test func aHeadIsTakenOnceASecond() {
     var heads = WitnessedHeads()
     let reported = [witness(1, at: 1000), witness(1, at: 9000), witness(2, at: 1500), witness(2, at: 2000)]
-    #expect(reported.map { heads.takes($0) } == [true, false, false, true])
+    #expect(reported.map { heads.admit($0) } == [true, false, false, true])
 }

@@ -22,7 +22,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
     @Test func whatIsKeptIsThereUntilItIsDeleted() async throws {
         let folder = try Folder()
         let store = try open(folder)
-        #expect(try await store.keep(response("a"), now: 1_000_000))
+        #expect(try await store.save(response("a"), now: 1_000_000))
         let again = try open(folder)
         #expect(try await again.find("a", now: 1_000_000) == response("a"))
         #expect(try await again.find("b", now: 1_000_000) == nil)
@@ -35,23 +35,23 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
     @Test func anIDIsKeptOnce() async throws {
         let folder = try Folder()
         let store = try open(folder)
-        #expect(try await store.keep(response("a"), now: 1_000_000))
-        await #expect(throws: StorageError.self) { try await store.keep(response("a", of: "v"), now: 1_000_000) }
+        #expect(try await store.save(response("a"), now: 1_000_000))
+        await #expect(throws: StorageError.self) { try await store.save(response("a", of: "v"), now: 1_000_000) }
         #expect(try await store.find("a", now: 1_000_000)?.owner.subject == "u")
     }
 
     @Test func eachUserHasRoomForSome() async throws {
         let folder = try Folder()
         let store = try open(folder)
-        for id in ["a", "b", "c", "d"] { #expect(try await store.keep(response(id), now: 1_000_000)) }
-        #expect(try await store.keep(response("e", of: "v"), now: 1_000_000))
+        for id in ["a", "b", "c", "d"] { #expect(try await store.save(response(id), now: 1_000_000)) }
+        #expect(try await store.save(response("e", of: "v"), now: 1_000_000))
         var left: [String] = []
         for id in ["a", "b", "c", "d", "e"] where try await store.find(id, now: 1_000_000) != nil { left.append(id) }
         #expect(left == ["b", "c", "d", "e"])
         // The oldest make room for a large one, and one that is larger than all that the user may have is not kept.
-        #expect(try await store.keep(response("f", text: String(repeating: "x", count: 997)), now: 1_000_000))
+        #expect(try await store.save(response("f", text: String(repeating: "x", count: 997)), now: 1_000_000))
         #expect(try await store.find("d", now: 1_000_000) == nil)
-        #expect(try await store.keep(response("g", text: String(repeating: "x", count: 999)), now: 1_000_000) == false)
+        #expect(try await store.save(response("g", text: String(repeating: "x", count: 999)), now: 1_000_000) == false)
         #expect(try await store.find("f", now: 1_000_000) != nil)
     }
 
@@ -60,17 +60,17 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         let store = try open(
             folder, ResponseStore.Limits(days: 2, countPerUser: 9, bytesPerUser: 1 << 20, bytes: 200_000))
         let large = String(repeating: "x", count: 100_000)
-        #expect(try await store.keep(response("a", text: large), now: 1_000_000))
-        #expect(try await store.keep(response("b", of: "v", text: large), now: 1_000_000) == false)
+        #expect(try await store.save(response("a", text: large), now: 1_000_000))
+        #expect(try await store.save(response("b", of: "v", text: large), now: 1_000_000) == false)
         #expect(try await store.find("a", now: 1_000_000) != nil)
         #expect(try await store.delete("a"))
-        #expect(try await store.keep(response("b", of: "v", text: large), now: 1_000_000))
+        #expect(try await store.save(response("b", of: "v", text: large), now: 1_000_000))
     }
 
     @Test func whatIsTooOldIsNotThere() async throws {
         let folder = try Folder()
         let store = try open(folder)
-        #expect(try await store.keep(response("a"), now: 1_000_000))
+        #expect(try await store.save(response("a"), now: 1_000_000))
         let days: UInt64 = 2 * 86_400
         #expect(try await store.find("a", now: 1_000_000 + days) != nil)
         #expect(try await store.find("a", now: 1_000_001 + days) == nil)
@@ -83,7 +83,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         let folder = try Folder()
         let store = try open(folder)
         for (id, user) in [("a", "u"), ("b", "u"), ("c", "v")] {
-            #expect(try await store.keep(response(id, of: user, text: "a secret of \(user)"), now: 1_000_000))
+            #expect(try await store.save(response(id, of: user, text: "a secret of \(user)"), now: 1_000_000))
         }
         #expect(try await store.purge(user: name) == 2)
         #expect(try await store.purge(user: name) == 0)

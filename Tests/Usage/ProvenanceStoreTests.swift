@@ -27,7 +27,7 @@ extension String {
 @Suite struct ProvenanceStoreTests {
     @Test func whatIsKeptIsThereAtTheNextStart() async throws {
         let folder = try Folder()
-        #expect(try await open(folder).keep({ [row(1), row(2)] }, now: 1_000_000))
+        #expect(try await open(folder).save({ [row(1), row(2)] }, now: 1_000_000))
         let store = try open(folder)
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == row(1))
         #expect(try await store.find(requestID: "req_3", entry: "a/a1") == nil)
@@ -53,7 +53,7 @@ extension String {
         let folder = try Folder()
         let store = try open(folder)
         let other = row(1, entry: "b/b1", user: "mallory")
-        try await store.keep({ [row(1), other] }, now: 1_000_000)
+        try await store.save({ [row(1), other] }, now: 1_000_000)
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == row(1))
         #expect(try await store.find(requestID: "req_1", entry: "b/b1") == other)
     }
@@ -66,7 +66,7 @@ extension String {
         rest.record = nil
         rest.nodes = ["a/a1", "south:b/b1"]
         let halves = isReversed ? [rest, row(1)] : [row(1), rest]
-        for half in halves { try await store.keep({ [half] }, now: 1_000_000) }
+        for half in halves { try await store.save({ [half] }, now: 1_000_000) }
         rest.record = row(1).record
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == rest)
     }
@@ -74,11 +74,11 @@ extension String {
     @Test func theOldestMakesRoom() async throws {
         let folder = try Folder()
         let store = try open(folder, ProvenanceStore.Limits(count: 10, days: 1))
-        try await store.keep({ (1...25).map { row($0) } }, now: 1_000_000)
+        try await store.save({ (1...25).map { row($0) } }, now: 1_000_000)
         #expect(try await store.find(requestID: "req_15", entry: "a/a1") == nil)
         #expect(try await store.find(requestID: "req_16", entry: "a/a1") != nil)
         let later: UInt64 = 1_000_001 + 86_400_000
-        try await store.keep({ [row(26, at: later)] }, now: later)
+        try await store.save({ [row(26, at: later)] }, now: later)
         #expect(try await store.find(requestID: "req_25", entry: "a/a1") == nil, "older than a day")
         #expect(try await store.find(requestID: "req_26", entry: "a/a1") != nil)
     }
@@ -102,13 +102,13 @@ extension String {
         var rest = row(1)
         rest.record = nil
         rest.nodes = ["a/a1", "b/b1"]
-        try await store.keep({ [rest] in [rest] }, now: 1_000_000)
+        try await store.save({ [rest] in [rest] }, now: 1_000_000)
         rest.record = row(1).record
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == rest)
         #expect(try await store.purge(user: "alice") == 2)
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == nil)
         // They count among all, as the oldest.
-        try await store.keep({ (10...13).map { row($0) } }, now: 1_000_000)
+        try await store.save({ (10...13).map { row($0) } }, now: 1_000_000)
         #expect(try await store.find(requestID: "req_2", entry: "a/a1") == nil)
     }
 
@@ -121,7 +121,7 @@ extension String {
             "req_" + String(0x019b_0000_0000_0000 + number / 3, radix: 16).leftPadded + String(number, radix: 16).leftPadded
         }
         for group in 0..<50 {
-            try await store.keep(
+            try await store.save(
                 {
                     (0..<7).map { index in
                         var one = row(group * 7 + index)
@@ -140,7 +140,7 @@ extension String {
     @Test func whoIsPurgedIsGone() async throws {
         let folder = try Folder()
         let store = try open(folder)
-        try await store.keep({ (1...200).map { row($0, user: $0 % 2 == 0 ? "alice" : "bob-7291") } }, now: 1_000_000)
+        try await store.save({ (1...200).map { row($0, user: $0 % 2 == 0 ? "alice" : "bob-7291") } }, now: 1_000_000)
         #expect(try await store.purge(user: "bob-7291") == 100)
         #expect(try await store.purge(user: "bob-7291") == 0)
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == nil)
@@ -162,7 +162,7 @@ extension String {
                 id: id, requestID: "req_\(id)", at: 1_000_000, model: "m", sites: [], reason: nil, outcome: "answered",
                 json: #"{"id":\#(id),"user":"\#(user)"}"#)
         }
-        try await store.keep([receipt(1, "alice"), receipt(2, "bob"), receipt(3, "alice")], now: 1_000_000)
+        try await store.save([receipt(1, "alice"), receipt(2, "bob"), receipt(3, "alice")], now: 1_000_000)
         #expect(try await store.purge(user: "alice") == [1, 3])
         #expect(try await store.list(ReceiptStore.Filter(), limit: 9) == [#"{"id":2,"user":"bob"}"#])
     }

@@ -30,9 +30,9 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
         let thread = try started()
         let first = try ReceiptStore.open(path, thread: thread, now: 1_000_000)
         #expect(first.lastID == 0 && first.damagedFile == nil)
-        try await first.store.keep([row(7), row(9)], now: 1_000_000)
+        try await first.store.save([row(7), row(9)], now: 1_000_000)
         // What is there already stays as it is.
-        try await first.store.keep([row(9, bytes: 100)], now: 1_000_000)
+        try await first.store.save([row(9, bytes: 100)], now: 1_000_000)
         let second = try ReceiptStore.open(path, thread: thread, now: 1_000_000)
         #expect(second.lastID == 9)
         #expect(try await second.store.find(id: 9) == row(9).json)
@@ -46,7 +46,7 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
     @Test func aListIsNewestFirstWithoutDecisions() async throws {
         let folder = try Folder()
         let store = try ReceiptStore.open(folder.path + "/receipts.db", thread: try started(), now: 1_000_000).store
-        try await store.keep((1...20).map { row($0) }, now: 1_000_000)
+        try await store.save((1...20).map { row($0) }, now: 1_000_000)
         let found = try await store.list(ReceiptStore.Filter(), limit: 3)
         #expect(found == (18...20).reversed().map { #"{"id":\#($0),"filler":""}"# })
         #expect(try await store.list(ReceiptStore.Filter(), limit: 0).isEmpty)
@@ -55,7 +55,7 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
     @Test func filters() async throws {
         let folder = try Folder()
         let store = try ReceiptStore.open(folder.path + "/receipts.db", thread: try started(), now: 1_000_000).store
-        try await store.keep(
+        try await store.save(
             [
                 row(1, at: 1000, model: "n"), row(2, at: 2000, sites: ["a", "b"], reason: "failover"),
                 row(3, at: 3000, sites: [], reason: nil, outcome: "failed"), row(4, at: 4000, sites: ["ab", "south:a"]),
@@ -91,17 +91,17 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
         let store = try ReceiptStore.open(path, thread: thread, limits: limits, now: 20 * day).store
         func kept() async throws -> [String] { ids(try await store.list(ReceiptStore.Filter(), limit: 1000)) }
         for piece in 0..<5 {
-            try await store.keep((1...70).map { row(UInt64(piece) * 70 + $0, at: 20 * day) }, now: 20 * day)
+            try await store.save((1...70).map { row(UInt64(piece) * 70 + $0, at: 20 * day) }, now: 20 * day)
         }
         #expect(try await kept() == (251...350).reversed().map { "\($0)" })
         // Large ones: fewer.
-        for number in UInt64(351)...380 { try await store.keep([row(number, at: 21 * day, bytes: 4950)], now: 21 * day) }
+        for number in UInt64(351)...380 { try await store.save([row(number, at: 21 * day, bytes: 4950)], now: 21 * day) }
         let large = try await kept()
         #expect(large.count == 50_000 / row(351, bytes: 4950).json.utf8.count && large.first == "380")
-        try await store.keep([row(400, at: 25 * day)], now: 31 * day + 1)
+        try await store.save([row(400, at: 25 * day)], now: 31 * day + 1)
         #expect(try await kept() == ["400"])
         // The count does not drift: there is room for as many as before.
-        try await store.keep((401...700).map { row($0, at: 31 * day) }, now: 31 * day)
+        try await store.save((401...700).map { row($0, at: 31 * day) }, now: 31 * day)
         #expect(try await kept().count == 100)
         // A limit that was lowered holds from the next start.
         let few = ReceiptStore.Limits(count: 10, bytes: 50_000, days: 10)
@@ -117,7 +117,7 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
             to: URL(filePath: path))
         let opened = try ReceiptStore.open(path, thread: try started(), now: 77_000)
         #expect(opened.damagedFile == path + ".damaged-77" && opened.lastID == 0)
-        try await opened.store.keep([row(1)], now: 1_000_000)
+        try await opened.store.save([row(1)], now: 1_000_000)
         #expect(try await opened.store.list(ReceiptStore.Filter(), limit: 10).count == 1)
     }
 
@@ -126,14 +126,14 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
         let path = folder.path + "/receipts.db"
         let thread = try started()
         let store = try ReceiptStore.open(path, thread: thread, now: 1_000_000).store
-        try await store.keep([row(1)], now: 1_000_000)
+        try await store.save([row(1)], now: 1_000_000)
         // No more room than this: as on a full disk.
         try await store.stopGrowing()
         let many = (2...2000).map { row($0, bytes: 1000) }
-        let error = await #expect(throws: StorageError.self) { try await store.keep(many, now: 1_000_000) }
+        let error = await #expect(throws: StorageError.self) { try await store.save(many, now: 1_000_000) }
         #expect(error?.code == .file)
         #expect(try await store.list(ReceiptStore.Filter(), limit: 10).count == 1)
-        try await store.keep([row(3)], now: 1_000_000)
+        try await store.save([row(3)], now: 1_000_000)
         #expect(ids(try await store.list(ReceiptStore.Filter(), limit: 10)) == ["3", "1"])
     }
 }

@@ -62,7 +62,7 @@ struct PolicyVerdict {
     /// A human-readable explanation.
     var reason: String {
         if let refusal { return refusal }
-        let way = candidate.variant.path?.words ?? "takes a path that its site does not disclose"
+        let way = candidate.variant.path?.phrase ?? "takes a path that its site does not disclose"
         return "a request there \(way)" + (candidate.isAway ? ", through the mesh" : "")
     }
 

@@ -70,7 +70,7 @@ extension NodeAPI {
             Project.isName(wanted) ? "you are not a member of the project \(wanted)" : "that is not a valid project name"
         throw APIError(
             403, type: "permission_error", code: "project_not_allowed", parameter: "OpenAI-Project",
-            "\(subject); \(own.words(site: router.me.site))")
+            "\(subject); \(own.description(site: router.me.site))")
     }
 
 }
@@ -79,7 +79,7 @@ extension ProjectList.Membership {
     /// Maximum number of names in an error message.
     private static let maxListedNames = 32
 
-    fileprivate func words(site: String) -> String {
+    fileprivate func description(site: String) -> String {
         if names.isEmpty { return "you have no projects: ask the operators of site \(site)" }
         let rest =
             names.count > Self.maxListedNames ? " and \(names.count - Self.maxListedNames) more (GET /v1/projects)" : ""

@@ -106,7 +106,7 @@ final class InputTokens: ResponseRewriter {
     private static func text(_ text: String) -> WireValue { .members(["type": .string("text"), "text": .string(text)]) }
 
     private static func block(_ part: WireValue) -> WireValue? {
-        if let said = part["text"]?.text ?? part["refusal"]?.text { return said.isEmpty ? nil : text(said) }
+        if let content = part["text"]?.text ?? part["refusal"]?.text { return content.isEmpty ? nil : text(content) }
         guard part["type"]?.text == "input_image", let url = part["image_url"]?.text else { return nil }
         return .members(["type": .string("image"), "source": source(url)])
     }

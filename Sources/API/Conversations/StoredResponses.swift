@@ -10,7 +10,7 @@ extension NodeAPI {
         registry.route(
             "storedResponse", .get, "/v1/responses/{id}/input_items", role: .user, handler: storedResponse,
             .init(
-                .kept, "List a response's input items",
+                .storedData, "List a response's input items",
                 query: [
                     .init(name: "limit", text: "maximum number of items; default 20", schema: .count(1...100)),
                     .init(name: "order", text: "of input items", schema: .word(["asc", "desc"])),
@@ -20,17 +20,18 @@ extension NodeAPI {
         registry.route(
             "storedResponse", .post, "/v1/responses/{id}/cancel", role: .user, handler: storedResponse,
             .init(
-                .kept, "Cancel a response", text: "Returns 400: background responses are not supported.", answer: .anything))
+                .storedData, "Cancel a response", text: "Returns 400: background responses are not supported.",
+                answer: .anything))
         registry.route(
             "storedResponse", .get, "/v1/responses/{id}", role: .user, handler: storedResponse,
             .init(
-                .kept, "Get a stored response",
+                .storedData, "Get a stored response",
                 text: "Any node forwards to the node that stores it. A 503 names that node if it is offline.",
                 answer: .anything))
         registry.route(
             "storedResponse", .delete, "/v1/responses/{id}", role: .user, handler: storedResponse,
             .init(
-                .kept, "Delete a response", answer: ["id": .text, "object": .text, "deleted": .boolean]))
+                .storedData, "Delete a response", answer: ["id": .text, "object": .text, "deleted": .boolean]))
         registry.resources[.response] = answerOnResponse
         if let responses { registry.personalData.append(responses) }
     }
@@ -77,17 +78,17 @@ extension NodeAPI {
     }
 
     /// Handles a query about a response stored on this node.
-    func answerOnResponse(_ question: StoredObjectQuery, _: StoredObjectID, _ asker: StoredObjectRequester) async
+    func answerOnResponse(_ question: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
         let id = question.id
         do throws(StorageError) {
             guard let store = self.responses, let found = try await store.find(id, now: wallSeconds()),
-                asker.owns(found.owner)
+                requester.owns(found.owner)
             else {
                 return .refusal(404, "response_not_found", "you have no response \(id): it was deleted, or has expired")
             }
-            if question.verb != .delete, !asker.isOurs, let name = siteBoundClass(found.dataClasses) {
+            if question.verb != .delete, !requester.isOurs, let name = siteBoundClass(found.dataClasses) {
                 return .refusal(
                     403, "data_policy_refused",
                     "this response has the data class \(name), which keeps it at \(router.me.site): ask a node of that site"
@@ -156,16 +157,16 @@ extension NodeAPI {
             let name = id.map { "\($0)".suffix(32) } ?? "new"
             request = request.with("input", .list(items + InputItems.of(request["input"], name: "\(name)_")))
         }
-        let made = request.without(["previous_response_id"]).with("store", .bool(false)).json
-        guard made.count <= settings.bodyLimit else {
+        let expanded = request.without(["previous_response_id"]).with("store", .bool(false)).json
+        guard expanded.count <= settings.bodyLimit else {
             throw APIError(
                 413, code: "request_too_large",
                 "with its previous responses, the request exceeds \(settings.bodyLimit) bytes")
         }
-        draft.body = made
-        let keep = id.flatMap { makeSaver($0, call, input: request["input"], draft.needs.data.classes) }
+        draft.body = expanded
+        let save = id.flatMap { makeSaver($0, call, input: request["input"], draft.needs.data.classes) }
         draft.rewriters.append(
-            ResponseRecorder(id: id.map { "\($0)" }, previous: previous, keep: keep ?? { _ in false }))
+            ResponseRecorder(id: id.map { "\($0)" }, previous: previous, save: save ?? { _ in false }))
     }
 
     package func parse(_ body: UnsafeRawBufferPointer) throws(APIError) -> WireValue {
@@ -205,7 +206,7 @@ extension NodeAPI {
             let stored = StoredResponse(
                 id: "\(id)", owner: owner, createdAt: now, dataClasses: dataClasses,
                 input: String(decoding: items.json, as: UTF8.self), response: String(decoding: response.json, as: UTF8.self))
-            do throws(StorageError) { return try await store.keep(stored, now: now) } catch {
+            do throws(StorageError) { return try await store.save(stored, now: now) } catch {
                 log.warning("a response could not be stored: \(error.message)")
                 return false
             }

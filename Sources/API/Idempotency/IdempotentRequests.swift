@@ -120,7 +120,7 @@ package final class IdempotentRequests: Sendable {
     /// Marks a response as complete and available to retries.
     ///
     /// - Returns: true if the caller must now call `sweep` periodically until it returns false.
-    package func keep(_ name: Name, _ answer: SharedResponse, now: UInt64) -> Bool {
+    package func store(_ name: Name, _ answer: SharedResponse, now: UInt64) -> Bool {
         state.withLock { state in
             guard let index = state.callers[name.caller]?.entries.firstIndex(where: { $0.answer === answer }) else {
                 return false
@@ -239,7 +239,7 @@ extension IdempotentRequests {
         ticker.stop()
         if !sink.isWhole || !answer.settle(where: Self.isCacheable) {
             forget(run.name, answer)
-        } else if keep(run.name, answer, now: context.loop.now) {
+        } else if store(run.name, answer, now: context.loop.now) {
             workers[context.index].spawn { await self.sweepUntilEmpty($0) }
         }
         answer.end(isWhole: sink.isWhole)

@@ -149,16 +149,16 @@ package final class SharedResponse: Sendable {
 
     /// Waits until the readers have caught up. Returns false on timeout.
     func room(for writer: RequestCancellation, deadline: UInt64) async -> Bool {
-        guard let parking = wait() else { return true }
-        return await parking.wait(for: writer, deadline: deadline) == .granted
+        guard let waiter = wait() else { return true }
+        return await waiter.wait(for: writer, deadline: deadline) == .granted
     }
 
     private func wait() -> OneShotWaiter? {
         state.withLock { state in
             guard state.isTooLong, state.bytes.count >= Self.windowBytes, !state.readers.isEmpty else { return nil }
-            let parking = OneShotWaiter()
-            state.writer = parking
-            return parking
+            let waiter = OneShotWaiter()
+            state.writer = waiter
+            return waiter
         }
     }
 
@@ -171,7 +171,7 @@ package final class SharedResponse: Sendable {
             defer { state.waiting = [:] }
             return (result, state.waiting)
         }
-        for parking in waiting.values { parking.grant() }
+        for waiter in waiting.values { waiter.grant() }
         return result
     }
 
@@ -239,9 +239,9 @@ package final class SharedResponse: Sendable {
             case .whole?: return (.end, nil)
             case .broken?: return (.broken, nil)
             case nil:
-                let parking = OneShotWaiter()
-                state.waiting[reader] = parking
-                return (.wait(parking), nil)
+                let waiter = OneShotWaiter()
+                state.waiting[reader] = waiter
+                return (.wait(waiter), nil)
             }
         }
         writer?.grant()

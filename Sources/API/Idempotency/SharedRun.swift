@@ -71,8 +71,8 @@ extension NodeAPI {
                     if head.isEventStream { try await exchange.flush() }
                 case .bytes(let piece): try await exchange.write(array: piece)
                 case .end: return try await exchange.finishResponse()
-                case .wait(let parking):
-                    guard await parking.wait(for: exchange.cancellation, deadline: .max) == .granted else { return }
+                case .wait(let waiter):
+                    guard await waiter.wait(for: exchange.cancellation, deadline: .max) == .granted else { return }
                 case .broken:
                     // Leave the response unfinished: closing the connection signals the truncation.
                     if exchange.isHeadCommitted || exchange.clientIsGone { return }

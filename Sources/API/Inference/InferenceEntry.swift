@@ -99,9 +99,10 @@ extension NodeAPI {
 
     @inline(never)
     private func prepareResponse(_ call: Call, _ draft: inout InferenceDraft, _ body: Range<Int>) async throws(APIError) {
-        let made = draft.body.map { GeneratedBody($0) }
-        defer { withExtendedLifetime(made) {} }
-        try await prepareResponse(call, &draft, made?.bytes ?? UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
+        let generated = draft.body.map { GeneratedBody($0) }
+        defer { withExtendedLifetime(generated) {} }
+        try await prepareResponse(
+            call, &draft, generated?.bytes ?? UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
     }
 
     /// Scans the body to determine the request's needs and the candidates for its model.
@@ -111,9 +112,9 @@ extension NodeAPI {
     ) throws(APIError) -> Prepared {
         let client = call.client
         var needs = draft.needs
-        let made = draft.body.map { GeneratedBody($0) }
-        defer { withExtendedLifetime(made) {} }
-        let bytes = made?.bytes ?? UnsafeRawBufferPointer(rebasing: client.bytes[body])
+        let generated = draft.body.map { GeneratedBody($0) }
+        defer { withExtendedLifetime(generated) {} }
+        let bytes = generated?.bytes ?? UnsafeRawBufferPointer(rebasing: client.bytes[body])
         if route == .messages || route == .countTokens { try check(messages: bytes, route) }
         let scan: InferenceBody
         do throws(JSONSyntaxError) {
@@ -158,7 +159,7 @@ extension NodeAPI {
         request.patience = draft.patience
         request.maxOutputTokens = min(scan.maxTokens ?? Self.longAnswerTokens, Self.longAnswerTokens)
         if router.isTracing { request.trace = call.trace }
-        if made != nil || !draft.rewriters.isEmpty { request.replace(body: made, rewriters: draft.rewriters) }
+        if generated != nil || !draft.rewriters.isEmpty { request.replace(body: generated, rewriters: draft.rewriters) }
         request.promptRange = scan.prompt
         request.parameterRanges = scan.parameters
         request.dialect = call.dialect
@@ -193,7 +194,7 @@ extension NodeAPI {
 
     /// Estimated tokens of the longest prompt, after truncation. Each prompt gets a context of its own.
     private func promptTokens(_ scan: InferenceBody, _ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute) -> Int {
-        var prompt = route.takesLists ? scan.longestPromptTokens(bytes) : scan.estimatedPromptTokens
+        var prompt = route.acceptsLists ? scan.longestPromptTokens(bytes) : scan.estimatedPromptTokens
         // Only the server knows how much of the tool schemas its chat template includes.
         if scan.hasTools, let messages = scan.prompt { prompt = min(prompt, messages.count / 4) }
         return min(prompt, scan.truncatedPromptTokens ?? .max)
@@ -390,7 +391,7 @@ extension Substring {
 
 extension InferenceRoute {
     /// Whether the input may be a list in which each text is a separate prompt.
-    fileprivate var takesLists: Bool {
+    fileprivate var acceptsLists: Bool {
         switch self {
         case .embeddings, .completions, .rerank, .score, .classify, .pooling: true
         default: false

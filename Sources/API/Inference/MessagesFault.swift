@@ -45,8 +45,8 @@ package struct MessagesFault: Error {
                 guard try block.required(.text, "\(place).\(index).").kind == .string else {
                     throw MessagesFault(place: "\(place).\(index).text", reason: "it must be a string")
                 }
-            } else if !isResult, type.elementsEqual("\"tool_result\"".utf8), let said = block[.content] {
-                try check(body, said, "\(place).\(index).content", isResult: true)
+            } else if !isResult, type.elementsEqual("\"tool_result\"".utf8), let blockContent = block[.content] {
+                try check(body, blockContent, "\(place).\(index).content", isResult: true)
             }
         }
     }

@@ -9,7 +9,7 @@ package struct OperationDescription: Sendable {
         case inference = "Inference"
         case models = "Models"
         case keys = "API keys"
-        case kept = "Stored data"
+        case storedData = "Stored data"
         case first = "FIRST"
         case policy = "Policy"
         case node = "This node"
@@ -221,12 +221,12 @@ extension InferenceRoute {
         ]
         var choices: [Schema] = []
         for demand in demands {
-            let asked = demand.fields.map { ("\($0.field.name)", Schema.either($0.kinds.map(\.schema))) }
-            if asked.count == 1 {
-                fields += asked
+            let requestedFields = demand.fields.map { ("\($0.field.name)", Schema.either($0.kinds.map(\.schema))) }
+            if requestedFields.count == 1 {
+                fields += requestedFields
             } else {
-                fields += asked.map { ($0.0, .optional(.maybe($0.1))) }
-                choices.append(.either(asked.map { .object([$0]) }))
+                fields += requestedFields.map { ($0.0, .optional(.maybe($0.1))) }
+                choices.append(.either(requestedFields.map { .object([$0]) }))
             }
         }
         return choices.isEmpty ? .object(fields) : .all([.object(fields)] + choices)

@@ -48,8 +48,8 @@ extension NodeAPI {
                 502, type: "server_error", code: "keeper_refused",
                 "site \(id.storingNode.site), which stores \(id), rejected this node's assertion of your identity")
         }
-        if answer.status == 404, let heir = await querySiblings(of: id, question, caller.user, call.worker) {
-            return heir
+        if answer.status == 404, let siblingAnswer = await querySiblings(of: id, question, caller.user, call.worker) {
+            return siblingAnswer
         }
         return MeshResponse(answer.status, "application/json", answer.body)
     }
@@ -100,17 +100,17 @@ extension NodeAPI {
                 let id = StoredObjectID(question.id),
                 id.storingNode == self.router.me || (id.storingNode.site == self.router.me.site && id.kind.isInherited)
             else { return .refusal(400, "bad_question", "not a valid query for an object stored on this node") }
-            let asker = StoredObjectRequester(
+            let requester = StoredObjectRequester(
                 user: user.identity, entry: call.peer, isOurs: call.peer.site == self.router.me.site,
                 proof: OwnershipProof.decode(question.proof))
-            return await self.answer(question, id, asker)
+            return await self.answer(question, id, requester)
         }
     }
 
-    private func answer(_ question: StoredObjectQuery, _ id: StoredObjectID, _ asker: StoredObjectRequester) async
+    private func answer(_ question: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        await registry.current.resources[id.kind]?(question, id, asker)
+        await registry.current.resources[id.kind]?(question, id, requester)
             ?? .refusal(404, "not_found", "this node stores nothing of this kind")
     }
 
@@ -123,7 +123,7 @@ extension NodeAPI {
     }
 
     /// The caller, as a requester of objects stored on this node.
-    package func asker(_ call: HTTPCall) -> StoredObjectRequester {
+    package func requester(_ call: HTTPCall) -> StoredObjectRequester {
         StoredObjectRequester(
             user: call.caller?.user.identity ?? UserIdentity(staticToken: ""), entry: router.me, isOurs: true, proof: nil)
     }

@@ -62,7 +62,7 @@ enum LoginPage {
     }
 
     /// The page that shows a new key, once.
-    static func made(key: String, apiURL: String, expires: String) -> String {
+    static func created(key: String, apiURL: String, expires: String) -> String {
         page(
             "Your API key",
             """

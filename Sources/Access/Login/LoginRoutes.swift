@@ -80,8 +80,8 @@ extension AccessCapability {
             return await show(call, 400, LoginPage.failed("This login was not started in this browser, or has expired."))
         }
         if let problem = exchange.query("error") {
-            let words = exchange.query("error_description") ?? problem
-            return await show(call, 403, LoginPage.failed("The identity provider reported: \(words.prefix(300))"))
+            let errorDescription = exchange.query("error_description") ?? problem
+            return await show(call, 403, LoginPage.failed("The identity provider reported: \(errorDescription.prefix(300))"))
         }
         guard let code = exchange.query("code"), !code.isEmpty, code.utf8.count <= 4096 else {
             return await show(call, 400, LoginPage.failed("The identity provider sent no code."))
@@ -128,14 +128,15 @@ extension AccessCapability {
             var needs = RequestNeeds(model: "")
             try api.admit(caller, &needs)
             // `make` checks the role rules.
-            let made = try await keys.make(order, for: identity, nowSeconds: wallSeconds())
-            let expires = Timestamp.text(seconds: made.key.expiresAt)
+            let created = try await keys.make(order, for: identity, nowSeconds: wallSeconds())
+            let expires = Timestamp.text(seconds: created.key.expiresAt)
             audit.record(
-                .operator, actor: identity.auditName, subject: "key \(made.key.id)",
+                .operator, actor: identity.auditName, subject: "key \(created.key.id)",
                 detail: "made at the login page, until \(expires)")
-            log.info("key \(made.key.id) created by \(identity.username) at the login page")
+            log.info("key \(created.key.id) created by \(identity.username) at the login page")
             await show(
-                call, 200, LoginPage.made(key: made.text, apiURL: api.settings.apiURL, expires: expires), endsLogin: true)
+                call, 200, LoginPage.created(key: created.text, apiURL: api.settings.apiURL, expires: expires),
+                endsLogin: true)
         } catch { await show(call, error.status, LoginPage.failed(error.message), endsLogin: true) }
     }
 

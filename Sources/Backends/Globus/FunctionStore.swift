@@ -68,7 +68,7 @@ package struct FunctionStore: Sendable {
     }
 
     /// Saves the UUID of a function.
-    package func keep(_ identifier: String, for function: Function) throws(CommandFailure) {
+    package func save(_ identifier: String, for function: Function) throws(CommandFailure) {
         var entries = entries()
         entries[function.digest] = identifier
         do {

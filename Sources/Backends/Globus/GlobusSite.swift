@@ -200,7 +200,7 @@ package final class GlobusSite: Sendable {
     private func registered(_ function: FunctionStore.Function) async throws -> String {
         if let known = store.identifier(of: function) { return known }
         let identifier = try await service.register(function.registration())
-        try store.keep(identifier, for: function)
+        try store.save(identifier, for: function)
         log.info("registered \(function.name) with Globus Compute as \(identifier)")
         return identifier
     }

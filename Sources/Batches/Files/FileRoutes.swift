@@ -12,31 +12,31 @@ extension BatchesCapability {
         registry.route(
             "files", .get, "/v1/files", role: .user, handler: files,
             .init(
-                .kept, "List your files at this node",
+                .storedData, "List your files at this node",
                 query: .page(10_000) + [.init(name: "purpose", text: "only this purpose")],
                 answer: .page(.file)))
         registry.route(
             "files", .post, "/v1/files", role: .user, handler: files,
             .init(
-                .kept, "Upload a file, for a batch or for storage",
+                .storedData, "Upload a file, for a batch or for storage",
                 text:
                     "With the purpose `batch`, each line is validated during upload; errors include the line number.",
                 body: .init(type: "multipart/form-data", schema: .upload), answer: .file))
         registry.route(
             "file", .get, "/v1/files/{id}/content", role: .user, handler: file,
             .init(
-                .kept, "Download a file, or a `Range` of it",
+                .storedData, "Download a file, or a `Range` of it",
                 answers: ["application/jsonl", "application/octet-stream"].map { .init(type: $0, schema: .text) }))
         registry.route(
             "file", .get, "/v1/files/{id}", role: .user, handler: file,
             .init(
-                .kept, "Get a file's metadata",
+                .storedData, "Get a file's metadata",
                 text: "Any node forwards to the node that stores it. A 503 names that node if it is offline.", answer: .file)
         )
         registry.route(
             "file", .delete, "/v1/files/{id}", role: .user, handler: file,
             .init(
-                .kept, "Delete a file", answer: ["id": .text, "object": .text, "deleted": .boolean]))
+                .storedData, "Delete a file", answer: ["id": .text, "object": .text, "deleted": .boolean]))
     }
 
     /// Chunk size for reading a file and for transferring it between nodes.
@@ -46,11 +46,11 @@ extension BatchesCapability {
     package func files(_ call: HTTPCall) async throws(APIError) {
         let manager = try requireManager()
         if call.exchange.request.head.method == .post { return try await upload(call, manager) }
-        let asker = api.asker(call)
+        let requester = api.requester(call)
         let purpose = call.exchange.query("purpose")
-        let page = try ListPage(call, defaultLimit: 10_000, most: 10_000)
+        let page = try ListPage(call, defaultLimit: 10_000, maxLimit: 10_000)
         let own = await manager.files.list(now: wallSeconds()) {
-            asker.owns($0.owner) && (purpose == nil || purpose == $0.purpose)
+            requester.owns($0.owner) && (purpose == nil || purpose == $0.purpose)
         }
         await call.json(try page.json(own, id: \.id) { $0.write(to: &$1) })
     }
@@ -79,10 +79,12 @@ extension BatchesCapability {
     }
 
     /// Handles a query about a file stored on this node.
-    func answerOnFile(_ question: StoredObjectQuery, _: StoredObjectID, _ asker: StoredObjectRequester) async -> MeshResponse
+    func answerOnFile(_ question: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
+        -> MeshResponse
     {
         let id = question.id
-        guard let files = self.manager?.files, let file = await files.find(id, now: wallSeconds()), asker.owns(file.owner)
+        guard let files = self.manager?.files, let file = await files.find(id, now: wallSeconds()),
+            requester.owns(file.owner)
         else { return .refusal(404, "file_not_found", "you have no file \(id): it was deleted, or has expired") }
         switch question.verb {
         case .read:

@@ -76,9 +76,9 @@ struct BatchInput {
     /// Whether validation has given up. Further input is ignored.
     private(set) var hasGivenUp = false
 
-    /// - Parameter sees: called for each valid request.
+    /// - Parameter onLine: called for each valid request.
     mutating func take(
-        _ bytes: UnsafeRawBufferPointer, sees: (Place, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }
+        _ bytes: UnsafeRawBufferPointer, onLine: (Place, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }
     ) {
         var at = 0
         while at < bytes.count, !hasGivenUp {
@@ -90,10 +90,10 @@ struct BatchInput {
             }
             if let end {
                 if rest.isEmpty {
-                    validateLine(piece, sees)
+                    validateLine(piece, onLine)
                 } else {
                     if !isTooLong { rest.append(contentsOf: piece) }
-                    rest.withUnsafeBytes { validateLine($0, sees) }
+                    rest.withUnsafeBytes { validateLine($0, onLine) }
                 }
                 rest.removeAll(keepingCapacity: true)
                 isTooLong = false
@@ -110,14 +110,14 @@ struct BatchInput {
     }
 
     /// Ends the input and validates an unterminated last line.
-    mutating func finish(sees: (Place, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }) {
-        if pending > 0, !hasGivenUp { rest.withUnsafeBytes { validateLine($0, sees) } }
+    mutating func finish(onLine: (Place, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }) {
+        if pending > 0, !hasGivenUp { rest.withUnsafeBytes { validateLine($0, onLine) } }
         rest = []
         if count == 0, faults.isEmpty { faults.append(BatchFault("empty_file", "there is no request in the file")) }
     }
 
     private mutating func validateLine(
-        _ whole: UnsafeRawBufferPointer, _ sees: (Place, UnsafeRawBufferPointer, BatchLine) -> Void
+        _ whole: UnsafeRawBufferPointer, _ onLine: (Place, UnsafeRawBufferPointer, BatchLine) -> Void
     ) {
         var bytes = whole
         var from = start
@@ -149,7 +149,7 @@ struct BatchInput {
             let request = try BatchLine(bytes)
             try check(request, bytes)
             count += 1
-            sees(Place(line: line, bytes: from..<from + bytes.count), bytes, request)
+            onLine(Place(line: line, bytes: from..<from + bytes.count), bytes, request)
         } catch { add(error) }
     }
 

@@ -287,7 +287,7 @@ final class BatchRun: Sendable {
 /// which gives it the share that gates reserve for batches.
 struct LaneLimiter {
     /// Hard limit on concurrent lines.
-    static let most = 2048.0
+    static let maximum = 2048.0
     static let first = 64.0
     /// The increase per response in steady state.
     static let minGain = 0.1
@@ -324,7 +324,7 @@ struct LaneLimiter {
     mutating func begin(now: UInt64) -> Bool {
         // Responses may take minutes, so a second without a rejection counts as a full round of them.
         if Double(running + 1) > limit, now &- changedAt >= Self.longestRest {
-            limit = min(limit + max(limit * gain, 1), Self.most)
+            limit = min(limit + max(limit * gain, 1), Self.maximum)
             grow(now: now)
         }
         guard Double(running + 1) <= limit, now >= pausedUntil else { return false }
@@ -354,7 +354,7 @@ struct LaneLimiter {
         answeredAt = now
         backoff = Self.firstRest
         let before = limit
-        limit = min(limit + gain, Self.most)
+        limit = min(limit + gain, Self.maximum)
         answers += 1
         if before < expected, limit >= expected {
             // Connections and rejections take time, so growing at this rate would overshoot.

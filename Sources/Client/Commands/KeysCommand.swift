@@ -42,20 +42,20 @@ package enum KeysCommand {
             networks: invocation.list(.network))
         let body = try NodeClient(invocation).post(path, wanted)
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let (made, key) = try secret(body)
+        let (created, key) = try secret(body)
         Output.note(
-            "key \(Quoting.cut(made.id)) (\(Quoting.cut(made.name))), expires \(made.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown only once:"
+            "key \(Quoting.cut(created.id)) (\(Quoting.cut(created.name))), expires \(created.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown only once:"
         )
         Output.write(key + "\n")
     }
 
     /// Reads the response to the creation of a key, the only one that contains its secret.
     static func secret(_ body: [UInt8]) throws(CommandFailure) -> (Key, String) {
-        let made = try decode(Key.self, body)
-        guard let key = made.key, Names.isVisible(key) else {
+        let created = try decode(Key.self, body)
+        guard let key = created.key, Names.isVisible(key) else {
             throw CommandFailure(exitCode: 1, message: "the node returned no valid key")
         }
-        return (made, key)
+        return (created, key)
     }
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
@@ -68,7 +68,7 @@ package enum KeysCommand {
             let allowed = key.tokensPerDay.map { " of \($0)" } ?? ""
             table.add([
                 key.id, key.name, key.owner ?? "-", key.createdAt ?? "-", key.expiresAt ?? "-", key.lastUsedAt ?? "never",
-                words(key.models), short(key.tokensToday) + allowed, words(key.networks),
+                listText(key.models), short(key.tokensToday) + allowed, listText(key.networks),
             ])
         }
         Output.write(table.isEmpty ? "no keys\n" : table.text)
@@ -80,7 +80,7 @@ package enum KeysCommand {
         Output.write("revoked \(Quoting.cut(id))\n")
     }
 
-    private static func words(_ list: [String]?) -> String {
+    private static func listText(_ list: [String]?) -> String {
         guard let list, !list.isEmpty else { return "any" }
         return list.joined(separator: ", ")
     }

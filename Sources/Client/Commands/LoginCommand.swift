@@ -38,8 +38,8 @@ package enum LoginCommand {
             login.tokens = try tokens(
                 login, policies: discovery.authentication.policies ?? [], invocation, now: provider.now)
         }
-        let made = login
-        try store.update { (logins) throws(CommandFailure) in logins.federations[discovery.federation] = made }
+        let newLogin = login
+        try store.update { (logins) throws(CommandFailure) in logins.federations[discovery.federation] = newLogin }
         report(discovery.federation, login, store, now: provider.now())
     }
 
@@ -60,11 +60,11 @@ package enum LoginCommand {
             guard let old = logins.federations[federation], old.authorizationServer == login.authorizationServer,
                 old.clientID == login.clientID, old.issuer == login.issuer
             else { return nil }
-            var kept = login
-            kept.tokens = old.tokens
-            guard kept.sitesWithoutToken.isEmpty else { return nil }
-            logins.federations[federation] = kept
-            return kept.sites.count
+            var stored = login
+            stored.tokens = old.tokens
+            guard stored.sitesWithoutToken.isEmpty else { return nil }
+            logins.federations[federation] = stored
+            return stored.sites.count
         }
     }
 

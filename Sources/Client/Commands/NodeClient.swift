@@ -81,15 +81,15 @@ package struct NodeClient {
 
     /// Describes a non-2xx response for the user.
     func explain(_ answer: WebResponse) -> String {
-        let said = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 1000) }
+        let errorMessage = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 1000) }
         switch answer.status {
         case 401:
-            let why = said.map { ": \($0)" } ?? ""
+            let why = errorMessage.map { ": \($0)" } ?? ""
             guard case .login(let federation)? = credential?.source else { return "\(node) does not know this token\(why)" }
             return "\(node) rejected the token of the login at \(Quoting.cut(federation))\(why); "
                 + "run: meshnode login --force --node \(node)"
-        case 403: return said ?? "this token's role is too low"
-        default: return "\(node) answered \(answer.status)" + (said.map { ": \($0)" } ?? "")
+        case 403: return errorMessage ?? "this token's role is too low"
+        default: return "\(node) answered \(answer.status)" + (errorMessage.map { ": \($0)" } ?? "")
         }
     }
 }

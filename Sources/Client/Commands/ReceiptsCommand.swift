@@ -32,7 +32,7 @@ package enum ReceiptsCommand {
         let body = try NodeClient(invocation).get("/mesh/receipts/\(percentEncoded(id))")
         if invocation.flag(.replay) { return try replay(body, invocation) }
         if invocation.flag(.json) { return Output.writeLine(body) }
-        Output.write(try receipt(body).story)
+        Output.write(try receipt(body).narrative)
     }
 
     /// The filter options and their query parameters.
@@ -128,7 +128,7 @@ extension Decision {
 
 extension Receipt {
     /// A human-readable account of the request: its outcome, then each routing decision with its inputs.
-    var story: String {
+    var narrative: String {
         var text = "receipt \(id): request \(line(requestID))\n"
         text +=
             "\(user.isEmpty ? "nobody" : line(user)) asked \(line(entry)) for \(line(model)) at \(Timestamp.text(milliseconds: at))\n"
@@ -139,7 +139,7 @@ extension Receipt {
         }
         if decision.steps.isEmpty { text += "\nNo site was chosen.\n" }
         for number in decision.steps.indices {
-            text += "\n\(number + 1). \(decision.story(number))\n\n\(decision.table(number))"
+            text += "\n\(number + 1). \(decision.narrative(number))\n\n\(decision.table(number))"
         }
         return text
     }
@@ -156,7 +156,7 @@ extension Receipt {
 private func line(_ text: String) -> String { Quoting.cut(text, scalars: 1000) }
 
 extension Decision {
-    fileprivate func story(_ number: Int) -> String {
+    fileprivate func narrative(_ number: Int) -> String {
         let step = steps[number]
         let after = "after \(seconds(step.afterSeconds))"
         guard let picked = name(step.picked, number) else {
@@ -164,8 +164,8 @@ extension Decision {
             return "\(after): no candidate was left but the endpoint of \(line(direct)): \(line(step.ended)), "
                 + "which took \(seconds(step.tookSeconds))"
         }
-        let beside = step.hedge == true ? " as a hedge" : ""
-        return "\(after)\(beside) to \(line(picked)): \(step.ended.isEmpty ? "outcome unknown" : line(step.ended)), "
+        let hedgeNote = step.hedge == true ? " as a hedge" : ""
+        return "\(after)\(hedgeNote) to \(line(picked)): \(step.ended.isEmpty ? "outcome unknown" : line(step.ended)), "
             + "which took \(seconds(step.tookSeconds))"
     }
 

@@ -47,7 +47,7 @@ extension RouteAnswer {
     private static let minimumScaleSeconds = 1.0
 
     /// Draws each candidate's expected wait as a bar, shortest first, followed by the excluded candidates and their reasons.
-    func drawing(_ palette: Palette, isFine: Bool = Bar.supportsUnicode(Environment.value)) -> String {
+    func drawing(_ palette: Palette, usesUnicode: Bool = Bar.supportsUnicode(Environment.value)) -> String {
         let eligible = candidates.filter { $0.excluded == nil && $0.expectedSeconds != nil }
             .sorted { ($0.expectedSeconds ?? 0) < ($1.expectedSeconds ?? 0) }
         let longest = max(eligible.last?.expectedSeconds ?? 0, Self.minimumScaleSeconds)
@@ -59,7 +59,7 @@ extension RouteAnswer {
                 [
                     isChosen ? ">" : "", "\(candidate.site)/\(candidate.node ?? "-")",
                     seconds < 1 ? "\(Int((seconds * 1000).rounded())) ms" : "\(hundredths(seconds)) s",
-                    Bar.text(seconds / longest, width: Self.barWidth, isFine: isFine),
+                    Bar.text(seconds / longest, width: Self.barWidth, usesUnicode: usesUnicode),
                     isChosen ? reason ?? "" : "",
                 ], [1: isChosen ? .strong : nil, 3: isChosen ? .good : nil])
         }

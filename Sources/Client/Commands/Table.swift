@@ -62,11 +62,13 @@ package struct Table {
         var widths = columns.map(longest)
         guard total(widths) > limit else { return widths }
         // Short cells such as `5.0 ms` stay whole.
-        var least = columns.map { max(longest($0.flatMap { $0.split(separator: " ") }), min(longest($0.dropFirst()), 20)) }
-        while least.count > 1, total(least) > limit { least.removeLast() }
-        widths.removeLast(widths.count - least.count)
+        var minWidths = columns.map {
+            max(longest($0.flatMap { $0.split(separator: " ") }), min(longest($0.dropFirst()), 20))
+        }
+        while minWidths.count > 1, total(minWidths) > limit { minWidths.removeLast() }
+        widths.removeLast(widths.count - minWidths.count)
         while total(widths) > limit,
-            let widest = widths.indices.filter({ widths[$0] > least[$0] }).max(by: { widths[$0] < widths[$1] })
+            let widest = widths.indices.filter({ widths[$0] > minWidths[$0] }).max(by: { widths[$0] < widths[$1] })
         {
             widths[widest] -= 1
         }

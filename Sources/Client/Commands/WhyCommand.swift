@@ -53,7 +53,7 @@ package enum WhyCommand {
         let parts = answer.parts
         var text = ""
         if let receipt = parts.lazy.compactMap(\.receipt).first {
-            text += receipt.story
+            text += receipt.narrative
         } else {
             text +=
                 "request \(Quoting.cut(answer.requestId, scalars: 100)): the reason for its route is no longer available. "

@@ -95,11 +95,12 @@ final class ForwardedRequest {
     /// - Returns: the error to send if no node served the request.
     private func tryNodes() async -> APIError? {
         // Data class labels are defined by the user's own site, so such requests stay there.
-        let staysHome = exchange.request.head.first(.meshDataClass) != nil
+        let mustStayAtHomeSite = exchange.request.head.first(.meshDataClass) != nil
         var spent: Set<String> = []
         var (refusal, loss): (APIError?, APIError?)
         while tried.count < Self.maximumAttempts,
-            let node = await chooser.choose(where: { !spent.contains($0.url) && (!staysHome || chooser.isHome($0)) })
+            let node = await chooser.choose(where: { !spent.contains($0.url) && (!mustStayAtHomeSite || chooser.isHome($0)) }
+            )
         {
             let isSecondTry = tried.contains { $0 === node }
             if isSecondTry { spent.insert(node.url) }
@@ -122,7 +123,7 @@ final class ForwardedRequest {
                             ? "; run: meshnode login --force --node \(chooser.federation.homeURL)"
                             : "; start meshnode connect with another token"
                     }
-                    if !staysHome { node.refusesUntil = pool.loop.now + 60_000_000_000 }
+                    if !mustStayAtHomeSite { node.refusesUntil = pool.loop.now + 60_000_000_000 }
                     spent.insert(node.url)
                     refusal = refusal ?? error
                 }

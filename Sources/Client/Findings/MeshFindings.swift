@@ -34,8 +34,8 @@ package struct MeshFindings {
 
     package var all: [Finding] {
         let found = nodes + forgottenNodes + links + certificates + models + successors + machines + lostClocks + versions
-        func harm(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
-        return found.sorted { harm($0) > harm($1) }
+        func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
+        return found.sorted { impact($0) > impact($1) }
     }
 
     /// When a node, or a model there, was last seen to go from working to not working.
@@ -317,11 +317,11 @@ extension MeshFindings {
 
     private func siteFails(_ site: String, _ models: [RequestCounts]) -> Finding {
         let sum = models.reduce(into: RequestCounts(model: "")) { $0.add($1) }
-        let harm = sum.failures == 0 ? "other sites answered instead" : "users saw \(sum.failures)"
+        let impact = sum.failures == 0 ? "other sites answered instead" : "users saw \(sum.failures)"
         return .fail(
             "site",
             "\(site) failed \(sum.failedAttempts) of \(sum.attempts) attempts for \(models.map(\.model).listed) "
-                + "in the last 15 minutes, \(harm): \(sum.reason ?? "no reason is known")",
+                + "in the last 15 minutes, \(impact): \(sum.reason ?? "no reason is known")",
             "check its server; until it is fixed, run meshnode drain there"
         ).about(site: site, model: models.count == 1 ? models[0].model : nil, since: sum.began, alert: .siteFails)
             .affecting(sum)

@@ -48,7 +48,7 @@ struct AuthorizationServer: Sendable {
     /// Exchanges an authorization code for tokens, keyed by resource server.
     func exchange(code: String, redirect: String, verifier: String, now: Int64) throws(Failure) -> [String: StoredToken] {
         let login = login([], redirect)
-        let found = try Self.asking { () async throws(GlobusError) in
+        let found = try Self.perform { () async throws(GlobusError) in
             try await login.exchange(code: code, verifier: verifier)
         }
         return StoredToken.byServer(found, now: now)
@@ -57,14 +57,14 @@ struct AuthorizationServer: Sendable {
     /// Exchanges a refresh token for new tokens, keyed by resource server.
     func refresh(_ token: String, now: Int64) throws(Failure) -> [String: StoredToken] {
         let login = login([], pageForCode)
-        let found = try Self.asking { () async throws(GlobusError) in try await login.refresh(token) }
+        let found = try Self.perform { () async throws(GlobusError) in try await login.refresh(token) }
         return StoredToken.byServer(found, now: now)
     }
 
     /// Revokes a token.
     func revoke(_ token: String) throws(Failure) {
         let login = login([], pageForCode)
-        try Self.asking { () async throws(GlobusError) in try await login.revoke(token) }
+        try Self.perform { () async throws(GlobusError) in try await login.revoke(token) }
     }
 
     private func login(_ scopes: [String], _ redirect: String) -> NativeLogin {
@@ -73,7 +73,7 @@ struct AuthorizationServer: Sendable {
             web: BlockingHTTP.client(for: origin))
     }
 
-    static func asking<Value: Sendable>(
+    static func perform<Value: Sendable>(
         _ work: @escaping @Sendable () async throws(GlobusError) -> Value
     ) throws(Failure) -> Value {
         do throws(GlobusError) {
@@ -180,13 +180,14 @@ struct LoopbackReceiver: ~Copyable {
 
     /// - Parameter port: 0 for any free port.
     init(port: UInt16 = 0) throws(CommandFailure) {
-        let made = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+        let newSocket = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         var address = IPv4SocketAddress([127, 0, 0, 1], port: port)
-        _ = mesh_setsockopt(made, SOL_SOCKET, SO_REUSEADDR, 1)
+        _ = mesh_setsockopt(newSocket, SOL_SOCKET, SO_REUSEADDR, 1)
         let isListening = address.withPointer { pointer, length in
-            made >= 0 && bind(made, pointer, length) == 0 && listen(made, 8) == 0 && getsockname(made, pointer, &length) == 0
+            newSocket >= 0 && bind(newSocket, pointer, length) == 0 && listen(newSocket, 8) == 0
+                && getsockname(newSocket, pointer, &length) == 0
         }
-        descriptor = made
+        descriptor = newSocket
         redirect = "http://127.0.0.1:\(address.port)"
         guard isListening else {
             throw CommandFailure(

@@ -15,7 +15,7 @@ struct IssuerClient {
     /// - Parameter name: the issuer's name in the nodes' configuration.
     init(_ stored: FederationLogin, name: String) throws(AuthorizationServer.Failure) {
         tag = name + IssuerConfiguration.tagSeparator
-        login = try AuthorizationServer.asking { () async throws(GlobusError) in
+        login = try AuthorizationServer.perform { () async throws(GlobusError) in
             try await OpenIDLogin.discover(
                 issuer: stored.authorizationServer, clientID: stored.clientID,
                 web: BlockingHTTP.client(for: stored.authorizationServer))
@@ -23,12 +23,12 @@ struct IssuerClient {
     }
 
     func refresh(_ token: String, now: Int64) throws(AuthorizationServer.Failure) -> [String: StoredToken] {
-        stored(try AuthorizationServer.asking { () async throws(GlobusError) in try await login.refresh(token) }, now: now)
+        stored(try AuthorizationServer.perform { () async throws(GlobusError) in try await login.refresh(token) }, now: now)
     }
 
     func revoke(_ token: String) throws(AuthorizationServer.Failure) {
         let bare = token.hasPrefix(tag) ? String(token.dropFirst(tag.count)) : token
-        try AuthorizationServer.asking { () async throws(GlobusError) in try await login.revoke(bare) }
+        try AuthorizationServer.perform { () async throws(GlobusError) in try await login.revoke(bare) }
     }
 
     /// Uses this machine's browser if there is one, else a device code, else an address that the user pastes.

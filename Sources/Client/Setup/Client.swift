@@ -23,7 +23,7 @@ package struct ClientTarget: Sendable {
     var context: Int { contextTokens ?? Self.assumedContextTokens }
     /// Maximum output tokens that a client may request. The rest of the context is left for its input.
     var answerTokens: Int { min(32_000, context / 4) }
-    var takesImages: Bool { capabilities.contains("images") }
+    var acceptsImages: Bool { capabilities.contains("images") }
 
     /// The user's folder for configurations (XDG Base Directory Specification).
     var configurations: String {
@@ -162,7 +162,7 @@ extension Client {
                                         Setting("id", .text(target.model)), Setting("name", .text(target.model)),
                                         Setting("context_window", .integer(target.context)),
                                         Setting("default_max_tokens", .integer(target.answerTokens)),
-                                        Setting("supports_attachments", .boolean(target.takesImages)),
+                                        Setting("supports_attachments", .boolean(target.acceptsImages)),
                                     ]
                                 ]),
                             ]
@@ -190,7 +190,7 @@ extension Client {
                                 "models": [
                                     target.model: [
                                         "name": .text(target.model), "tool_call": .boolean(true),
-                                        "attachment": .boolean(target.takesImages),
+                                        "attachment": .boolean(target.acceptsImages),
                                         "limit": [
                                             "context": .integer(target.context), "output": .integer(target.answerTokens),
                                         ],
@@ -240,7 +240,7 @@ extension Client {
                         "api_base": .text(target.api), "api_key_name": "meshnode",
                         "supports_tools": .boolean(target.capabilities.contains("tools")),
                         "supports_schema": .boolean(target.capabilities.contains("structuredOutput")),
-                        "vision": .boolean(target.takesImages),
+                        "vision": .boolean(target.acceptsImages),
                     ]),
                 // The client reads keys only from this file. Without one it would send OPENAI_API_KEY.
                 ClientFile(

@@ -169,13 +169,13 @@ struct ClientKey {
             let known = listed.first(where: { $0.id == Self.id(of: key) })
         {
             let end = known.expiresAt.flatMap(Timestamp.seconds)
-            if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.words(known))") }
+            if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.describe(known))") }
         }
         let wanted = KeysCommand.Wanted(name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
         let answer = try user.post(KeysCommand.path, wanted)
         let (made, key) = try KeysCommand.secret(answer)
         try store(key)
-        return (key, "made, \(Self.words(made))")
+        return (key, "made, \(Self.describe(made))")
     }
 
     func store(_ key: String) throws(CommandFailure) {
@@ -199,7 +199,7 @@ struct ClientKey {
         return parts.count == 4 ? String(parts[2]) : nil
     }
 
-    private static func words(_ key: KeysCommand.Key) -> String {
+    private static func describe(_ key: KeysCommand.Key) -> String {
         key.expiresAt.map { "valid until \(Quoting.cut($0))" } ?? "no expiry"
     }
 }

@@ -155,9 +155,9 @@ enum Bar {
     /// - Parameters:
     ///   - share: the fraction of a full bar, from 0 to 1.
     ///   - width: the width of a full bar, in columns.
-    static func text(_ share: Double, width: Int, isFine: Bool = Bar.supportsUnicode(Environment.value)) -> String {
+    static func text(_ share: Double, width: Int, usesUnicode: Bool = Bar.supportsUnicode(Environment.value)) -> String {
         let share = share.isFinite ? min(max(share, 0), 1) : 1
-        guard isFine else {
+        guard usesUnicode else {
             // A nonzero value gets at least one character.
             return String(repeating: "#", count: share > 0 ? max(1, Int((share * Double(width)).rounded())) : 0)
         }

@@ -18,7 +18,7 @@ package struct ConfigurationCursor {
 
     /// Whether the field is present. In a survey, every field is.
     package var isPresent: Bool {
-        decoding.survey?.asksWhether(path)
+        decoding.survey?.recordOptionalAccess(path)
         return value != nil || decoding.survey != nil
     }
 

@@ -17,7 +17,7 @@ package final class ConfigurationFields {
     package subscript(key: String) -> ConfigurationCursor {
         if !known.contains(key) { known.append(key) }
         let path = cursor.path.key(key)
-        cursor.decoding.survey?.asks(for: path)
+        cursor.decoding.survey?.recordAccess(for: path)
         var value = indices[key].map { members[$0].value }
         if case .null = value?.content { value = nil }
         return ConfigurationCursor(
@@ -139,15 +139,15 @@ package enum NearMisses {
 
     /// Up to three candidates, closest first. Matches a different spelling, a typo, or a prefix (`timeout` for `timeoutSeconds`).
     static func of(_ word: String, among candidates: [String]) -> [String] {
-        let asked = Array(word.lowercased().unicodeScalars)
-        guard !asked.isEmpty, asked.count <= scalarsCompared else { return [] }
+        let typed = Array(word.lowercased().unicodeScalars)
+        guard !typed.isEmpty, typed.count <= scalarsCompared else { return [] }
         var ranked: [(distance: Int, order: Int, name: String)] = []
         for (order, candidate) in candidates.enumerated() {
             let name = Array(candidate.lowercased().unicodeScalars.prefix(scalarsCompared))
-            var distance = editDistance(asked, name)
-            let isPart = asked.count >= 3 && (name.starts(with: asked) || asked.starts(with: name) && name.count >= 3)
+            var distance = editDistance(typed, name)
+            let isPart = typed.count >= 3 && (name.starts(with: typed) || typed.starts(with: name) && name.count >= 3)
             if isPart { distance = min(distance, 2) }
-            if distance <= max(1, min(asked.count, name.count) / 3) || isPart { ranked.append((distance, order, candidate)) }
+            if distance <= max(1, min(typed.count, name.count) / 3) || isPart { ranked.append((distance, order, candidate)) }
         }
         ranked.sort { ($0.distance, $0.order) < ($1.distance, $1.order) }
         return ranked.prefix(3).map(\.name)

@@ -31,7 +31,7 @@ package struct ConfigurationWriter {
         text += content.isEmpty ? "\n" : String(repeating: "  ", count: depth) + content + "\n"
     }
 
-    package mutating func comment(_ words: String) { line("// \(words)") }
+    package mutating func comment(_ commentText: String) { line("// \(commentText)") }
 
     /// Writes a field, unless its value is nil.
     package mutating func field(_ key: String, _ value: Value?) {

@@ -79,8 +79,8 @@ package final class Decoding {
         let ordered = errors.enumerated().sorted { a, b in
             (a.element.line, a.element.column, a.offset) < (b.element.line, b.element.column, b.offset)
         }
-        let kept = ordered.prefix(ConfigurationErrors.maxReportedErrors).map(\.element)
-        return ConfigurationErrors(kept, omitted: errors.count - kept.count)
+        let reported = ordered.prefix(ConfigurationErrors.maxReportedErrors).map(\.element)
+        return ConfigurationErrors(reported, omitted: errors.count - reported.count)
     }
 }
 
@@ -143,11 +143,11 @@ package enum ConfigurationFile {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw unreadable(path, errno) }
         defer { close(descriptor) }
-        let most = JSON5Source.bytesAllowed + 1
+        let maxBytes = JSON5Source.bytesAllowed + 1
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 65536)
-        while bytes.count < most {
-            let count = read(descriptor, &buffer, min(buffer.count, most - bytes.count))
+        while bytes.count < maxBytes {
+            let count = read(descriptor, &buffer, min(buffer.count, maxBytes - bytes.count))
             if count < 0 && errno == EINTR { continue }
             guard count >= 0 else { throw unreadable(path, errno) }
             if count == 0 { break }

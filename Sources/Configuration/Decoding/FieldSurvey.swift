@@ -20,19 +20,19 @@ package final class FieldSurvey {
     private let assumed: [String: String]
     private var found: [String: Field] = [:]
     private var choices: [String: [String]] = [:]
-    private var asked: Set<String> = []
+    private var requestedPaths: Set<String> = []
     /// The fields that the decoder treats as optional.
-    private var dispensable: Set<String> = []
+    private var optionalPaths: Set<String> = []
 
     private init(assuming assumed: [String: String]) { self.assumed = assumed }
 
     // MARK: During a run
 
     /// Records that the decoder accesses a field.
-    func asks(for path: FieldPath) { asked.insert(Self.name(path)) }
+    func recordAccess(for path: FieldPath) { requestedPaths.insert(Self.name(path)) }
 
     /// Records that the decoder checks whether a field is present.
-    func asksWhether(_ path: FieldPath) { dispensable.insert(Self.name(path)) }
+    func recordOptionalAccess(_ path: FieldPath) { optionalPaths.insert(Self.name(path)) }
 
     /// Records the values that the decoder accepts for a field.
     package func note(_ cursor: ConfigurationCursor, _ allowed: String, default fallback: String? = nil) {
@@ -40,7 +40,7 @@ package final class FieldSurvey {
         guard found[path] == nil else { return }
         found[path] = Field(
             path: path, allowed: allowed, fallback: fallback,
-            isRequired: fallback == nil && !cursor.isOptional && !dispensable.contains(path))
+            isRequired: fallback == nil && !cursor.isOptional && !optionalPaths.contains(path))
     }
 
     /// Records that the decoder branches on a field's value.
@@ -81,8 +81,8 @@ package final class FieldSurvey {
         var fields: [String: Field] = [:]
         for reading in readings { fields.merge(reading.found) { first, _ in first } }
         for path in fields.keys { fields[path]?.conditions = conditions(of: path, in: readings) }
-        let asked = readings.reduce(into: Set<String>()) { $0.formUnion($1.asked) }
-        let unexplained = asked.filter { path in
+        let requestedPaths = readings.reduce(into: Set<String>()) { $0.formUnion($1.requestedPaths) }
+        let unexplained = requestedPaths.filter { path in
             fields[path] == nil && !fields.keys.contains { $0.hasPrefix("\(path).") || $0.hasPrefix("\(path)[]") }
         }
         return (folded(fields).sorted { $0.path < $1.path }, unexplained.sorted())
@@ -91,9 +91,9 @@ package final class FieldSurvey {
     private static func conditions(of path: String, in readings: [FieldSurvey]) -> [String] {
         var conditions: [String] = []
         for choice in Set(readings.flatMap(\.choices.keys)).sorted() {
-            let made = readings.filter { $0.assumed[choice] != nil }
-            let with = Set(made.filter { $0.found[path] != nil }.compactMap { $0.assumed[choice] })
-            guard !with.isEmpty, with != Set(made.compactMap { $0.assumed[choice] }) else { continue }
+            let matching = readings.filter { $0.assumed[choice] != nil }
+            let with = Set(matching.filter { $0.found[path] != nil }.compactMap { $0.assumed[choice] })
+            guard !with.isEmpty, with != Set(matching.compactMap { $0.assumed[choice] }) else { continue }
             let name = choice.split(separator: ".").last.map(String.init) ?? choice
             conditions.append("\(name): \(with.sorted().map { Quoting.json($0) }.joined(separator: ", "))")
         }

@@ -255,7 +255,7 @@ package struct SettingsTable {
         let entries = reading.entries()
         if entries.count > atMost { reading.cursor.fail("found \(entries.count) \(noun); allowed: at most \(atMost)") }
         return entries.prefix(atMost).map { key, value, _ in
-            reading.cursor.decoding.survey?.asksWhether(value.path)
+            reading.cursor.decoding.survey?.recordOptionalAccess(value.path)
             if let message = problem(key) { value.fail(message) }
             return key
         }

@@ -181,7 +181,7 @@ extension GlobusServer {
                 client,
                 [
                     "requests": WireValue(rate.total), "throttled": WireValue(rate.refused),
-                    "maximumIn10Seconds": WireValue(rate.mostSeen),
+                    "maximumIn10Seconds": WireValue(rate.peakCount),
                 ])
         }
         return [
@@ -196,7 +196,7 @@ extension GlobusServer {
 
 /// A log of the most recent requests. It holds no secrets: only a short prefix of each token's digest.
 struct RequestLog {
-    static let entriesKept = 20_000
+    static let maxEntries = 20_000
 
     struct Entry {
         /// Seconds since the emulation's start.
@@ -218,9 +218,9 @@ struct RequestLog {
     private var dropped = 0
 
     mutating func add(_ entry: Entry) {
-        if entries.count >= Self.entriesKept {
-            entries.removeFirst(Self.entriesKept / 2)
-            dropped += Self.entriesKept / 2
+        if entries.count >= Self.maxEntries {
+            entries.removeFirst(Self.maxEntries / 2)
+            dropped += Self.maxEntries / 2
         }
         entries.append(entry)
     }

@@ -68,8 +68,8 @@ struct InferenceRequest {
         guard (1...Self.choicesAllowed).contains(choices) else {
             throw .badRequest("n must be between 1 and \(Self.choicesAllowed), got \(choices).", parameter: "n")
         }
-        if let asked = scan.maxTokens, asked < 1 {
-            throw .badRequest("max_tokens must be at least 1, got \(asked).", parameter: "max_tokens")
+        if let requested = scan.maxTokens, requested < 1 {
+            throw .badRequest("max_tokens must be at least 1, got \(requested).", parameter: "max_tokens")
         }
         let left = settings.contextTokens - promptTokens
         guard left >= scan.maxTokens ?? 1 else {

@@ -69,11 +69,11 @@ final class SlotQueue {
             running += 1
             return true
         }
-        let parking = OneShotWaiter()
-        queue.append(parking)
-        let outcome = await parking.wait(for: client, deadline: client.loop.now &+ 86_400_000_000_000)
+        let waiter = OneShotWaiter()
+        queue.append(waiter)
+        let outcome = await waiter.wait(for: client, deadline: client.loop.now &+ 86_400_000_000_000)
         if outcome == .granted { return true }
-        queue.removeAll { $0 === parking }
+        queue.removeAll { $0 === waiter }
         return false
     }
 

@@ -28,15 +28,15 @@ extension FederationCapability {
         let body = try await call.body(limit: InviteRequest.bodyBytes)
         let order = try InviteRequest(json: body)
         let authority = try authority()
-        let made = try await authority.invite(order, by: call.actor)
+        let created = try await authority.invite(order, by: call.actor)
         await call.json(
             JSONWriter.object {
-                $0.field("token", made.token)
-                $0.field("site", made.site)
-                $0.field("nodes", made.nodes)
-                $0.field("domains", made.domains)
-                $0.field("expiresAt", Timestamp.text(seconds: UInt64(max(0, made.expiresAt))))
-                $0.field("address", made.address)
+                $0.field("token", created.token)
+                $0.field("site", created.site)
+                $0.field("nodes", created.nodes)
+                $0.field("domains", created.domains)
+                $0.field("expiresAt", Timestamp.text(seconds: UInt64(max(0, created.expiresAt))))
+                $0.field("address", created.address)
             }, status: 201)
     }
 

@@ -171,9 +171,9 @@ actor InviteStore {
             }
             switch make(invite, uses == 0) {
             case .failure(let refusal): return .failure(refusal)
-            case .success(let made):
-                try Self.write(database, candidate, invite, made.grant, made.validity)
-                return .success(made.grant)
+            case .success(let created):
+                try Self.write(database, candidate, invite, created.grant, created.validity)
+                return .success(created.grant)
             }
         }
     }

@@ -48,14 +48,14 @@ final class Registrar: Enrolment {
         let domains = order.domains ?? ledger.admission(of: order.site)?.domains ?? []
         // Date the invitation after any revocation in the same second.
         let createdAt = max(now, lastRevocation(in: order.site).map { $0 + 1 } ?? now)
-        let made = Invitation(
+        let created = Invitation(
             token: token.text, site: order.site, nodes: order.nodes, domains: domains,
             expiresAt: now + order.expiresInSeconds, address: token.address)
         do throws(StorageError) {
             try await store.add(
                 InviteStore.Invite(
                     digest: token.digest.bytes, site: order.site, nodes: order.nodes, domains: order.domains,
-                    addsNodes: order.addsNodes, expiresAt: made.expiresAt, createdAt: createdAt, createdBy: caller))
+                    addsNodes: order.addsNodes, expiresAt: created.expiresAt, createdAt: createdAt, createdBy: caller))
         } catch {
             throw APIError(
                 503, type: "server_error", code: "storage_unavailable",
@@ -63,9 +63,9 @@ final class Registrar: Enrolment {
         }
         note(
             .invite, caller, order.site,
-            "\(order.nodes) node\(order.nodes == 1 ? "" : "s"), until \(Timestamp.text(seconds: made.expiresAt)), domains: "
+            "\(order.nodes) node\(order.nodes == 1 ? "" : "s"), until \(Timestamp.text(seconds: created.expiresAt)), domains: "
                 + (domains.isEmpty ? "none" : domains.joined(separator: ", ")))
-        return made
+        return created
     }
 
     func openInvitations() async throws(APIError) -> [OpenInvitation] {
@@ -95,9 +95,9 @@ final class Registrar: Enrolment {
             throw .invalidParameter(
                 "site", "\(Quoting.excerpt(order.site)) is not a valid site name: a-z, 0-9 and - inside, at most 63")
         }
-        let asked = order.address ?? address
-        guard let target = HostAndPort(asked), target.port > 0 else {
-            throw .invalidParameter("address", "\(Quoting.excerpt(asked)) is not an address: expected HOST:PORT")
+        let requestedAddress = order.address ?? address
+        guard let target = HostAndPort(requestedAddress), target.port > 0 else {
+            throw .invalidParameter("address", "\(Quoting.excerpt(requestedAddress)) is not an address: expected HOST:PORT")
         }
         guard let root = ledger.bundle.roots.first(where: { $0.notAfter > PeerGate.now }) else {
             throw APIError(503, type: "server_error", code: "authority_unavailable", "no root of the federation is valid")

@@ -118,7 +118,7 @@ final class RenewalLimiter: Sendable {
     static let burst = 120.0
     static let perMinute = 2.0
     /// Maximum number of nodes tracked.
-    static let nodesKept = 8192
+    static let maxNodes = 8192
 
     private struct Bucket {
         var level: Double
@@ -133,7 +133,7 @@ final class RenewalLimiter: Sendable {
     /// - Parameter now: Monotonic nanoseconds.
     func admits(_ node: NodeID, now: UInt64) -> Bool {
         buckets.withLock { buckets in
-            if buckets.count >= Self.nodesKept, buckets[node] == nil { buckets.removeAll() }
+            if buckets.count >= Self.maxNodes, buckets[node] == nil { buckets.removeAll() }
             var bucket = buckets[node] ?? Bucket(level: Self.burst, at: now)
             let minutes = now > bucket.at ? Double(now - bucket.at) / 60e9 : 0
             bucket.level = min(Self.burst, bucket.level + minutes * Self.perMinute)

@@ -159,16 +159,16 @@ extension TrustService {
 
     /// One exchange: our message, the peer's response, then the statements that it lacks.
     private func exchangeStatements(with peer: (id: NodeID, mesh: String), _ body: [UInt8]) async {
-        var brought = false
+        var hasNewStatements = false
         if let reply = await ask(peer, body) {
-            brought = !(await take(reply.tokenData, from: peer.id).news.isEmpty)
+            hasNewStatements = !(await take(reply.tokenData, from: peer.id).news.isEmpty)
             let missing = StatementExchange(of: ledger.held, lackedBy: reply.have)
             if !missing.tokens.isEmpty {
-                brought = true
+                hasNewStatements = true
                 _ = await ask(peer, missing.encode())
             }
         }
-        let pause = brought ? Self.pauseSeconds : Self.idlePauseSeconds
+        let pause = hasNewStatements ? Self.pauseSeconds : Self.idlePauseSeconds
         quietUntil[peer.id] = mesh_monotonic_ns() + UInt64(pause * (0.8 + 0.4 * unit()) * 1e9)
     }
 

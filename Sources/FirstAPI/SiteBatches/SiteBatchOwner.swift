@@ -13,7 +13,7 @@ import Trust
 
 /// Handles queries about site batches on the node that runs them.
 extension FirstCapability {
-    func answerOnSiteBatch(_ question: StoredObjectQuery, _ id: StoredObjectID, _ asker: StoredObjectRequester) async
+    func answerOnSiteBatch(_ question: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
         do throws(APIError) {
@@ -23,11 +23,11 @@ extension FirstCapability {
                     ? APIError(noBatchesAt: question.arguments["cluster"] ?? router.me.site) : APIError(noBatch: question.id)
             }
             switch question.verb {
-            case .begin: return Self.answer(SiteBatchReport(try await begin(question, id, asker, batches)))
-            case .list: return Self.answer(try await own(asker, batches).map { SiteBatchReport($0) })
-            case .read: return Self.answer(SiteBatchReport(try await find(id, asker, batches)))
+            case .begin: return Self.answer(SiteBatchReport(try await begin(question, id, requester, batches)))
+            case .list: return Self.answer(try await own(requester, batches).map { SiteBatchReport($0) })
+            case .read: return Self.answer(SiteBatchReport(try await find(id, requester, batches)))
             case .cancel:
-                return Self.answer(SiteBatchReport(try await batches.cancel(try await find(id, asker, batches))))
+                return Self.answer(SiteBatchReport(try await batches.cancel(try await find(id, requester, batches))))
             default: throw APIError(400, code: "bad_question", "a batch can only be started, read, listed or cancelled")
             }
         } catch { return MeshResponse(error.status, "application/json", Array(error.body.utf8)) }
@@ -41,35 +41,36 @@ extension FirstCapability {
     }
 
     private func begin(
-        _ question: StoredObjectQuery, _ id: StoredObjectID, _ asker: StoredObjectRequester, _ batches: SiteBatches
+        _ question: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester, _ batches: SiteBatches
     ) async throws(APIError) -> SiteBatch {
         let arguments = question.arguments
         guard let input = arguments["input_file"], let model = arguments["model"] else {
             throw APIError(400, code: "bad_question", "a batch needs an input file and a model")
         }
-        try mayRunBatches(of: model, asker)
+        try mayRunBatches(of: model, requester)
         let order = SiteBatchRequest(inputFile: input, model: model, outputFolder: arguments["output_folder_path"])
-        let identity = asker.user
+        let identity = requester.user
         let project = arguments["project"]
         guard project.map(Project.isName) ?? true else {
             throw APIError(400, code: "bad_question", "invalid project name")
         }
-        if !asker.isOurs { try await countPeer(asker, "\(id)", model: model, project: project) }
+        if !requester.isOurs { try await countPeer(requester, "\(id)", model: model, project: project) }
         let begun = try await batches.begin(
-            order, id, of: ResourceOwner(subject: identity.subject, username: identity.username, proof: asker.proof),
-            token: asker.token, from: asker.entry, project: project, cluster: arguments["cluster"] ?? router.me.site,
+            order, id, of: ResourceOwner(subject: identity.subject, username: identity.username, proof: requester.proof),
+            token: requester.token, from: requester.entry, project: project, cluster: arguments["cluster"] ?? router.me.site,
             framework: arguments["framework"] ?? "vllm")
         // The ID already belongs to another user's batch.
-        guard asker.owns(begun.owner) else { throw APIError(noBatch: "\(id)") }
+        guard requester.owns(begun.owner) else { throw APIError(noBatch: "\(id)") }
         return begun
     }
 
     /// Charges this site's quotas for peers: one request now, and the tokens once they are known.
-    private func countPeer(_ asker: StoredObjectRequester, _ id: String, model: String, project: String?)
+    private func countPeer(_ requester: StoredObjectRequester, _ id: String, model: String, project: String?)
         async throws(APIError)
     {
         let request = QuotaRequest(
-            user: RequestUser(asker.user, project: project), project: project, model: model, peer: asker.entry.siteName)
+            user: RequestUser(requester.user, project: project), project: project, model: model,
+            peer: requester.entry.siteName)
         do throws(QuotaRefusal) {
             let now = mesh_realtime_ns() / 1_000_000
             let hold = try await router.quotas?.take(
@@ -80,15 +81,15 @@ extension FirstCapability {
     }
 
     /// Applies this site's own rules, whatever the entry node allowed.
-    private func mayRunBatches(of model: String, _ asker: StoredObjectRequester) throws(APIError) {
+    private func mayRunBatches(of model: String, _ requester: StoredObjectRequester) throws(APIError) {
         guard let local = router.view.routes[model]?.candidates.first(where: \.isLocal) else {
             throw APIError(404, code: "model_not_found", "this node has no model \(model.prefix(200))")
         }
         let variant = local.variant
-        if !asker.isOurs, variant.policy == "local" || variant.highAssurance {
+        if !requester.isOurs, variant.policy == "local" || variant.highAssurance {
             throw APIError(403, code: "access_denied", "\(model) is only available through its own site's nodes")
         }
-        if let refusal = variant.access.refusal(of: asker.user, nowSeconds: wallSeconds()) {
+        if let refusal = variant.access.refusal(of: requester.user, nowSeconds: wallSeconds()) {
             throw APIError(403, code: "access_denied", "\(model) is not available to you: \(refusal)")
         }
         if router.blocks.current?.model(model, nowSeconds: wallSeconds()) != nil {
@@ -96,20 +97,21 @@ extension FirstCapability {
         }
     }
 
-    private func own(_ asker: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError) -> [SiteBatch] {
+    private func own(_ requester: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError) -> [SiteBatch] {
         do throws(StorageError) {
             return try await batches.store.list(
-                subject: asker.user.subject, username: asker.user.username, proof: asker.proof
-            ).filter { asker.owns($0.owner) }
+                subject: requester.user.subject, username: requester.user.username, proof: requester.proof
+            ).filter { requester.owns($0.owner) }
         } catch { throw batches.unavailable(error) }
     }
 
     /// - Throws: 404, also for another user's batch, to hide its existence.
-    private func find(_ id: StoredObjectID, _ asker: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError)
+    private func find(_ id: StoredObjectID, _ requester: StoredObjectRequester, _ batches: SiteBatches)
+        async throws(APIError)
         -> SiteBatch
     {
         do throws(StorageError) {
-            if let found = try await batches.store.find("\(id)"), asker.owns(found.owner) { return found }
+            if let found = try await batches.store.find("\(id)"), requester.owns(found.owner) { return found }
         } catch { throw batches.unavailable(error) }
         throw APIError(noBatch: "\(id)")
     }

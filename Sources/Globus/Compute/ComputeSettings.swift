@@ -40,9 +40,9 @@ public struct ComputeSettings: Sendable, Equatable {
     public var pollAnswerBytes = 64 << 20
     /// Maximum size of a result that an agent may send, in characters.
     public var resultCharacters = 10_485_760
-    /// Time between polls for a task by its age: `youngPollSeconds` in its first ten seconds, `pollSeconds` in its first minute,
+    /// Time between polls for a task by its age: `initialPollSeconds` in its first ten seconds, `pollSeconds` in its first minute,
     /// then slower up to `oldPollSeconds`.
-    public var youngPollSeconds = 0.5
+    public var initialPollSeconds = 0.5
     public var pollSeconds = 1.0
     public var oldPollSeconds = 5.0
     /// Time between polls for a batch that is older than a minute.
@@ -70,23 +70,23 @@ public struct ComputeSettings: Sendable, Equatable {
     public init() {}
 
     /// These settings with values clamped so that every kind of request can still be made.
-    var sound: ComputeSettings {
-        var sound = self
-        sound.requestsPerWindow = max(requestsPerWindow, 2)
-        sound.windowSeconds = max(windowSeconds, 0.001)
-        sound.windowMarginSeconds = max(windowMarginSeconds, 0)
-        sound.pollReserve = min(max(pollReserve, 1), sound.requestsPerWindow - 1)
-        sound.submitReserve = min(max(submitReserve, 1), sound.requestsPerWindow - sound.pollReserve)
-        sound.tasksPerSubmit = max(tasksPerSubmit, 1)
-        sound.submitsInFlight = max(submitsInFlight, 1)
-        sound.submitAttempts = max(submitAttempts, 1)
-        sound.tasksPerPoll = max(tasksPerPoll, 1)
-        sound.youngPollSeconds = max(youngPollSeconds, 0.01)
-        sound.pollSeconds = max(pollSeconds, sound.youngPollSeconds)
-        sound.oldPollSeconds = max(oldPollSeconds, sound.pollSeconds)
-        sound.batchPollSeconds = max(batchPollSeconds, sound.pollSeconds)
-        sound.lazyPollSeconds = max(lazyPollSeconds, sound.pollSeconds)
-        return sound
+    var clamped: ComputeSettings {
+        var clamped = self
+        clamped.requestsPerWindow = max(requestsPerWindow, 2)
+        clamped.windowSeconds = max(windowSeconds, 0.001)
+        clamped.windowMarginSeconds = max(windowMarginSeconds, 0)
+        clamped.pollReserve = min(max(pollReserve, 1), clamped.requestsPerWindow - 1)
+        clamped.submitReserve = min(max(submitReserve, 1), clamped.requestsPerWindow - clamped.pollReserve)
+        clamped.tasksPerSubmit = max(tasksPerSubmit, 1)
+        clamped.submitsInFlight = max(submitsInFlight, 1)
+        clamped.submitAttempts = max(submitAttempts, 1)
+        clamped.tasksPerPoll = max(tasksPerPoll, 1)
+        clamped.initialPollSeconds = max(initialPollSeconds, 0.01)
+        clamped.pollSeconds = max(pollSeconds, clamped.initialPollSeconds)
+        clamped.oldPollSeconds = max(oldPollSeconds, clamped.pollSeconds)
+        clamped.batchPollSeconds = max(batchPollSeconds, clamped.pollSeconds)
+        clamped.lazyPollSeconds = max(lazyPollSeconds, clamped.pollSeconds)
+        return clamped
     }
 }
 

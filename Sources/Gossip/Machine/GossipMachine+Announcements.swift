@@ -39,8 +39,8 @@ extension GossipMachine {
     var announceDueAt: Instant {
         let spaced = announcedAt?.adding(seconds: settings.announceIntervalSeconds) ?? now
         // Leave room for probing doubted nodes, and for urgent changes after many catalog changes. One announcement per round is always allowed.
-        let most = news.contains(where: \.isUrgent) ? settings.peersPerTick * 5 / 8 : settings.peersPerTick / 2
-        let hasRoom = begunInRound + settings.announceFanout <= most
+        let maximum = news.contains(where: \.isUrgent) ? settings.peersPerTick * 5 / 8 : settings.peersPerTick / 2
+        let hasRoom = begunInRound + settings.announceFanout <= maximum
         return hasRoom || !hasAnnouncedInRound ? spaced : max(spaced, nextRoundAt)
     }
 
@@ -93,8 +93,8 @@ extension GossipMachine {
                 expected: fetch.expected, from: other, until: now.adding(seconds: settings.fetchPatienceSeconds))
         }
         for peer in wants.keys.sorted() {
-            let asked = (wants[peer] ?? []).sorted { $0.origin < $1.origin }
-            exchange(with: peer, .delta(Delta(wants: asked)), .transfer)
+            let requested = (wants[peer] ?? []).sorted { $0.origin < $1.origin }
+            exchange(with: peer, .delta(Delta(wants: requested)), .transfer)
         }
     }
 

@@ -52,7 +52,7 @@ extension GossipMachine {
         // 2. Record that it is alive.
         heard(from: peer)
         measure(exchange, with: peer)
-        if case .relay(let target, let asker) = exchange.purpose { report(target, reachable: true, to: asker) }
+        if case .relay(let target, let requester) = exchange.purpose { report(target, reachable: true, to: requester) }
         // 3. Process the message.
         guard !isGreylisted(peer) else { return finish() }
         proceed(message.body, after: exchange, with: peer, authority)
@@ -226,8 +226,8 @@ extension GossipMachine {
         rotateRandomly(&candidates)
         var delta = items(of: candidates, for: peer)
         // Requests found by comparison have the lowest budget priority.
-        let most = min(WireLimits.entries, budget.allowance(.comparison, settings) / DigestEntry.byteCount)
-        delta.wants = Array(wants.prefix(most))
+        let maximum = min(WireLimits.entries, budget.allowance(.comparison, settings) / DigestEntry.byteCount)
+        delta.wants = Array(wants.prefix(maximum))
         return delta
     }
 
@@ -253,9 +253,9 @@ extension GossipMachine {
         let hash = peer.digestHash
         var promised = fetches.values.reduce(0) { $1.from == hash ? $0 + 1 : $0 }
         var wants: [DigestEntry] = []
-        let most = min(WireLimits.entries, budget.allowance(.state, settings) / DigestEntry.byteCount)
+        let maximum = min(WireLimits.entries, budget.allowance(.state, settings) / DigestEntry.byteCount)
         for entry in theirs {
-            guard wants.count < most else { break }
+            guard wants.count < maximum else { break }
             let mine = held(of: entry.origin)
             guard mine.isBehind(entry), !isTerminated(entry) else { continue }
             guard !isBeingFetched(entry) else {
@@ -349,14 +349,14 @@ extension GossipMachine {
         let reputation = reputations[peer.digestHash]
         for kind in RecordKind.allCases where isWanted(kind) {
             let part = reputation?.replyAllowance(kind.urgency, settings, now: now) ?? .max
-            let most = min(budget.allowance(kind.urgency, settings), part)
-            let allowance = min(settings.deltaBytes, most)
+            let maximum = min(budget.allowance(kind.urgency, settings), part)
+            let allowance = min(settings.deltaBytes, maximum)
             for candidate in candidates {
                 guard let slot = nodes.slot(of: candidate.hash), let signed = nodes.entries[slot][kind],
                     candidate.theirs.lacks(kind, signed.record.version)
                 else { continue }
                 bytes += signed.token.count + DeltaItem.headBytes
-                let isFirst = delta.items.isEmpty && bytes <= most
+                let isFirst = delta.items.isEmpty && bytes <= maximum
                 guard isFirst || (bytes <= allowance && delta.items.count < settings.deltaRecords) else {
                     // If nothing fits, an immediate retry is pointless.
                     delta.hasMore = !delta.items.isEmpty

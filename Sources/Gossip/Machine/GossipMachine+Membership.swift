@@ -64,12 +64,12 @@ extension GossipMachine {
         guard let entry = nodes[hash], entry.state == .alive, hash != myHash else { return }
         let count = nodes.live.count + 1
         let decades = max(1, binaryLogarithm(Double(count)) / binaryLogarithm(10))
-        let least = settings.suspicionMultiplier * decades * settings.periodSeconds
+        let minimum = settings.suspicionMultiplier * decades * settings.periodSeconds
         // With too few other nodes to confirm a suspicion, waiting for confirmations is pointless (memberlist's rule).
         let needed = count - 2 < settings.suspicionConfirmations ? 0 : settings.suspicionConfirmations
         let doubt = doubts.removeValue(forKey: hash)
         var suspicion = Suspicion(
-            startedAt: doubt?.since ?? now, leastSeconds: least, mostSeconds: least * settings.suspicionMaximumMultiplier,
+            startedAt: doubt?.since ?? now, minSeconds: minimum, maxSeconds: minimum * settings.suspicionMaximumMultiplier,
             needed: needed,
             accusers: [me])
         suspicion.failures = failures
@@ -95,7 +95,7 @@ extension GossipMachine {
         guard isLossy, let entry = nodes[hash], entry.state == .unreachable, entry.id != peer,
             let failedAt = entry.failedAt, now.seconds(since: failedAt) < settings.troubleSeconds
         else { return setState(hash, .alive) }
-        var suspicion = Suspicion(startedAt: now, leastSeconds: 0, mostSeconds: 0, needed: 0, accusers: [me])
+        var suspicion = Suspicion(startedAt: now, minSeconds: 0, maxSeconds: 0, needed: 0, accusers: [me])
         suspicion.isOwn = false
         suspicion.isDecided = true
         setState(hash, .suspect)
@@ -120,7 +120,7 @@ extension GossipMachine {
             return evidence >= settings.lossyEvidenceBits
         }
         let clear = due.filter { hash in nodes[hash]?.suspicion.map { !mayBeIsolated($0) } ?? false }
-        guard !isInDoubt(mostLookDead || (clear.isEmpty && !due.isEmpty)) else { return }
+        guard !isInDoubt(majorityLooksDead || (clear.isEmpty && !due.isEmpty)) else { return }
         for hash in clear {
             let isNews = nodes[hash]?.suspicion.map { !$0.isDecided } ?? false
             setState(hash, .unreachable)
@@ -171,7 +171,7 @@ extension GossipMachine {
     }
 
     /// Whether more than half of the recently alive peers are suspect or just became unreachable.
-    private var mostLookDead: Bool {
+    private var majorityLooksDead: Bool {
         let gone = troubles.reduce(0) { sum, hash in
             guard let entry = nodes[hash], entry.state == .unreachable, entry.provenAt != nil else { return sum }
             return now.seconds(since: entry.stateSince) < settings.doubtSeconds ? sum + 1 : sum

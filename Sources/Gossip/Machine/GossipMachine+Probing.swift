@@ -146,9 +146,9 @@ extension GossipMachine {
         switch exchange.purpose {
         case .probe, .announce, .look, .verify:
             if let id = exchange.contact.node { failedDirectly(id.digestHash, exchange.purpose) }
-        case .relay(let target, let asker):
+        case .relay(let target, let requester):
             nodes.touch(target.digestHash) { $0.failedAt = now }
-            report(target, reachable: false, to: asker)
+            report(target, reachable: false, to: requester)
         case .ask, .report, .warn:
             if let id = exchange.contact.node { nodes.touch(id.digestHash) { $0.failedAt = now } }
         case .transfer:
@@ -243,10 +243,10 @@ extension GossipMachine {
     // MARK: - Probing for other nodes
 
     /// Probes a node on a peer's behalf. Uses the address in the target's own record, so a peer cannot make us dial an arbitrary address.
-    mutating func probeOnBehalf(_ asker: NodeID, _ target: NodeID) -> Message.Body {
+    mutating func probeOnBehalf(_ requester: NodeID, _ target: NodeID) -> Message.Body {
         guard target != me else { return .probeResult(target, reachable: !hasLeft) }
         let relays = pending.values.reduce(0) { if case .relay = $1.purpose { $0 + 1 } else { $0 } }
-        guard !hasLeft, !isQuarantined(asker), nodes[target]?.identityRecord != nil,
+        guard !hasLeft, !isQuarantined(requester), nodes[target]?.identityRecord != nil,
             relays < settings.maximumPendingExchanges / 4
         else { return .ack }
         // The target has responded to us since the requester's probe began. Another ping would only lengthen its queue.
@@ -254,12 +254,12 @@ extension GossipMachine {
             return .probeResult(target, reachable: true)
         }
         // If we have no capacity to probe, the requester gets no result, which is not evidence against the target.
-        exchange(with: target.digestHash, .ping, .relay(target: target, asker: asker))
+        exchange(with: target.digestHash, .ping, .relay(target: target, requester: requester))
         return .ack
     }
 
-    mutating func report(_ target: NodeID, reachable: Bool, to asker: NodeID) {
-        exchange(with: asker.digestHash, .probeResult(target, reachable: reachable), .report)
+    mutating func report(_ target: NodeID, reachable: Bool, to requester: NodeID) {
+        exchange(with: requester.digestHash, .probeResult(target, reachable: reachable), .report)
     }
 }
 

@@ -123,8 +123,8 @@ extension GossipMachine {
         _ token: [UInt8], identity: SignedRecord?, _ authority: some RecordAuthority
     ) throws(RecordRefusal) -> SignedRecord {
         // Each kind has a fixed share, so that acceptance does not depend on arrival order.
-        let most = min(settings.maximumRecordBytes, settings.bytesPerOrigin / RecordKind.allCases.count)
-        guard token.count <= most else { throw .oversized }
+        let maxBytes = min(settings.maximumRecordBytes, settings.bytesPerOrigin / RecordKind.allCases.count)
+        guard token.count <= maxBytes else { throw .oversized }
         counters.recordsOpened += 1
         let signed = try authority.openShared(token, identity: identity)
         guard signed.record.federation == federation else { throw .foreignFederation }

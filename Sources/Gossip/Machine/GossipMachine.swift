@@ -276,8 +276,8 @@ struct PendingExchange: Sendable {
         case transfer
         /// A request to a helper to probe `target`.
         case ask(target: NodeID)
-        /// A probe of `target` on behalf of `asker`.
-        case relay(target: NodeID, asker: NodeID)
+        /// A probe of `target` on behalf of `requester`.
+        case relay(target: NodeID, requester: NodeID)
         /// A report of a probe's result to its requester.
         case report
         /// A notification to a node of the claims against it.

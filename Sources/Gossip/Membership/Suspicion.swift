@@ -1,8 +1,8 @@
 /// A suspicion against one node, and the nodes that share it (Lifeguard's LHA-Suspicion).
 struct Suspicion: Sendable {
     var startedAt: Instant
-    let leastSeconds: Double
-    let mostSeconds: Double
+    let minSeconds: Double
+    let maxSeconds: Double
     /// Confirmations that shorten the timeout from its maximum to its minimum. With 0, the minimum applies from the start.
     let needed: Int
     var accusers: [NodeID]
@@ -17,10 +17,10 @@ struct Suspicion: Sendable {
     var findings: Int { failures + min(accusers.count - 1, 3) }
 
     var deadline: Instant {
-        guard needed > 0 else { return startedAt.adding(seconds: leastSeconds) }
+        guard needed > 0 else { return startedAt.adding(seconds: minSeconds) }
         let confirmations = min(accusers.count - 1, needed)
         let part = binaryLogarithm(Double(confirmations + 1)) / binaryLogarithm(Double(needed + 1))
-        return startedAt.adding(seconds: mostSeconds - (mostSeconds - leastSeconds) * part)
+        return startedAt.adding(seconds: maxSeconds - (maxSeconds - minSeconds) * part)
     }
 
     mutating func confirm(by accuser: NodeID) -> Bool {
@@ -47,15 +47,15 @@ struct Doubt: Sendable {
 /// Estimates the failure rate of small exchanges, which determines how much evidence one failure gives against a peer.
 struct LossEstimator: Sendable {
     /// Moving average of the failure rate with live peers. A failure is counted once the peer responds again.
-    private(set) var mean = LossEstimator.least
+    private(set) var mean = LossEstimator.minimum
     /// The same average over fewer samples. The worse of the two is used to weigh a failure.
-    private var quickMean = LossEstimator.least
+    private var quickMean = LossEstimator.minimum
     /// The latest routine exchanges, whether or not the peer recovered. The averages react slowly when a network turns bad.
     private var latest: [(peer: UInt64, failed: Bool)] = []
     private var next = 0
 
-    static let least = 0.05
-    private static let most = 0.7
+    static let minimum = 0.05
+    private static let maximum = 0.7
     /// Number of exchanges that the average spans.
     private static let memory = 64.0
     private static let quickMemory = 16.0
@@ -68,7 +68,7 @@ struct LossEstimator: Sendable {
 
     private static func move(_ mean: inout Double, _ failed: Bool, _ memory: Double) {
         mean += ((failed ? 1 : 0) - mean) / memory
-        mean = min(max(mean, least), 1)
+        mean = min(max(mean, minimum), 1)
     }
 
     mutating func note(_ peer: UInt64, failed: Bool) {
@@ -86,9 +86,9 @@ struct LossEstimator: Sendable {
         for exchange in latest where exchange.failed && exchange.peer != peer { failures += 1 }
         // The sample is small, so overweight failures (Laplace's rule). Otherwise a network that has just turned bad would look healthy.
         let lately = failures == 0 ? 0 : Double(failures + 1) / Double(LossEstimator.window + 1)
-        return -binaryLogarithm(min(max(mean, quickMean, lately), LossEstimator.most))
+        return -binaryLogarithm(min(max(mean, quickMean, lately), LossEstimator.maximum))
     }
 
     /// The evidence of one failure while no peer responds, when the latest exchanges say nothing about the network. At most two bits.
-    var bitsInSilence: Double { min(2, -binaryLogarithm(min(max(mean, quickMean), LossEstimator.most))) }
+    var bitsInSilence: Double { min(2, -binaryLogarithm(min(max(mean, quickMean), LossEstimator.maximum))) }
 }

@@ -100,7 +100,7 @@ public enum DataPath: String, Codable, Sendable, CaseIterable, Comparable {
     case peer
 
     /// A description for user-facing messages.
-    public var words: String {
+    public var phrase: String {
         switch self {
         case .onSite: "stays on its site's network"
         case .globusCloud: "goes through the Globus Compute service"
@@ -204,7 +204,7 @@ public enum DataRefusal: Error, Sendable, Hashable, CustomStringConvertible {
                 : "this site allows this user's data at \(sites.joined(separator: ", ")) only"
         case .classNotAccepted(let name): "the model does not accept data of the class \(name) there"
         case .path(let path, let classes):
-            "a request there \(path.words), which the data class \(classes.joined(separator: ", ")) does not allow"
+            "a request there \(path.phrase), which the data class \(classes.joined(separator: ", ")) does not allow"
         case .pathUnknown(let classes):
             "its site does not declare the data path, which the data class \(classes.joined(separator: ", ")) demands"
         }

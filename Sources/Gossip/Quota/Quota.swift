@@ -182,14 +182,14 @@ public struct QuotaSettings: Equatable, Sendable {
     /// Maximum members asked to count us per tick.
     @Limited(1...4096) public var greetings = 16
     /// Minimum number of members that hold shares of a limit. Any node can borrow a whole small limit with this many requests.
-    @Limited(1...4096) public var leastHolders = 8
+    @Limited(1...4096) public var minHolders = 8
     /// The minimum share size before a limit is spread over more members.
     @Limited(1...1_000_000) public var requestsWorth = 100
     @Limited(1...1_000_000_000) public var tokensWorth = 100_000
     /// Maximum requests waiting for a loan.
-    @Limited(1...1_000_000) public var mostWaiting = 16_384
+    @Limited(1...1_000_000) public var maxWaiting = 16_384
     /// Maximum keys tracked at once.
-    @Limited(16...16_777_216) public var mostKeys = 131_072
+    @Limited(16...16_777_216) public var maxKeys = 131_072
 
     var clockMilliseconds: UInt64 { UInt64(clockSeconds * 1000) }
 }

@@ -1,7 +1,7 @@
 /// One node's share and usage of one limit in one window.
 struct QuotaAccount: Sendable {
     /// The upper bound on every limit and sum, which prevents overflow.
-    static let most = 1 << 50
+    static let maximum = 1 << 50
     /// An exhausted lender is asked again after the window length divided by this, or after a minute at most.
     private static let retryDivisor: UInt64 = 12
     /// Borrow ahead by the expected use in one window divided by this.
@@ -46,7 +46,7 @@ struct QuotaAccount: Sendable {
         window = now / span
     }
 
-    static func bounded(_ amount: Int) -> Int { min(max(amount, 0), most) }
+    static func bounded(_ amount: Int) -> Int { min(max(amount, 0), maximum) }
 
     /// Decays a past need by half per window.
     static func decayed(_ need: Int, windows: UInt64) -> Int { need >> Int(min(windows, 63)) }
@@ -84,8 +84,8 @@ struct QuotaAccount: Sendable {
         exhaustedUntil = 0
         // A borrower may have named any limit; that must not make our balance negative.
         if isLimitNew {
-            let most = share - share / Self.reserveDivisor
-            (lent, lentAhead) = (min(lent, most), min(lentAhead, most))
+            let maximum = share - share / Self.reserveDivisor
+            (lent, lentAhead) = (min(lent, maximum), min(lentAhead, maximum))
         }
         isLimitNew = false
     }
@@ -102,15 +102,15 @@ struct QuotaAccount: Sendable {
     /// Adjusts the amount taken at `moment`. Has no effect if that window has ended.
     mutating func settle(_ difference: Int, takenAt moment: UInt64) {
         guard moment / span == window else { return }
-        taken = Self.bounded(taken + min(max(difference, -Self.most), Self.most))
+        taken = Self.bounded(taken + min(max(difference, -Self.maximum), Self.maximum))
     }
 
     func stand(now: UInt64) -> QuotaStatus {
         let end = (window &+ 1) &* span
         // Count what other nodes could still lend, unless they are known to be exhausted.
-        let most = now < exhaustedUntil ? available : max(available, quota.limit - taken - lent)
+        let maximum = now < exhaustedUntil ? available : max(available, quota.limit - taken - lent)
         return QuotaStatus(
-            limit: quota.limit, remaining: max(0, most), resetSeconds: end > now ? Double(end - now) / 1000 : 0)
+            limit: quota.limit, remaining: max(0, maximum), resetSeconds: end > now ? Double(end - now) / 1000 : 0)
     }
 
     /// Whether the account's window has ended.
@@ -120,23 +120,23 @@ struct QuotaAccount: Sendable {
 
     /// The amount to request, given the shortfall.
     func wanted(missing: Int, now: UInt64) -> Int {
-        min(quota.limit, missing + Int(min(rate(now: now) / Self.borrowAheadDivisor, Double(Self.most))))
+        min(quota.limit, missing + Int(min(rate(now: now) / Self.borrowAheadDivisor, Double(Self.maximum))))
     }
 
     /// The most that a lender may still have for us; 0 if it should not be asked now.
     func room(_ node: NodeID, share: Int, now: UInt64) -> Int {
         guard let lender = lenders.first(where: { $0.node == node }) else { return share }
-        return lender.asked == 0 && lender.emptyUntil <= now ? share - lender.given : 0
+        return lender.requested == 0 && lender.emptyUntil <= now ? share - lender.given : 0
     }
 
     /// Number of exhausted lenders. The more there are, the more lenders are asked in parallel.
     func emptied(now: UInt64) -> Int { lenders.count { $0.emptyUntil > now } }
 
     /// - Parameter share: the lender's own share, which bounds what it can lend.
-    mutating func asked(_ node: NodeID, share: Int, for amount: Int) {
+    mutating func requested(_ node: NodeID, share: Int, for amount: Int) {
         if !lenders.contains(where: { $0.node == node }) { lenders.append(QuotaLender(node: node)) }
         for index in lenders.indices where lenders[index].node == node {
-            lenders[index].asked = amount
+            lenders[index].requested = amount
             lenders[index].share = share
         }
     }
@@ -149,13 +149,13 @@ struct QuotaAccount: Sendable {
     /// Records a lender's reply. `amount` is 0 if the request failed.
     ///
     /// - Returns: the amount accepted.
-    mutating func receive(_ amount: Int, of asked: Int, from node: NodeID, now: UInt64) -> Int {
+    mutating func receive(_ amount: Int, of requested: Int, from node: NodeID, now: UInt64) -> Int {
         guard let index = lenders.firstIndex(where: { $0.node == node }) else { return 0 }
         // A node never holds more than the whole limit, whatever lenders grant.
         let taken = max(0, min(amount, lenders[index].share - lenders[index].given, quota.limit - share - borrowed))
         lenders[index].given += taken
-        lenders[index].asked = 0
-        if taken < asked { lenders[index].emptyUntil = now &+ retry }
+        lenders[index].requested = 0
+        if taken < requested { lenders[index].emptyUntil = now &+ retry }
         borrowed += taken
         return taken
     }
@@ -198,7 +198,7 @@ struct QuotaAccount: Sendable {
     /// the window passes.
     private func maximumLoan(by requester: Requester, of whole: Int, left: Double) -> Int {
         guard isPersonal, !requester.isOurs, let takenIn, window - min(takenIn, window) <= Self.dayMilliseconds / span else {
-            return Self.most
+            return Self.maximum
         }
         let even = whole / max(1, requester.sites)
         return even + Int(Double(whole - even) * (1 - left))
@@ -219,7 +219,7 @@ struct QuotaAccount: Sendable {
     /// Our expected need until the window ends, from the usage so far and, with decreasing weight, that of earlier windows.
     private func likelyNeed(now: UInt64) -> Int {
         let left = 1 - elapsed(now: now)
-        return Int(min(max(rate(now: now), Double(takenBefore) * left) * left, Double(Self.most)))
+        return Int(min(max(rate(now: now), Double(takenBefore) * left) * left, Double(Self.maximum)))
     }
 
     // MARK: Persistence
@@ -256,7 +256,7 @@ struct QuotaLender: Sendable {
     var share = 0
     var given = 0
     /// The amount of the outstanding request.
-    var asked = 0
+    var requested = 0
     /// The lender was exhausted; do not ask again before this time, in milliseconds since 1970.
     var emptyUntil: UInt64 = 0
 }
@@ -383,15 +383,15 @@ struct QuotaTable: Sendable {
             index = known
         } else {
             index = accounts.count
-            let made = account()
-            accounts.append(made)
+            let created = account()
+            accounts.append(created)
             indexByKey[key] = index
-            if let site = made.openedBy { openedBy[site, default: 0] += 1 }
+            if let site = created.openedBy { openedBy[site, default: 0] += 1 }
         }
         return body(&accounts[index])
     }
 
-    mutating func keep(_ isKept: (QuotaAccount) -> Bool) {
+    mutating func retain(_ isKept: (QuotaAccount) -> Bool) {
         accounts.removeAll { !isKept($0) }
         indexByKey.removeAll(keepingCapacity: true)
         openedBy.removeAll()

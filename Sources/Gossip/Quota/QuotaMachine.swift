@@ -85,7 +85,7 @@ public struct QuotaMachine: Sendable {
     mutating func withAccount<Result>(
         of key: QuotaKey, limit: Int, openedBy site: String? = nil, wall: UInt64, _ body: (inout QuotaAccount) -> Result
     ) -> Result {
-        if accounts.count >= settings.mostKeys, !accounts.holds(key) { makeRoom(wall: wall) }
+        if accounts.count >= settings.maxKeys, !accounts.holds(key) { makeRoom(wall: wall) }
         let quota = Quota(key: key, limit: limit, isShared: true)
         return accounts.change(key, orMake: QuotaAccount(quota, openedBy: site, now: wall)) {
             $0.update(limit: limit, now: wall)
@@ -99,10 +99,10 @@ public struct QuotaMachine: Sendable {
 
     /// Drops expired accounts. If that frees too little, also drops those far from their limit, which restart from zero.
     private mutating func makeRoom(wall: UInt64) {
-        let enough = settings.mostKeys / 8 * 7
-        accounts.keep { !$0.isOver(now: wall) }
+        let enough = settings.maxKeys / 8 * 7
+        accounts.retain { !$0.isOver(now: wall) }
         guard accounts.count > enough else { return }
-        accounts.keep { $0.taken > $0.quota.limit / 2 }
+        accounts.retain { $0.taken > $0.quota.limit / 2 }
         if accounts.count > enough { accounts = QuotaTable() }
     }
 }
@@ -142,7 +142,7 @@ extension QuotaMachine {
     public mutating func wait(
         _ ticket: UInt64, for amount: Int, of key: QuotaKey, limit: Int, deadline: Instant, wall: UInt64
     ) -> [QuotaDirective] {
-        guard waitingCount < settings.mostWaiting, key.isSendable else {
+        guard waitingCount < settings.maxWaiting, key.isSendable else {
             return [.answer(ticket: ticket, .refused(stand(of: key, limit: limit, wall: wall)))]
         }
         let isFirst = queues[key] == nil
@@ -207,14 +207,14 @@ extension QuotaMachine {
     mutating func serve(_ key: QuotaKey, wall: UInt64, _ directives: inout [QuotaDirective]) {
         guard let queue = queues[key] else { return }
         var served = 0
-        var hasAsked = false
+        var hasRequested = false
         while served < queue.count {
             let first = queue[served]
             if let answer = take(first.amount, of: key, limit: first.limit, wall: wall) {
                 directives.append(.answer(ticket: first.ticket, answer))
                 served += 1
-            } else if !hasAsked {
-                hasAsked = true
+            } else if !hasRequested {
+                hasRequested = true
                 borrow(queue[served...].reduce(0) { QuotaAccount.bounded($0 + $1.amount) }, of: key, wall, &directives)
             } else {
                 break
@@ -249,28 +249,28 @@ extension QuotaMachine {
         guard let account = accounts[key] else { return }
         let wanted = account.wanted(missing: max(1, demand - account.available), now: wall)
         var missing = wanted
-        for lender in account.lenders { missing -= lender.asked }
+        for lender in account.lenders { missing -= lender.requested }
         let least = account.emptied(now: wall) + 1
-        var asked = account.lenders.count { $0.asked > 0 }
+        var requested = account.lenders.count { $0.requested > 0 }
         for lender in members.lenders(account.placement, limit: account.quota.limit, key, account.window)
-        where missing > 0 || asked < least {
+        where missing > 0 || requested < least {
             let room = account.room(lender.id, share: lender.share, now: wall)
             guard room > 0 else { continue }
             let amount = min(room, missing > 0 ? missing : wanted)
             let want = QuotaLoanRequest.Want(key: key, limit: account.quota.limit, window: account.window, amount: amount)
             guard ask(lender.id, for: want, &directives) else { continue }
-            accounts.change(key) { $0.asked(lender.id, share: lender.share, for: amount) }
+            accounts.change(key) { $0.requested(lender.id, share: lender.share, for: amount) }
             missing -= amount
-            asked += 1
+            requested += 1
         }
-        if asked == 0 { accounts.change(key) { $0.markExhausted(now: wall) } }
+        if requested == 0 { accounts.change(key) { $0.markExhausted(now: wall) } }
     }
 
     private mutating func ask(
         _ node: NodeID, for want: QuotaLoanRequest.Want, _ directives: inout [QuotaDirective]
     ) -> Bool {
         let waiting = conversations[node]?.next.count ?? 0
-        guard waiting < QuotaLoanRequest.most else { return false }
+        guard waiting < QuotaLoanRequest.maximum else { return false }
         conversations[node, default: QuotaConversation()].next.append(want)
         sendNextRequest(to: node, &directives)
         return true
@@ -300,11 +300,13 @@ extension QuotaMachine {
     ///
     /// - Returns: nil if the request is invalid.
     public mutating func onQuery(_ question: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
-        guard question.wants.count <= QuotaLoanRequest.most, question.wants.allSatisfy(\.key.isSendable) else { return nil }
+        guard question.wants.count <= QuotaLoanRequest.maximum, question.wants.allSatisfy(\.key.isSendable) else {
+            return nil
+        }
         let member = members.meet(peer, used: used, now: now)
         if question.isNew { members.markNotified(peer) }
         // The peer missed our reply. Repeat it rather than lending twice.
-        if let said = answered[peer], said.answers(question) { return said }
+        if let cachedReply = answered[peer], cachedReply.answers(question) { return cachedReply }
         let leases = question.wants.map { want in
             QuotaReply.Lease(key: want.key, window: want.window, amount: lend(want, to: peer, wall: wall))
         }
@@ -339,12 +341,14 @@ extension QuotaMachine {
 
     /// Whether there is room for a key that only another site uses. Remote keys must not evict those of our own users.
     private mutating func hasRoom(for site: String, wall: UInt64) -> Bool {
-        let most = settings.mostKeys / 2
-        var isFull: Bool { accounts.count >= most || accounts.openedBy[site, default: 0] >= most / Self.perSiteDivisor }
+        let maximum = settings.maxKeys / 2
+        var isFull: Bool {
+            accounts.count >= maximum || accounts.openedBy[site, default: 0] >= maximum / Self.perSiteDivisor
+        }
         let minute = QuotaWindows(at: wall).minute
         if isFull, minute != clearedIn {
             clearedIn = minute
-            accounts.keep { !$0.isOver(now: wall) }
+            accounts.retain { !$0.isOver(now: wall) }
         }
         return !isFull
     }
@@ -381,7 +385,7 @@ extension QuotaMachine {
         // If the clock was set back meanwhile, the downtime is unknown.
         let down = wall > memory.at ? Double(wall - memory.at) / 1000 : 0
         members.remember(memory, downSeconds: down, present: present, now: now)
-        for count in memory.counts.prefix(settings.mostKeys) where count.quota.isShared {
+        for count in memory.counts.prefix(settings.maxKeys) where count.quota.isShared {
             withAccount(of: count.quota.key, limit: count.quota.limit, wall: wall) { $0.remember(count) }
             used[count.quota.key.window] = max(used[count.quota.key.window], count.window)
         }

@@ -252,7 +252,7 @@ extension QuotaMembers {
     /// needs the whole limit has few to ask. The holders differ from key to key.
     private func holderCount(limit: Int, _ unit: QuotaKey.Unit, _ count: Int) -> Int {
         let worth = unit == .requests ? settings.requestsWorth : settings.tokensWorth
-        return max(1, min(count, max(settings.leastHolders, limit / worth)))
+        return max(1, min(count, max(settings.minHolders, limit / worth)))
     }
 
     /// A member's rank weight for a key (rendezvous hashing: Thaler, Ravishankar 1998). Counting more members never improves any member's rank.

@@ -16,7 +16,7 @@ public struct QuotaLoanRequest: Hashable, Codable, Sendable {
     public var wants: [Want]
 
     /// Maximum wants in one request.
-    static let most = 64
+    static let maximum = 64
 }
 
 /// The amounts lent. The lender deducts them from its own share before it replies.

@@ -87,7 +87,7 @@ public final class SignedRecord: Sendable, Equatable {
 struct RefusedTokens: Sendable {
     private var ring: [(key: UInt64, cause: RecordRefusal)] = []
     private var next = 0
-    static let kept = 64
+    static let capacity = 64
 
     func cause(of token: [UInt8], from peer: UInt64) -> RecordRefusal? {
         guard !ring.isEmpty else { return nil }
@@ -99,11 +99,11 @@ struct RefusedTokens: Sendable {
         // Do not cache rejections that depend on our state or the time; the token may be accepted later.
         guard cause.penalty > 0, cause != .oversized else { return }
         let entry = (RefusedTokens.key(token, peer), cause)
-        if ring.count < RefusedTokens.kept {
+        if ring.count < RefusedTokens.capacity {
             ring.append(entry)
         } else {
             ring[next] = entry
-            next = (next + 1) % RefusedTokens.kept
+            next = (next + 1) % RefusedTokens.capacity
         }
     }
 

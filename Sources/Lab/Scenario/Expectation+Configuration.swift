@@ -78,28 +78,28 @@ extension Expectation {
         case .atEnd(let group, let states):
             row.field("group", group)
             row.field("states", states.map(\.rawValue))
-        case .falseDeaths(let most, let outside, let from, let to):
-            row.field("atMost", most)
+        case .falseDeaths(let maximum, let outside, let from, let to):
+            row.field("atMost", maximum)
             row.field("outside", outside)
             row.field("from", from)
             row.field("to", to)
-        case .bytesPerSecond(let group, let from, let to, let most),
-            .exchangesPerSecond(let group, let from, let to, let most):
+        case .bytesPerSecond(let group, let from, let to, let maximum),
+            .exchangesPerSecond(let group, let from, let to, let maximum):
             row.field("group", group)
             row.field("from", from)
             row.field("to", to)
-            row.field("atMost", most)
-        case .bytesFor(let from, let to, let most):
+            row.field("atMost", maximum)
+        case .bytesFor(let from, let to, let maximum):
             row.field("from", from)
             row.field("to", to)
-            row.field("atMost", most)
-        case .refused(let cause, let least):
+            row.field("atMost", maximum)
+        case .refused(let cause, let minimum):
             row.field("cause", cause.rawValue)
-            row.field("atLeast", least)
+            row.field("atLeast", minimum)
         case .greylisted(let group, let share):
             row.field("group", group)
             row.field("share", share)
-        case .recordBytes(let most): row.field("atMost", most)
+        case .recordBytes(let maximum): row.field("atMost", maximum)
         }
         return row
     }

@@ -372,11 +372,11 @@ extension ConfigurationCursor {
         in allowed: ClosedRange<Double>, unit: String = "", default fallback: ClosedRange<Double>
     ) -> ClosedRange<Double> {
         guard let value else { return fallback }
-        if case .array(let items) = value.content, items.count == 2, case .number(let least) = items[0].content,
-            case .number(let most) = items[1].content, allowed.contains(least.value), allowed.contains(most.value),
-            least.value <= most.value
+        if case .array(let items) = value.content, items.count == 2, case .number(let minimum) = items[0].content,
+            case .number(let maximum) = items[1].content, allowed.contains(minimum.value), allowed.contains(maximum.value),
+            minimum.value <= maximum.value
         {
-            return least.value...most.value
+            return minimum.value...maximum.value
         }
         let low = Self.text(of: allowed.lowerBound)
         let high = Self.text(of: allowed.upperBound)

@@ -68,12 +68,12 @@ final class ParallelRunner: Sendable {
 
     /// Runs jobs 0 to `count - 1`, each once, and returns when all are done.
     static func work(_ count: Int, _ job: @escaping @Sendable (Int) -> Void) {
-        let crew = ParallelRunner(count, job)
+        let runner = ParallelRunner(count, job)
         var threads: [pthread_t] = []
         for _ in 1..<max(1, min(Int(mesh_usable_cores()), maximumThreads, count)) {
-            if let thread = crew.startThread() { threads.append(thread) }
+            if let thread = runner.startThread() { threads.append(thread) }
         }
-        crew.work()
+        runner.work()
         for thread in threads { pthread_join(thread, nil) }
     }
 

@@ -49,8 +49,8 @@ struct StudyReport {
         let expectations = table.verdicts.map { verdict in
             let (kind, aim) =
                 switch verdict.expectation.bound {
-                case .atMost(let most): ("atMost", most)
-                case .atLeast(let least): ("atLeast", least)
+                case .atMost(let maximum): ("atMost", maximum)
+                case .atLeast(let minimum): ("atLeast", minimum)
                 }
             return """
                 {"text":\(Quoting.json(verdict.expectation.words(in: study))),"held":\(verdict.isHeld),\
@@ -73,8 +73,8 @@ extension StudyExpectation {
     func words(in study: RoutingStudy) -> String {
         let (bound, number) =
             switch self.bound {
-            case .atMost(let most): ("at most", most)
-            case .atLeast(let least): ("at least", least)
+            case .atMost(let maximum): ("at most", maximum)
+            case .atLeast(let minimum): ("at least", minimum)
             }
         func view(_ subject: Subject) -> String {
             guard study.views.count > 1, subject.placement.dependsOnViews else { return "" }

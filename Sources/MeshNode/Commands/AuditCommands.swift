@@ -101,11 +101,11 @@ enum AuditVerifyCommand {
     private static func fetchWitnessedHeads(
         _ witness: String, _ configuration: NodeConfiguration, _ invocation: Invocation
     ) throws(CommandFailure) -> [ChainHead] {
-        var asked = invocation
-        asked.values[OptionSpecification.node.name] = witness
+        var witnessInvocation = invocation
+        witnessInvocation.values[OptionSpecification.node.name] = witness
         let query =
             "site=\(percentEncoded(configuration.site))&node=\(percentEncoded(configuration.node))"
-        let body = try NodeClient(asked).get("/mesh/audit/witnesses?\(query)")
+        let body = try NodeClient(witnessInvocation).get("/mesh/audit/witnesses?\(query)")
         var heads: [ChainHead] = []
         for head in try decode(Heads.self, body).heads
         where head.site == configuration.site && head.node == configuration.node {

@@ -64,7 +64,7 @@ enum RestoreCommand {
                 message: "\(source) is a backup of \(found.site)/\(found.node) in \(found.federation), not of \(place.name)")
         }
         if StateDirectory.isInUse(place.directory) {
-            try PendingRestore.lay(source, manifest, in: place.directory)
+            try PendingRestore.stage(source, manifest, in: place.directory)
             Output.write(
                 "a node is running with the state in \(place.directory): the backup of \(manifest.at) is restored at its next start\n"
             )

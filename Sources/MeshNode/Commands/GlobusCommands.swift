@@ -42,9 +42,9 @@ enum GlobusRegisterCommand {
             do throws(ComputeFailure) {
                 id = try Blocking.run { () async throws(ComputeFailure) in try await service.register(registration) }
             } catch { throw CommandFailure(exitCode: 1, message: "\(function.name) is not registered: \(error.message)") }
-            try store.keep(id, for: function)
+            try store.save(id, for: function)
             // The new public function also replaces an older private one.
-            if isPublic { try store.keep(id, for: kind) }
+            if isPublic { try store.save(id, for: kind) }
             rows.append(Registered(name: function.name, id: id, new: true))
         }
         if invocation.flag(.json) { return Output.write(try encode(["functions": rows])) }

@@ -37,10 +37,10 @@ enum DemoCommand {
         let real = RealModel.find()
         var companions: [ChildProcess] = []
         if let real {
-            say("starting a real model (llama.cpp, SmolLM2 135M) at two sites")
+            printLine("starting a real model (llama.cpp, SmolLM2 135M) at two sites")
             companions = try real.start()
         } else {
-            say(
+            printLine(
                 "the real model's two Python packages are not installed (scripts/real-llm prepare): all models are simulated"
             )
         }
@@ -131,7 +131,7 @@ enum DemoCommand {
         return text
     }
 
-    private static func say(_ text: String) { Output.write(text + "\n") }
+    private static func printLine(_ text: String) { Output.write(text + "\n") }
 }
 
 /// The real model server that `scripts/real-llm prepare` installs beside the program.

@@ -116,8 +116,10 @@ extension Doctor {
     private func apiHolder(of address: ListenAddress, _ worker: Worker) -> NodeID? {
         var tls: TLSContext?
         if configuration.tls != nil {
-            guard let made = try? TLSContext(TLSContext.Settings(role: .client, verification: .none)) else { return nil }
-            tls = made
+            guard let tlsContext = try? TLSContext(TLSContext.Settings(role: .client, verification: .none)) else {
+                return nil
+            }
+            tls = tlsContext
         }
         let upstream = Upstream(target: Self.target(address), tls: tls)
         return Blocking.run {

@@ -224,12 +224,12 @@ struct MeshProbe: Sendable {
         var found = Answer(
             peer: peer, roundTripSeconds: Double(sent - began) / 1e9, aheadSeconds: 0, dialledBack: nil,
             status: answer.status)
-        if let said = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body) {
-            found.dialledBack = (said.result, said.dialled)
-            found.software = said.software
+        if let dialBackResult = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body) {
+            found.dialledBack = (dialBackResult.result, dialBackResult.dialled)
+            found.software = dialBackResult.software
             // The peer reads its clock as it responds, so only the return trip adds error.
             let ours = Double(mesh_realtime_ns() - (mesh_monotonic_ns() - now)) / 1e9
-            found.aheadSeconds = Double(said.at) / 1000 - ours
+            found.aheadSeconds = Double(dialBackResult.at) / 1000 - ours
         }
         return found
     }

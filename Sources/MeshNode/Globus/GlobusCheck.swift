@@ -144,13 +144,13 @@ extension GlobusCheck {
         guard status.isOnline else {
             throw CheckFailure("it is offline", advice: "start it on its machine: globus-compute-endpoint start NAME")
         }
-        var words = ["online"]
-        if let managers = status.managers { words.append(managers == 1 ? "1 node" : "\(managers) nodes") }
+        var details = ["online"]
+        if let managers = status.managers { details.append(managers == 1 ? "1 node" : "\(managers) nodes") }
         if let workers = status.totalWorkers {
-            words.append("\(status.idleWorkers.map { "\($0) of " } ?? "")\(workers) workers idle")
+            details.append("\(status.idleWorkers.map { "\($0) of " } ?? "")\(workers) workers idle")
         }
-        if let waiting = status.pendingTasks, waiting > 0 { words.append("\(waiting) tasks wait") }
-        return words.joined(separator: ", ")
+        if let waiting = status.pendingTasks, waiting > 0 { details.append("\(waiting) tasks wait") }
+        return details.joined(separator: ", ")
     }
 
     func allowance(of endpoint: String, _ wanted: [String]) async throws(CheckFailure) -> String {

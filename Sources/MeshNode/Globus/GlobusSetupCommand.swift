@@ -28,7 +28,7 @@ enum GlobusSetupCommand {
             client: GlobusClient(clientID: client, secret: SecretSource(file: secret, environment: nil).read),
             services: GlobusServices(everythingAt: address.origin), web: BlockingHTTP.client(for: auth))
         let native = try register(
-            registration, native: invocation.text(Options.nativeClientID), keptIn: "\(folder)/native-client-of-\(client)")
+            registration, native: invocation.text(Options.nativeClientID), storedIn: "\(folder)/native-client-of-\(client)")
         let credentials = "clientId: \"\(client)\", secretFile: \(Quoting.json(secret))"
         var lines = "  authentication: { globus: { \(credentials), nativeClientId: \"\(native)\" } },\n"
         if let endpoint {
@@ -51,7 +51,7 @@ enum GlobusSetupCommand {
     }
 
     /// - Returns: the id of the client for logins.
-    private static func register(_ registration: ClientRegistration, native: String?, keptIn path: String)
+    private static func register(_ registration: ClientRegistration, native: String?, storedIn path: String)
         throws(CommandFailure) -> String
     {
         let created: String

@@ -222,9 +222,10 @@ struct JoinCheck {
     }
 
     private func refusal(_ answer: BufferedHTTPResponse) -> JoinFailure {
-        let said = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 400) }
+        let errorMessage = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 400) }
         return JoinFailure(
-            "\(token.address): \(said ?? "it answered \(answer.status)")", isWorthARetry: [429, 503].contains(answer.status))
+            "\(token.address): \(errorMessage ?? "it answered \(answer.status)")",
+            isWorthARetry: [429, 503].contains(answer.status))
     }
 }
 

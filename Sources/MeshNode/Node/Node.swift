@@ -68,7 +68,7 @@ final class Node {
                 isReady = true
                 manager.notify(.ready, "serves")
             }
-            if pulse.beats() { manager.notify(.alive) }
+            if pulse.isDue() { manager.notify(.alive) }
             switch Signals.wait(milliseconds: isReady ? pulse.milliseconds : Self.settlingMilliseconds) {
             case SIGINT, SIGTERM:
                 manager.notify(.stopping, "ends \(api.inFlightCount) requests in flight")

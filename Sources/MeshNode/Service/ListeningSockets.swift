@@ -18,9 +18,9 @@ struct ListeningSockets: Sendable {
         areInherited = activation.descriptors["api"] != nil
         func sockets(_ name: String, _ address: ListenAddress?) throws(CommandFailure) -> [ListeningSocket] {
             do throws(TransportError) {
-                if let handed = activation.descriptors[name] {
+                if let inherited = activation.descriptors[name] {
                     var sockets: [ListeningSocket] = []
-                    for descriptor in handed { sockets.append(try ListeningSocket.inherited(descriptor: descriptor)) }
+                    for descriptor in inherited { sockets.append(try ListeningSocket.inherited(descriptor: descriptor)) }
                     return sockets
                 }
                 return try address.map { (address) throws(TransportError) in

@@ -18,8 +18,9 @@ struct ServiceManager: Sendable {
     /// - Parameter variable: looks up an environment variable.
     init(_ variable: (String) -> String? = { name in getenv(name).map { String(cString: $0) } }) {
         datagrams = variable("NOTIFY_SOCKET").flatMap { UnixDatagramSender(to: $0) }
-        let isMeant = variable("WATCHDOG_PID").map { $0 == "\(getpid())" } ?? true
-        watchdog = isMeant ? variable("WATCHDOG_USEC").flatMap { UInt64($0) }.flatMap { $0 > 0 ? $0 &* 1000 : nil } : nil
+        let isForThisProcess = variable("WATCHDOG_PID").map { $0 == "\(getpid())" } ?? true
+        watchdog =
+            isForThisProcess ? variable("WATCHDOG_USEC").flatMap { UInt64($0) }.flatMap { $0 > 0 ? $0 &* 1000 : nil } : nil
     }
 
     var isPresent: Bool { datagrams != nil }
@@ -84,7 +85,7 @@ struct WatchdogHeartbeat {
     var milliseconds: Int? { interval.map { max(1, Int($0 / 2_000_000)) } }
 
     /// Returns true if a keep-alive is due and every loop has responded, and then starts the next round.
-    mutating func beats(now: UInt64 = mesh_monotonic_ns()) -> Bool {
+    mutating func isDue(now: UInt64 = mesh_monotonic_ns()) -> Bool {
         guard let interval, now >= dueAt, awaited.allSatisfy(\.isRaised) else { return false }
         dueAt = now + interval
         awaited = workers.map { worker in

@@ -32,13 +32,13 @@ struct Backup {
         guard lstat(target, &status) != 0 else {
             throw CommandFailure(exitCode: 1, message: "\(target) already exists; a backup overwrites nothing")
         }
-        let beside = "\(target).\(Digest.hex(Random.bytes(6))).tmp"
+        let temporary = "\(target).\(Digest.hex(Random.bytes(6))).tmp"
         do throws(CommandFailure) {
-            let manifest = try make(beside, at: time)
-            guard rename(beside, target) == 0 else { throw CommandFailure.system("make", target) }
+            let manifest = try make(temporary, at: time)
+            guard rename(temporary, target) == 0 else { throw CommandFailure.system("make", target) }
             return manifest
         } catch {
-            removeTree(beside)
+            removeTree(temporary)
             throw error
         }
     }

@@ -10,7 +10,7 @@ enum PendingRestore {
     private static let refusedPrefix = "refused-restore-"
 
     /// Stages a verified backup, replacing any that is already staged.
-    static func lay(_ backup: String, _ manifest: BackupManifest, in directory: String) throws(CommandFailure) {
+    static func stage(_ backup: String, _ manifest: BackupManifest, in directory: String) throws(CommandFailure) {
         for name in manifest.stateNames where StateDirectory.isDatabase(name) {
             try Restore.check("\(backup)/state/\(name)")
         }

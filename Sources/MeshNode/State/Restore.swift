@@ -30,13 +30,13 @@ struct Restore {
         defer { removeTree(new) }
         for name in manifest.stateNames where !stays(name) {
             try Self.copy("\(backup)/state/\(name)", to: "\(new)/\(name)")
-            if let why = PreservedRows.keep(name, from: "\(directory)/\(name)", in: "\(new)/\(name)") {
+            if let why = PreservedRows.preserve(name, from: "\(directory)/\(name)", in: "\(new)/\(name)") {
                 outcome.lost.append("what was revoked or blocked since then, by \(name), is undone: \(why)")
             }
         }
         try raiseGeneration(in: new)
         try joinStatements(in: new)
-        try keepQuotas(in: new)
+        try preserveQuotas(in: new)
         let old = StateDirectory.files(among: DirectoryNames.all(in: directory)).filter { !stays($0) }
         outcome.aside = try StateSwap(directory: directory).swap(old, for: new)
         return outcome
@@ -46,12 +46,14 @@ struct Restore {
 
     /// Whether the current audit log contains all of the backup's. The log is append-only, and other nodes have witnessed it.
     private func auditLogExtendsBackup(_ outcome: inout Outcome) -> Bool {
-        guard let kept = try? AuditVerification.check(directory: "\(backup)/state") else { return true }
-        guard let present = try? AuditVerification.check(directory: directory, witnessed: [kept.head]) else { return false }
+        guard let backupReport = try? AuditVerification.check(directory: "\(backup)/state") else { return true }
+        guard let present = try? AuditVerification.check(directory: directory, witnessed: [backupReport.head]) else {
+            return false
+        }
         if present.fault == nil { return true }
         // A freshly set up node has started a different log.
         outcome.lost.append(
-            "the existing audit log does not continue the backup's, which ends with entry \(kept.head.sequence); it is set aside"
+            "the existing audit log does not continue the backup's, which ends with entry \(backupReport.head.sequence); it is set aside"
         )
         return false
     }
@@ -79,7 +81,7 @@ struct Restore {
     }
 
     /// Preserves the quota used today since the backup.
-    private func keepQuotas(in new: String) throws(CommandFailure) {
+    private func preserveQuotas(in new: String) throws(CommandFailure) {
         guard QuotaFile.memory(in: directory) != nil else { return }
         try Self.copy("\(directory)/\(QuotaFile.name)", to: "\(new)/\(QuotaFile.name)")
     }
@@ -112,7 +114,7 @@ extension Restore {
         defer { removeTree(new) }
         try copy(earlier.path, to: "\(new)/\(name)")
         var outcome = Outcome()
-        if let why = PreservedRows.keep(name, from: earlier.original, in: "\(new)/\(name)") {
+        if let why = PreservedRows.preserve(name, from: earlier.original, in: "\(new)/\(name)") {
             outcome.lost.append("what was revoked or blocked since then, by \(name), is undone: \(why)")
         }
         let old = StateDirectory.files(among: [name] + StateDirectory.auxiliaryFileSuffixes.map { name + $0 })
@@ -160,7 +162,7 @@ enum PreservedRows {
     /// Copies the preserved rows from the current database into the restored one.
     ///
     /// - Returns: an error message, or nil on success or if there is nothing to copy.
-    static func keep(_ name: String, from present: String, in restored: String) -> String? {
+    static func preserve(_ name: String, from present: String, in restored: String) -> String? {
         guard let statements = statements[name], StateDirectory.isFile(present) else { return nil }
         do throws(StorageError) {
             try DatabaseFile.amend(restored, from: present, statements)

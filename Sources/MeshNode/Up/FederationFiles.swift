@@ -84,10 +84,10 @@ struct FederationFiles {
                 message:
                     "\(directory) holds the federation \(found.federation); give another --state folder for \(federation)")
         }
-        let made = try FederationAuthority.create(federation: federation, directory: directory, validDays: authorityDays)
+        let created = try FederationAuthority.create(federation: federation, directory: directory, validDays: authorityDays)
         // Also write the root as `ca.pem`: some tools used with a local federation cannot follow a chain sent by the server.
-        try made.root.write(pemFile: directory + "/ca.pem")
-        return made
+        try created.root.write(pemFile: directory + "/ca.pem")
+        return created
     }
 
     /// The first node is the registration authority, and uses the federation's own issuer files.
@@ -150,11 +150,11 @@ struct FederationFiles {
                 }
                 backend = .globusCompute(globus)
             }
-            var made = ModelConfiguration.model(model.id, on: backend)
-            (made.aliases, made.description, made.retirement) = (model.aliases, model.description, model.retirement)
-            (made.policy, made.access, made.data) = (model.policy, model.access, model.data)
-            (made.admission, made.start) = (model.admission, model.start)
-            return made
+            var created = ModelConfiguration.model(model.id, on: backend)
+            (created.aliases, created.description, created.retirement) = (model.aliases, model.description, model.retirement)
+            (created.policy, created.access, created.data) = (model.policy, model.access, model.data)
+            (created.admission, created.start) = (model.admission, model.start)
+            return created
         }
         var configuration = NodeConfiguration.initial
         (configuration.federation, configuration.site, configuration.node) = (

@@ -70,7 +70,7 @@ final class Supervisor {
             if let globus = files.globus { globusURL = try startGlobus(globus) }
             for first in stride(from: 0, to: files.nodes.count, by: Self.nodesPerStep) {
                 for node in files.nodes[..<first].suffix(Self.nodesPerStep) { try awaitReady(node, isWhole: false) }
-                if first > 0 { say("\(first) of \(files.nodes.count) nodes running") }
+                if first > 0 { logLine("\(first) of \(files.nodes.count) nodes running") }
                 for node in files.nodes[first...].prefix(Self.nodesPerStep) { try startNode(node) }
             }
             for node in files.nodes { try awaitReady(node, isWhole: true) }
@@ -181,11 +181,11 @@ final class Supervisor {
                 throw CommandFailure(
                     exitCode: 1, message: "\(child.name) \(how) before the mesh was ready\(lastLogLine(role))")
             }
-            say("\(child.name) (pid \(pid)) \(how)")
+            logLine("\(child.name) (pid \(pid)) \(how)")
             if options.restarts, case .companion = role {
             } else if options.restarts {
                 try start(role)
-                say("\(child.name) started again")
+                logLine("\(child.name) started again")
             }
         }
     }
@@ -267,7 +267,7 @@ final class Supervisor {
         if ownsDirectory { removeTree(directory) }
     }
 
-    private func say(_ text: String) {
+    private func logLine(_ text: String) {
         var line = "meshnode up: \(text)\n"; line.withUTF8 { _ = write(2, $0.baseAddress, $0.count) }
     }
 }

@@ -149,11 +149,11 @@ package actor SyslogSender {
         stream?.close()
         guard let tls else { throw TransportError(.tls, "no certificate authority is loaded") }
         let deadline = loop.now &+ 10_000_000_000
-        let made = try await Transport.connect(loop, to: target, deadline: deadline)
-        stream = made
-        made.writeTimeout = 5_000_000_000
-        try await made.startTLS(tls, serverName: target.host, deadline: deadline)
-        return made
+        let connected = try await Transport.connect(loop, to: target, deadline: deadline)
+        stream = connected
+        connected.writeTimeout = 5_000_000_000
+        try await connected.startTLS(tls, serverName: target.host, deadline: deadline)
+        return connected
     }
 }
 
@@ -198,8 +198,8 @@ struct SyslogMessage {
 
     /// Header fields allow only visible ASCII (§6), and `-` stands for an empty one.
     private static func printable(_ text: String, _ limit: Int) -> String {
-        let kept = text.utf8.filter { $0 > 32 && $0 < 127 }.prefix(limit)
-        return kept.isEmpty ? "-" : String(decoding: Array(kept), as: UTF8.self)
+        let visible = text.utf8.filter { $0 > 32 && $0 < 127 }.prefix(limit)
+        return visible.isEmpty ? "-" : String(decoding: Array(visible), as: UTF8.self)
     }
 
     /// Escapes a structured data value (§6.3.3).

@@ -37,7 +37,7 @@ package actor KnownPeerStore {
         """
     ]
     /// Maximum number of nodes stored; the least recently seen are deleted.
-    package static let nodesKept = 1024
+    package static let maxNodes = 1024
     /// A node that has not been seen for this long is deleted.
     package static let keptSeconds: Int64 = 30 * 86_400
 
@@ -65,7 +65,7 @@ package actor KnownPeerStore {
     }
 
     /// Inserts or updates nodes, then enforces the age and count limits.
-    package func keep(_ nodes: [Node], now: Int64) throws(StorageError) {
+    package func save(_ nodes: [Node], now: Int64) throws(StorageError) {
         try database.transaction { (database) throws(StorageError) in
             var insert = try database.prepare(
                 """
@@ -90,7 +90,7 @@ package actor KnownPeerStore {
                 DELETE FROM nodes WHERE (site, node) IN
                 (SELECT site, node FROM nodes ORDER BY heardAt DESC LIMIT -1 OFFSET ?1)
                 """)
-            try excess.bind(1, Int64(Self.nodesKept))
+            try excess.bind(1, Int64(Self.maxNodes))
             try excess.run()
         }
     }
@@ -103,7 +103,7 @@ package actor KnownPeerStore {
             ORDER BY state = 'alive' DESC, heardAt DESC, site, node LIMIT ?2
             """)
         try rows.bind(1, now - keptSeconds)
-        try rows.bind(2, Int64(nodesKept))
+        try rows.bind(2, Int64(maxNodes))
         try rows.bind(3, now + futureSeconds)
         var found: [Node] = []
         while try rows.step() {

@@ -37,7 +37,7 @@ package struct MeshCapability: Capability {
         settings.perCarrier = outbound.parkedPerCarrier
         settings.keepAlive = links.keepAlive
         let mesh = mesh
-        let parker = ReverseConnectionPool(
+        let reversePool = ReverseConnectionPool(
             me: router.me,
             carriers: outbound.carriers.map { links.upstream(at: HostPort(host: $0.host, port: UInt16($0.port))) },
             settings: settings, workers: workers, service: meshService,
@@ -51,7 +51,7 @@ package struct MeshCapability: Capability {
             log.warning(
                 "only one carrier relays inbound connections: name a second in `carriers` for redundancy")
         }
-        links.metrics.watch(parker)
-        parker.start()
+        links.metrics.watch(reversePool)
+        reversePool.start()
     }
 }

@@ -88,7 +88,7 @@ struct PeerUpstreams {
     private var carried: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:]
 
     /// The cache limit, needed because addresses come from peers' records.
-    private static let kept = 8192
+    private static let maxEntries = 8192
 
     init(_ links: MeshLinks) { self.links = links }
 
@@ -97,18 +97,18 @@ struct PeerUpstreams {
     mutating func upstream(for contact: Contact, in view: RoutingView) -> Upstream? {
         if let node = contact.node, let place = view.mesh.place(of: node), place.carriers != nil { return carried(place) }
         if let known = byAddress[contact.address] { return known }
-        guard let made = links.upstream(at: contact.address) else { return nil }
-        if byAddress.count >= Self.kept { byAddress.removeAll() }
-        byAddress[contact.address] = made
-        return made
+        guard let created = links.upstream(at: contact.address) else { return nil }
+        if byAddress.count >= Self.maxEntries { byAddress.removeAll() }
+        byAddress[contact.address] = created
+        return created
     }
 
     private mutating func carried(_ place: MeshLocation) -> Upstream? {
         let known = carried[place.node]
         if let known, known.place == place { return known.upstream }
-        guard let made = links.upstream(to: place, known: known?.upstream) else { return nil }
-        if carried.count >= Self.kept { carried.removeAll() }
-        carried[place.node] = (place, made)
-        return made
+        guard let created = links.upstream(to: place, known: known?.upstream) else { return nil }
+        if carried.count >= Self.maxEntries { carried.removeAll() }
+        carried[place.node] = (place, created)
+        return created
     }
 }

@@ -10,7 +10,7 @@ import Synchronization
 /// A disk failure is logged once and the node continues, because this data only helps it to find its peers again.
 package final class MeshMemoryWriter {
     private let writer: Writer
-    private var kept: [NodeID: KnownPeerStore.Node] = [:]
+    private var saved: [NodeID: KnownPeerStore.Node] = [:]
     private var nextAt: UInt64 = 0
     private var seen: RoutingView?
 
@@ -36,7 +36,7 @@ package final class MeshMemoryWriter {
 
         func write(_ nodes: [KnownPeerStore.Node], _ now: Int64) async {
             do throws(StorageError) {
-                try await memory.keep(nodes, now: now)
+                try await memory.save(nodes, now: now)
                 if failed.exchange(false, ordering: .relaxed) { log.info("the last known mesh is saved again") }
             } catch {
                 guard !failed.exchange(true, ordering: .relaxed) else { return }
@@ -65,7 +65,7 @@ package final class MeshMemoryWriter {
     }
 
     /// Writes the changes if a write is due. Never blocks.
-    package func keep(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) {
+    package func save(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) {
         // A clock that was set back must not delay the write.
         guard view !== seen, nowSeconds >= nextAt || nextAt > nowSeconds + Self.pauseSeconds else { return }
         seen = view
@@ -82,7 +82,7 @@ package final class MeshMemoryWriter {
     }
 
     /// Writes everything that is known, and returns when it is on disk.
-    func keepNow(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) async {
+    func saveNow(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) async {
         let now = Int64(nowSeconds)
         let changed = take(view.mesh, me, now) { $0 != $1 }
         await writer.write(changed, now)
@@ -96,14 +96,14 @@ package final class MeshMemoryWriter {
         var found: [NodeID: KnownPeerStore.Node] = [:]
         for node in mesh.nodes where node.id != me {
             guard let row = row(node, mesh.at, now) else { continue }
-            if let old = kept[node.id], !differs(old, row) {
+            if let old = saved[node.id], !differs(old, row) {
                 found[node.id] = old
             } else {
                 found[node.id] = row
                 changed.append(row)
             }
         }
-        kept = found
+        saved = found
         return changed
     }
 

@@ -142,7 +142,7 @@ package actor MeshShell {
             checkAdmission()
             perform(machine.onTick(now: now, wallSeconds: wallSeconds, authority: authority))
             refreshView()
-            memory?.keep(router.view, me: machine.me, nowSeconds: wallSeconds)
+            memory?.save(router.view, me: machine.me, nowSeconds: wallSeconds)
             reportDirectUses()
             await sleep()
         }
@@ -177,7 +177,7 @@ package actor MeshShell {
     package func leave() async {
         isRunning = false
         alarm.ring()
-        await memory?.keepNow(router.view, me: machine.me, nowSeconds: wallSeconds)
+        await memory?.saveNow(router.view, me: machine.me, nowSeconds: wallSeconds)
         let directives = machine.leave(now: now, wallSeconds: wallSeconds, authority: authority)
         for case .exchange(let id, let contact, let message, _) in directives {
             await send(id, contact, message, timeoutSeconds: 1, lateSeconds: 0)
@@ -273,7 +273,7 @@ extension MeshShell {
     func refreshView() {
         let now = mesh_monotonic_ns()
         guard pace.dueAt(nodes: router.view.mesh.nodes.count) <= now else { return }
-        pace.made(at: now)
+        pace.didRefresh(at: now)
         var view = machine.view
         if let withheldCatalog, let own = view.nodes.firstIndex(where: { $0.id == machine.me }) {
             view.nodes[own].withheldCatalog = withheldCatalog

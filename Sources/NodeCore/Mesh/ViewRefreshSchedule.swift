@@ -50,7 +50,7 @@ struct ViewRefreshSchedule: Equatable {
         }
     }
 
-    mutating func made(at now: UInt64) {
+    mutating func didRefresh(at now: UInt64) {
         need = .none
         madeAt = now
     }

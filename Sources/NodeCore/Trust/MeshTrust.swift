@@ -26,7 +26,7 @@ package final class MeshTrust: Sendable {
     }
 
     /// Maximum number of keys retained.
-    private static let keysKept = 4
+    private static let maxCachedKeys = 4
 
     /// Application protocol between nodes.
     package static let applicationProtocol = "meshnode/1"
@@ -104,7 +104,7 @@ package final class MeshTrust: Sendable {
         }
         try files.commit(identity)
         let key = IdentityKey(key: identity.key, certificate: identity.certificate)
-        held.withLock { $0 = Snapshot(identity: identity, keys: [key] + $0.keys.prefix(Self.keysKept - 1)) }
+        held.withLock { $0 = Snapshot(identity: identity, keys: [key] + $0.keys.prefix(Self.maxCachedKeys - 1)) }
         try swapContexts()
     }
 

@@ -49,7 +49,7 @@ package final class PeerGate: Sendable {
             return verifier
         }
         rounds.add(1, ordering: .releasing)
-        proven.keep { node, entry in
+        proven.retain { node, entry in
             let identity = try? fresh.verify(
                 leaf: entry.leaf, intermediates: entry.intermediates, now: Self.now, expected: (node.site, node.node))
             return identity?.federation == node.federation ?? ledger.federation
@@ -176,14 +176,14 @@ final class VerifiedCertificates: Sendable {
 
     /// Maximum certificates per node (stored newest last), and maximum nodes.
     private static let maxPerNode = 8
-    private static let nodesKept = 8192
+    private static let maxNodes = 8192
 
     private let held = Locked<[NodeID: [Entry]]>([:])
 
     func add(_ leaf: Certificate, intermediates: [Certificate], of node: NodeID) {
         let entry = Entry(keyID: Digest.hex(leaf.thumbprint), leaf: leaf, intermediates: intermediates)
         held.withLock { held in
-            if held[node] == nil, held.count >= Self.nodesKept { held.removeAll() }
+            if held[node] == nil, held.count >= Self.maxNodes { held.removeAll() }
             var entries = held[node] ?? []
             // Move it to the end, so that the least recently used is evicted first.
             entries.removeAll { $0.keyID == entry.keyID }
@@ -198,7 +198,7 @@ final class VerifiedCertificates: Sendable {
     }
 
     /// Drops the entries that are no longer valid. Entries added concurrently are kept.
-    func keep(where isGood: (NodeID, Entry) -> Bool) {
+    func retain(where isGood: (NodeID, Entry) -> Bool) {
         var bad: [NodeID: Set<String>] = [:]
         for (node, entries) in held.withLock({ $0 }) {
             for entry in entries where !isGood(node, entry) { bad[node, default: []].insert(entry.keyID) }

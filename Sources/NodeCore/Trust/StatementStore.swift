@@ -12,7 +12,7 @@ package struct StatementStore: Sendable {
     private let log: Logger
 
     /// Maximum number of bundles stored. A node whose roots file could not be rewritten replays the older ones at startup.
-    private static let bundlesKept = 16
+    private static let maxBundles = 16
 
     package init(directory: String, log: Logger) {
         path = "\(directory)/\(Self.fileName)"
@@ -41,7 +41,7 @@ package struct StatementStore: Sendable {
         let current = held.filter { if case .bundle = $0.statement.body { true } else { false } }.map(\.token)
         bundles.removeAll { current.contains($0) }
         let others = held.map(\.token).filter { !current.contains($0) }
-        let all = bundles.suffix(Self.bundlesKept - 1) + current + others
+        let all = bundles.suffix(Self.maxBundles - 1) + current + others
         do throws(TrustError) {
             try PublicFile.write(path, Self.content(Array(all)))
         } catch { log.error("the federation operator's statements could not be stored: \(error)") }

@@ -76,9 +76,9 @@ extension OperationsCapability {
             case .events(let found):
                 try await exchange.write(Self.text(found, after: last))
                 last = found.last?.id ?? last
-            case .wait(let parking):
+            case .wait(let waiter):
                 guard follows else { return }
-                switch await parking.wait(
+                switch await waiter.wait(
                     for: exchange.cancellation, deadline: exchange.worker.loop.now &+ Self.keepAliveNanoseconds)
                 {
                 case .granted: break

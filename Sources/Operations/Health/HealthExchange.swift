@@ -12,7 +12,7 @@ import Trust
 /// Reports this node's health to other nodes and collects theirs.
 package struct HealthExchange {
     /// Most nodes that one report asks.
-    static let nodesAsked = 64
+    static let maxNodesQueried = 64
 
     let mesh: MeshShell
     let router: Router
@@ -72,7 +72,7 @@ package struct HealthExchange {
             $0.id != router.me && ($0.state == .alive || $0.state == .suspect)
         }
         let found = await withTaskGroup(of: HealthResult.self) { group in
-            for node in others.prefix(HealthExchange.nodesAsked) { group.addTask { await ask(node) } }
+            for node in others.prefix(HealthExchange.maxNodesQueried) { group.addTask { await ask(node) } }
             var found: [HealthResult] = []
             for await one in group { found.append(one) }
             return found

@@ -21,7 +21,7 @@ extension OperationsCapability {
             .init(
                 .mesh, "Current problems, most severe first, and each node's health",
                 text:
-                    "This node queries up to \(HealthExchange.nodesAsked) live nodes. `problem`: why a node did not report.",
+                    "This node queries up to \(HealthExchange.maxNodesQueried) live nodes. `problem`: why a node did not report.",
                 answer: .health))
         registry.route(
             "history", .get, "/mesh/history", role: .viewer, handler: showHistory,

@@ -45,11 +45,11 @@ final class StateHistory: Sendable {
         guard all.count > count else { return }
         let oldest = Timestamp.text(seconds: nowSeconds - min(nowSeconds, Self.seconds))
         var counts: [[String?]: Int] = [:]
-        let kept = all.reversed().filter {
+        let recent = all.reversed().filter {
             counts[$0.subject, default: 0] += 1
             return $0.at >= oldest && counts[$0.subject, default: 0] <= Self.limitPerSubject
         }
-        state.withLock { $0 = State(changes: kept.prefix(Self.limit).reversed(), isSaved: false) }
+        state.withLock { $0 = State(changes: recent.prefix(Self.limit).reversed(), isSaved: false) }
     }
 }
 

@@ -43,7 +43,7 @@ extension OperationsCapability {
         let explanation = RouteExplanation(
             model: routes.id, chosen: step.map { candidates[$0.index].site }, node: step.map { candidates[$0.index].node },
             reason: step?.reason, queues: step?.queues,
-            start: step == nil ? router.prospect(needs, routes).map { RouteExplanation.Start($0) } : nil,
+            start: step == nil ? router.expectedStart(needs, routes).map { RouteExplanation.Start($0) } : nil,
             candidates: candidates)
         guard let text = Receipt.json(explanation) else { throw APIError(unwritable: "the route") }
         await call.json(text)
@@ -77,11 +77,11 @@ private struct RouteExplanation: Encodable {
         var underWay: Bool
         var etaSeconds: Double?
 
-        init(_ prospect: Router.ExpectedStart) {
-            site = prospect.node.siteName
-            node = prospect.node.node
-            underWay = prospect.isInFlight
-            etaSeconds = prospect.seconds
+        init(_ expectedStart: Router.ExpectedStart) {
+            site = expectedStart.node.siteName
+            node = expectedStart.node.node
+            underWay = expectedStart.isInFlight
+            etaSeconds = expectedStart.seconds
         }
     }
 

@@ -92,9 +92,9 @@ final class ResponseTap {
             readHead(count: Self.headBytes)
         }
         if tailCount + added > Self.tailRoom {
-            let kept = Self.tailBytes - added
-            tail.copyMemory(from: tail + tailCount - kept, byteCount: kept)
-            tailCount = kept
+            let retainedBytes = Self.tailBytes - added
+            tail.copyMemory(from: tail + tailCount - retainedBytes, byteCount: retainedBytes)
+            tailCount = retainedBytes
         }
         (tail + tailCount).copyMemory(from: source + part.count - added, byteCount: added)
         tailCount += added

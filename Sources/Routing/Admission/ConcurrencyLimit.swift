@@ -10,7 +10,7 @@ struct ConcurrencyLimit: Sendable {
         /// The initial limit. It is low, so that the first samples establish the baseline.
         var first = 4
         /// Upper bound of the limit.
-        var most = 256
+        var maximum = 256
         /// A median signals overload if it exceeds the baseline both by this factor and by `slackSeconds`.
         var tolerance = 3.0
         var slackSeconds = 0.1
@@ -30,7 +30,7 @@ struct ConcurrencyLimit: Sendable {
 
     let settings: Settings
     /// Upper bound of the limit, at least 1.
-    private var most: Int
+    private var maximum: Int
     private var value: Double
     private var samples: [Double] = []
     private var windowBegan: UInt64 = 0
@@ -47,17 +47,17 @@ struct ConcurrencyLimit: Sendable {
 
     init(settings: Settings = Settings()) {
         self.settings = settings
-        most = max(settings.most, 1)
-        value = Double(min(max(settings.first, 1), most))
+        maximum = max(settings.maximum, 1)
+        value = Double(min(max(settings.first, 1), maximum))
     }
 
     var limit: Int { max(1, Int(value)) }
 
     /// Sets the upper bound to the capacity that the backend or its operator reports.
-    mutating func bound(by most: Int) {
-        self.most = max(most, 1)
-        value = min(value, Double(self.most))
-        limitBeforeProbe = limitBeforeProbe.map { min($0, Double(self.most)) }
+    mutating func bound(by maximum: Int) {
+        self.maximum = max(maximum, 1)
+        value = min(value, Double(self.maximum))
+        limitBeforeProbe = limitBeforeProbe.map { min($0, Double(self.maximum)) }
     }
 
     /// Records the first token of a request.
@@ -109,13 +109,13 @@ struct ConcurrencyLimit: Sendable {
             limitBeforeProbe = value
             return set(value / 2, now)
         }
-        value = min(hasDecreased ? value + 1 : value * 2, Double(most))
+        value = min(hasDecreased ? value + 1 : value * 2, Double(maximum))
     }
 
     private static func elapsed(_ since: UInt64, _ now: UInt64) -> UInt64 { now > since ? now - since : 0 }
 
     private mutating func set(_ wanted: Double, _ now: UInt64) {
-        value = min(max(wanted, 1), Double(most))
+        value = min(max(wanted, 1), Double(maximum))
         changed = now
     }
 
@@ -173,7 +173,7 @@ struct ServiceRate: Sendable {
 /// Moving averages of the time to first token and the generation speed of one local model.
 final class GenerationSpeed: Sendable {
     /// Minimum length of a sample. Shorter responses reflect the server's buffering rather than its speed.
-    static let fewestTokens = 8
+    static let minTokens = 8
     /// Weight of the newest sample.
     private static let weight = 0.1
 
@@ -191,7 +191,7 @@ final class GenerationSpeed: Sendable {
     }
 
     func add(tokens: Int, seconds: Double) {
-        guard tokens >= Self.fewestTokens, seconds > 0 else { return }
+        guard tokens >= Self.minTokens, seconds > 0 else { return }
         let speed = min(Double(tokens) / seconds, 1e6)
         measured.withLock { $0.tokensPerSecond = Self.mean($0.tokensPerSecond, speed) }
     }

@@ -18,13 +18,13 @@ struct FairQueue<Element> {
     }
 
     /// Minimum cost of a request. It is also the quantum, so a turn serves one request, however small.
-    static var leastTokens: Int { 256 }
+    static var minTokens: Int { 256 }
     /// Maximum cost of a request, whatever it declares.
-    static var mostTokens: Int { 65_536 }
+    static var maxTokens: Int { 65_536 }
 
     let settings: Settings
-    private var interactive = RoundRobinQueue<Element>(quantum: leastTokens)
-    private var batch = RoundRobinQueue<Element>(quantum: leastTokens)
+    private var interactive = RoundRobinQueue<Element>(quantum: minTokens)
+    private var batch = RoundRobinQueue<Element>(quantum: minTokens)
     /// Tokens that batch may use ahead of queued interactive requests.
     private var credit = 0.0
 
@@ -37,7 +37,7 @@ struct FairQueue<Element> {
     var isEmpty: Bool { count == 0 }
     func count(_ priority: Priority) -> Int { priority == .batch ? batch.count : interactive.count }
 
-    static func cost(_ tokens: Int) -> Int { min(max(tokens, leastTokens), mostTokens) }
+    static func cost(_ tokens: Int) -> Int { min(max(tokens, minTokens), maxTokens) }
 
     /// Returns nil if the queue is full.
     mutating func add(_ element: Element, _ request: AdmissionRequest) -> Ticket? {
@@ -140,14 +140,14 @@ struct RoundRobinQueue<Element> {
         let owner = sites[site].users.place(of: user) ?? sites[site].users.insert(user, User())
         serial += 1
         let last = sites[site].users[owner].last
-        let made = Entry(element: element, cost: cost, site: site, user: owner, previous: last, next: -1, serial: serial)
+        let newEntry = Entry(element: element, cost: cost, site: site, user: owner, previous: last, next: -1, serial: serial)
         let place: Int
         if let reused = free.popLast() {
             place = reused
-            entries[place] = made
+            entries[place] = newEntry
         } else {
             place = entries.count
-            entries.append(made)
+            entries.append(newEntry)
         }
         if last >= 0 { entries[last].next = place } else { sites[site].users[owner].first = place }
         sites[site].users[owner].last = place
@@ -337,9 +337,9 @@ struct DeficitRing<Flow: ScheduledFlow> {
     mutating func charge(_ place: Int, _ cost: Int) { nodes[place].deficit -= cost }
 
     /// Removes a flow that went idle, unless it is in debt and there is room to remember that.
-    mutating func settle(_ place: Int, keeping most: Int) {
+    mutating func settle(_ place: Int, keeping maximum: Int) {
         precondition(!nodes[place].flow.isWaiting, "cannot settle a flow with queued work")
-        if nodes[place].deficit > 0 || count > most { remove(place) }
+        if nodes[place].deficit > 0 || count > maximum { remove(place) }
     }
 
     private mutating func remove(_ place: Int) {

@@ -72,7 +72,7 @@ public final class Gate: Sendable {
         case .on: limit = ConcurrencyLimit(settings: settings.limit)
         }
         if let slots { limit?.bound(by: slots) }
-        let cap = slots ?? (limit == nil ? settings.assumedSlots : settings.limit.most)
+        let cap = slots ?? (limit == nil ? settings.assumedSlots : settings.limit.maximum)
         state = Locked(State(cap: cap, limit: limit, queue: FairQueue(settings: queue)))
         state.withLock { report($0) }
     }
@@ -111,7 +111,7 @@ public final class Gate: Sendable {
             report(state)
             return freed
         }
-        for parking in freed where !parking.grant() { leave() }
+        for waiter in freed where !waiter.grant() { leave() }
     }
 
     /// How long after an interactive request the model counts as in interactive use.
@@ -152,9 +152,9 @@ public final class Gate: Sendable {
         switch step(request, limit, now: began) {
         case .entered: return
         case .refused(let refusal): throw refusal
-        case .wait(let parking, let ticket):
+        case .wait(let waiter, let ticket):
             defer { if request.priority == .interactive { interactiveLeftQueue() } }
-            switch await parking.wait(for: client, deadline: limit) {
+            switch await waiter.wait(for: client, deadline: limit) {
             case .granted: entered(after: client.loop.now &- began)
             case .timedOut: throw abandon(ticket, .timedOut)
             case .clientGone: throw abandon(ticket, .clientGone)
@@ -183,8 +183,8 @@ public final class Gate: Sendable {
                 state.statistics.refused[.late, default: 0] += 1
                 return .refused(.late)
             }
-            let parking = OneShotWaiter()
-            guard let ticket = state.queue.add(parking, request) else {
+            let waiter = OneShotWaiter()
+            guard let ticket = state.queue.add(waiter, request) else {
                 state.statistics.refused[.queueFull, default: 0] += 1
                 return .refused(.queueFull)
             }
@@ -193,7 +193,7 @@ public final class Gate: Sendable {
                 state.interactiveQueued += 1
             }
             report(state)
-            return .wait(parking, ticket)
+            return .wait(waiter, ticket)
         }
     }
 
@@ -313,8 +313,8 @@ extension Gate {
         public var assumedSlots = 32
         /// Upper bound of the adaptive limit if no limit is given.
         public var mostSlots: Int {
-            get { limit.most }
-            set { limit.most = newValue }
+            get { limit.maximum }
+            set { limit.maximum = newValue }
         }
         var limit = ConcurrencyLimit.Settings()
         /// Whether to reject a request that is expected to time out in the queue.

@@ -8,7 +8,7 @@ import Transport
 /// everything through the first user message, which later turns repeat. For other prompts it is the first 1024 bytes.
 public enum AffinityKey {
     /// Maximum number of prompt bytes that are hashed.
-    static let mostBytes = 16_384
+    static let maxBytes = 16_384
     static let plainBytes = 1_024
 
     public static func of(_ scan: InferenceBody, _ body: UnsafeRawBufferPointer, model: String) -> UInt64 {
@@ -39,7 +39,7 @@ public enum AffinityKey {
     private static func beginning(of prompt: Range<Int>, isList: Bool, firstTurnEnd: Int) -> Int {
         guard isList else { return min(prompt.upperBound, prompt.lowerBound + plainBytes) }
         let end = firstTurnEnd > prompt.lowerBound ? min(firstTurnEnd, prompt.upperBound) : prompt.upperBound
-        return min(end, prompt.lowerBound + mostBytes)
+        return min(end, prompt.lowerBound + maxBytes)
     }
 
     /// Eight bytes at a time, each mixed in by a multiplication.

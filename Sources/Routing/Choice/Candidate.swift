@@ -92,7 +92,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
     /// Not the variant that embeddings are pinned to.
     case otherVariant
     /// The job that runs it ends before the request would.
-    case endsTooSoon(leftSeconds: Double, takesSeconds: Double)
+    case endsTooSoon(leftSeconds: Double, neededSeconds: Double)
     /// The model's routing policy names other sites.
     case notPinned
     case alreadyTried
@@ -116,8 +116,8 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .otherDtype(let found): "its dtype is \(found ?? "unknown")"
         case .otherVariant:
             "it has another variant, whose embeddings must not be mixed with the default variant's (Mesh-Require: variant=any allows it)"
-        case .endsTooSoon(let left, let takes):
-            "its job ends in \(Int(min(left, 1e6))) s, the request would take about \(Int(min(takes, 1e6).rounded(.up))) s"
+        case .endsTooSoon(let left, let needed):
+            "its job ends in \(Int(min(left, 1e6))) s, the request would take about \(Int(min(needed, 1e6).rounded(.up))) s"
         case .notPinned: "the model's routing policy names other sites"
         case .alreadyTried: "already tried for this request"
         case .failedLately: "it failed recently"

@@ -51,23 +51,23 @@ extension Choice {
     func endsTooSoon(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Exclusion? {
         guard load.walltimeEnds != 0 else { return nil }
         let left = secondsLeft(load, now: now)
-        let takes = secondsTaken(load, needs, answerTokens: Double(needs.answerTokens))
-        return left < takes + settings.walltimeMarginSeconds ? .endsTooSoon(leftSeconds: left, takesSeconds: takes) : nil
+        let needed = estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens))
+        return left < needed + settings.walltimeMarginSeconds ? .endsTooSoon(leftSeconds: left, neededSeconds: needed) : nil
     }
 
     /// Whether the job outlasts a typical response. Most responses are far shorter than their limit, so such a job is better than a queue when
     /// all other candidates are full.
     func outlastsTypicalResponse(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
         guard let share = settings.usualAnswerShare else { return false }
-        let takes = secondsTaken(load, needs, answerTokens: Double(needs.answerTokens) * share)
-        return secondsLeft(load, now: now) >= takes + settings.walltimeMarginSeconds
+        let needed = estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens) * share)
+        return secondsLeft(load, now: now) >= needed + settings.walltimeMarginSeconds
     }
 
     private func secondsLeft(_ load: LiveLoad.Sample, now: UInt64) -> Double {
         load.walltimeEnds > now ? Double(load.walltimeEnds - now) * 1e-9 : 0
     }
 
-    private func secondsTaken(_ load: LiveLoad.Sample, _ needs: RequestNeeds, answerTokens: Double) -> Double {
+    private func estimatedSeconds(_ load: LiveLoad.Sample, _ needs: RequestNeeds, answerTokens: Double) -> Double {
         let speed = load.tokensPerSecond > 0 ? load.tokensPerSecond : settings.answerTokensPerSecond
         return Double(needs.promptTokens) / settings.promptTokensPerSecond + answerTokens / speed
     }

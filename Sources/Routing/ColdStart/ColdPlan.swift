@@ -78,7 +78,7 @@ struct ColdWait {
     /// A start that overruns its estimate by this fraction is no longer relied on.
     static let overrunFraction = 0.5
     /// Maximum number of refusal reasons kept for the error message.
-    static let refusalsKept = 8
+    static let maxRefusals = 8
 
     private var declined: [NodeID] = []
     /// Nodes that are starting the model but are late; waited for only if no other would start it.
@@ -111,7 +111,7 @@ struct ColdWait {
     /// Records that a node refused to start the model.
     mutating func refused(_ node: NodeID, _ why: String) {
         declined.append(node)
-        if refusals.count < Self.refusalsKept { refusals.append("\(node.siteName): \(why)") }
+        if refusals.count < Self.maxRefusals { refusals.append("\(node.siteName): \(why)") }
     }
 
     /// Records a wait for a node. A late start may never finish, so another candidate is then started too, if there is one.
@@ -122,7 +122,7 @@ struct ColdWait {
     /// - Returns: The remaining seconds, guessed if there is no estimate.
     mutating func waits(for node: NodeID, seconds: Double?, now: UInt64) -> Double {
         let promise = promises.promise(of: model, at: node, seconds: seconds, now: now)
-        let waited = Double(now - min(promise.made, now)) * 1e-9
+        let waited = Double(now - min(promise.createdAt, now)) * 1e-9
         if waited > max(promise.seconds, 1) * (1 + Self.overrunFraction), !late.contains(node) { late.append(node) }
         return seconds ?? max(promise.seconds - waited, 0)
     }

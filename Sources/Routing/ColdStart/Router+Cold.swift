@@ -50,7 +50,7 @@ extension Router {
     }
 
     /// The start that a request would wait for; nil if no site would start the model.
-    public func prospect(_ needs: RequestNeeds, _ routes: ModelRoutes) -> ExpectedStart? {
+    public func expectedStart(_ needs: RequestNeeds, _ routes: ModelRoutes) -> ExpectedStart? {
         var needs = needs
         policies.apply(to: &needs, model: routes.id)
         switch ColdPlan.plan(routes.candidates, for: needs, choice, site: me.site) {
@@ -204,7 +204,7 @@ extension Router {
 final class StartEstimates: Sendable {
     struct Promise: Sendable {
         /// Monotonic nanoseconds.
-        let made: UInt64
+        let createdAt: UInt64
         let seconds: Double
     }
 
@@ -218,16 +218,16 @@ final class StartEstimates: Sendable {
     /// Syncs with the catalog, dropping the starts that have finished or been abandoned.
     func update(_ routes: [String: ModelRoutes], now: UInt64) {
         promises.withLock { promises in
-            var kept: [Key: Promise] = [:]
+            var byKey: [Key: Promise] = [:]
             for routes in routes.values {
                 for candidate in routes.candidates where candidate.variant.state.isStartPending {
                     let place = Key(model: routes.id, node: candidate.node)
-                    kept[place] =
+                    byKey[place] =
                         promises[place]
-                        ?? Promise(made: now, seconds: candidate.variant.etaSeconds ?? ColdPlan.defaultSeconds)
+                        ?? Promise(createdAt: now, seconds: candidate.variant.etaSeconds ?? ColdPlan.defaultSeconds)
                 }
             }
-            promises = kept
+            promises = byKey
         }
     }
 
@@ -236,7 +236,7 @@ final class StartEstimates: Sendable {
         promises.withLock { promises in
             let place = Key(model: model, node: node)
             if let known = promises[place] { return known }
-            let promise = Promise(made: now, seconds: seconds ?? ColdPlan.defaultSeconds)
+            let promise = Promise(createdAt: now, seconds: seconds ?? ColdPlan.defaultSeconds)
             promises[place] = promise
             return promise
         }
@@ -250,12 +250,12 @@ extension ModelState {
 
 /// Remembers this node's recent start requests, so that many requests for one model send only one.
 final class StartRequestThrottle: Sendable {
-    private let asked = Locked<[String: UInt64]>([:])
+    private let requestedAt = Locked<[String: UInt64]>([:])
     static let interval: UInt64 = 2_000_000_000
 
     /// Whether to send a start request now: true at most once per key in two seconds.
     func mayAsk(_ key: String, now: UInt64) -> Bool {
-        asked.withLock {
+        requestedAt.withLock {
             if let last = $0[key], now &- last < Self.interval { return false }
             if $0.count >= 1024 { $0 = $0.filter { now &- $0.value < Self.interval } }
             $0[key] = now

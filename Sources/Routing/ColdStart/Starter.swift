@@ -29,7 +29,7 @@ public final class Starter: Sendable {
     struct State {
         var phase = Phase.none
         /// End of the backoff after a failed start: for starts by request, and for automatic starts.
-        var restsUntil: UInt64 = 0
+        var backoffUntil: UInt64 = 0
         var autoStartBackoffUntil: UInt64 = 0
         var failuresInARow = 0
         var failure: String?
@@ -112,7 +112,7 @@ public final class Starter: Sendable {
                 return .inProgress(seconds: Self.remainingSeconds(state, since, now))
             }
             if case .stopping(let stop) = state.phase, stop.isWanted { return .inProgress(seconds: state.expectedSeconds) }
-            if now < state.restsUntil { return .refused("its last start failed: \(state.failure ?? "reason unknown")") }
+            if now < state.backoffUntil { return .refused("its last start failed: \(state.failure ?? "reason unknown")") }
             if site != nil, let budget = settings.nodeHoursPerDay {
                 if state.day != wallSeconds / 86_400 { (state.day, state.spent) = (wallSeconds / 86_400, 0) }
                 guard state.spent + settings.nodeHours <= budget else {
@@ -159,7 +159,7 @@ public final class Starter: Sendable {
         state.phase = .none
         state.failure = why
         state.failuresInARow = min(state.failuresInARow + 1, 7)
-        state.restsUntil = now &+ rest
+        state.backoffUntil = now &+ rest
         state.autoStartBackoffUntil = now &+ min(rest << UInt64(state.failuresInARow - 1), 60 * rest)
     }
 
@@ -174,7 +174,11 @@ public final class Starter: Sendable {
                 // A model with a start command counts as stopped, not offline, while it is down.
                 if settings.command != nil, seen.state == .offline { seen.state = .stopped }
                 guard seen.state == .stopped, seen.reason == nil else { return seen }
-                if now < state.restsUntil { seen.reason = state.failure } else if state.isReleased { seen.reason = released }
+                if now < state.backoffUntil {
+                    seen.reason = state.failure
+                } else if state.isReleased {
+                    seen.reason = released
+                }
                 return seen
             case .stopping(let stop):
                 // A model that is stopping takes no requests, even if its server still responds.

@@ -142,7 +142,7 @@ extension InferenceRoute {
                     throw UnmetRequirement(
                         field: "\(entry.field.name)",
                         message:
-                            "the field `\(entry.field.name)` must be \(entry.kinds.map(\.words).joined(separator: " or "))",
+                            "the field `\(entry.field.name)` must be \(entry.kinds.map(\.typeDescription).joined(separator: " or "))",
                         isMissing: false)
                 }
                 isMet = true
@@ -155,7 +155,7 @@ extension InferenceRoute {
 }
 
 extension JSONKind {
-    fileprivate var words: String {
+    fileprivate var typeDescription: String {
         switch self {
         case .object: "an object"
         case .array: "an array"

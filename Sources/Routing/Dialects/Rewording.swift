@@ -46,7 +46,7 @@ extension InferenceRequest {
         let original = original ?? OriginalRequest(wording, usageSplice)
         wording = original.wording
         let root = try parsedBody()
-        if model.supportsNatively(route), NativeSchema.takes(root, route) { return }
+        if model.supportsNatively(route), NativeSchema.accepts(root, route) { return }
         var traits = model.traits
         traits.choosesTokenLimit = original.tried.contains(.tokenLimit)
         let translation = try Translation.of(root, route, requestID: requestID, traits)

@@ -28,8 +28,8 @@ final class LearnedRefusals: Sendable {
 struct ServerTraits {
     /// How to make the server continue a final assistant message.
     var prefix = PrefixStyle.fields
-    var takesImages = true
-    var takesHighEfforts = true
+    var acceptsImages = true
+    var acceptsHighEfforts = true
     var contextTokens: Int?
     /// Whether the server chooses the token limit itself, after rejecting the client's.
     var choosesTokenLimit = false
@@ -42,10 +42,10 @@ extension LocalModel {
         let isListWhole = variant.capabilities.provenance == .declared
         return ServerTraits(
             prefix: variant.prefixStyle ?? .fields,
-            takesImages: !refused.contains(.images) && !variant.lacks.contains("images")
+            acceptsImages: !refused.contains(.images) && !variant.lacks.contains("images")
                 && (!isListWhole || variant.capabilities.value?.contains("images") == true),
             // Rejections cannot be learned from behind a gateway or a function.
-            takesHighEfforts: isDirect && !refused.contains(.highEfforts), contextTokens: variant.contextTokens.value)
+            acceptsHighEfforts: isDirect && !refused.contains(.highEfforts), contextTokens: variant.contextTokens.value)
     }
 
     /// Whether the model's server supports a route natively.

@@ -92,8 +92,8 @@ final class TokenCountRewriter: ResponseRewriter {
 /// That is less than chat completions can express: llama.cpp silently drops documents and images in tool results, vLLM and SGLang reject unknown
 /// blocks, roles and tools, and none of them continues a final assistant message there. Everything else is translated.
 enum NativeSchema {
-    static func takes(_ root: WireValue, _ route: InferenceRoute) -> Bool {
-        route == .responses ? takesResponse(root) : takesMessages(root)
+    static func accepts(_ root: WireValue, _ route: InferenceRoute) -> Bool {
+        route == .responses ? acceptsResponse(root) : acceptsMessages(root)
     }
 
     // MARK: Messages
@@ -103,13 +103,13 @@ enum NativeSchema {
         "output_config", "output_format", "service_tier", "container", "mcp_servers", "compaction",
     ])
 
-    private static func takesMessages(_ root: WireValue) -> Bool {
+    private static func acceptsMessages(_ root: WireValue) -> Bool {
         let messages = root["messages"]?.items ?? []
         return (root.pairs ?? []).allSatisfy { !translatedFields.contains($0.key.text ?? "") }
             && isText(root["system"] ?? .null) && messages.last?["role"]?.text == "user"
             && messages.allSatisfy { message in
                 ["user", "assistant"].contains(message["role"]?.text)
-                    && (message["content"]?.items ?? []).allSatisfy(takes(block:))
+                    && (message["content"]?.items ?? []).allSatisfy(accepts(block:))
             }
             && ["auto", nil].contains(root["tool_choice"]?["type"]?.text)
             && (root["tools"]?.items ?? []).allSatisfy {
@@ -117,7 +117,7 @@ enum NativeSchema {
             }
     }
 
-    private static func takes(block: WireValue) -> Bool {
+    private static func accepts(block: WireValue) -> Bool {
         switch block["type"]?.text {
         case "text", "thinking", "tool_use": true
         case "tool_result": isText(block["content"] ?? .null) && block["is_error"]?.truth != true && block["status"] == nil
@@ -134,16 +134,16 @@ enum NativeSchema {
 
     // MARK: Responses
 
-    private static func takesResponse(_ root: WireValue) -> Bool {
+    private static func acceptsResponse(_ root: WireValue) -> Bool {
         let items = root["input"]?.items ?? []
         let isInstructed = root["instructions"]?.text != nil
         return root["client_metadata"] == nil && [nil, "auto", "none", "required"].contains(root["tool_choice"]?.text)
             && root["tool_choice"]?.pairs == nil
             && (root["tools"]?.items ?? []).allSatisfy { $0["type"]?.text == "function" }
-            && items.enumerated().allSatisfy { index, item in takes(item: item, isFirst: index == 0 && !isInstructed) }
+            && items.enumerated().allSatisfy { index, item in accepts(item: item, isFirst: index == 0 && !isInstructed) }
     }
 
-    private static func takes(item: WireValue, isFirst: Bool) -> Bool {
+    private static func accepts(item: WireValue, isFirst: Bool) -> Bool {
         switch item["type"]?.text ?? "message" {
         case "message":
             let role = item["role"]?.text

@@ -140,8 +140,8 @@ struct ServerProperties: Decodable, Equatable {
     /// Whether the weights are unloaded until the next request.
     var isSleeping = false
     /// Supported input modalities; nil if not reported.
-    var takesImages: Bool?
-    var takesAudio: Bool?
+    var acceptsImages: Bool?
+    var acceptsAudio: Bool?
 
     private enum Key: String, CodingKey {
         case role, modalities
@@ -171,8 +171,8 @@ struct ServerProperties: Decodable, Equatable {
         let context = (try? members.decode(Defaults.self, forKey: .defaults))?.contextTokens
         contextTokens = context.flatMap { $0 > 0 ? $0 : nil }
         let modalities = try? members.decode(Modalities.self, forKey: .modalities)
-        takesImages = modalities?.vision
-        takesAudio = modalities?.audio
+        acceptsImages = modalities?.vision
+        acceptsAudio = modalities?.audio
     }
 
     /// Parses the body; nil unless it is a JSON object.
@@ -185,8 +185,8 @@ struct ServerProperties: Decodable, Equatable {
     func add(to seen: inout Observation) {
         seen.slots = slots
         if let contextTokens { seen.contextTokens = contextTokens }
-        seen.abilities.record(.images, takesImages)
-        seen.abilities.record(.audio, takesAudio)
+        seen.abilities.record(.images, acceptsImages)
+        seen.abilities.record(.audio, acceptsAudio)
     }
 }
 

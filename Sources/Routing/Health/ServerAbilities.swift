@@ -84,15 +84,15 @@ struct AbilityProbe: Sendable {
 /// SGLang's response at `/model_info`.
 struct SGLangModel: Decodable, Equatable {
     var generates: Bool?
-    var takesImages: Bool?
-    var takesAudio: Bool?
+    var acceptsImages: Bool?
+    var acceptsAudio: Bool?
     var architectures: [String]?
 
     enum CodingKeys: String, CodingKey {
         case architectures
         case generates = "is_generation"
-        case takesImages = "has_image_understanding"
-        case takesAudio = "has_audio_understanding"
+        case acceptsImages = "has_image_understanding"
+        case acceptsAudio = "has_audio_understanding"
     }
 
     /// Name fragments of the architectures that SGLang supports for transcription.
@@ -100,8 +100,8 @@ struct SGLangModel: Decodable, Equatable {
 
     var abilities: Abilities {
         var found = Abilities()
-        found.record(.images, takesImages)
-        found.record(.audio, takesAudio)
+        found.record(.images, acceptsImages)
+        found.record(.audio, acceptsAudio)
         guard let generates else { return found }
         let ranks = architectures?.contains { $0.hasSuffix("ForSequenceClassification") } == true
         found.record(.chat, generates)

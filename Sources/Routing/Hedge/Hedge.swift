@@ -148,7 +148,7 @@ public struct HedgeRule: Sendable, Equatable {
 /// The budget and counters for the second attempts of all workers.
 public final class HedgeBudget: Sendable {
     /// There is no initial reserve: two of the first hundred requests may be hedged, and none of the first 49.
-    private let budget = Locked(RetryBudget(share: HedgeRule.maxShare, reserve: 0, perMinute: 0, most: 100))
+    private let budget = Locked(RetryBudget(share: HedgeRule.maxShare, reserve: 0, perMinute: 0, maximum: 100))
     /// Second attempts made.
     public let made = Atomic<Int>(0)
     /// Second attempts that delivered the response.

@@ -1,6 +1,6 @@
 /// The latest latency samples, for computing quantiles. They are exact over the window, which is short so that it follows changes quickly.
 struct RecentTimes: Sendable, Equatable {
-    static let kept = 128
+    static let capacity = 128
     /// Minimum number of samples for a 95th percentile.
     static let minSamples = 20
 
@@ -19,12 +19,12 @@ struct RecentTimes: Sendable, Equatable {
         guard seconds.isFinite else { return }
         let entry = Entry(
             seconds: Float(min(max(seconds, 0), 86_400)), promptTokens: Int32(min(max(promptTokens, 0), 1_000_000_000)))
-        if entries.count < Self.kept {
-            if entries.isEmpty { entries.reserveCapacity(Self.kept) }
+        if entries.count < Self.capacity {
+            if entries.isEmpty { entries.reserveCapacity(Self.capacity) }
             entries.append(entry)
         } else {
             entries[next] = entry
-            next = (next + 1) % Self.kept
+            next = (next + 1) % Self.capacity
         }
     }
 

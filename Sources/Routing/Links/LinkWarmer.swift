@@ -13,7 +13,7 @@ public struct LinkWarmer: Sendable {
     /// Maximum interval between two checks of all links.
     private static let roundNanoseconds: UInt64 = 1_000_000_000
     /// Timeout for the maintenance of one link.
-    private static let tendNanoseconds: UInt64 = 15_000_000_000
+    private static let maintenanceNanoseconds: UInt64 = 15_000_000_000
     /// Maximum backoff of a failing link, in nanoseconds.
     private static let longestPause: UInt64 = 30_000_000_000
 
@@ -56,7 +56,7 @@ public struct LinkWarmer: Sendable {
                 guard entry.isUp || dialling < state.window else { continue }
                 if !entry.isUp { dialling += 1 }
                 entry.isBusy = true
-                worker.spawn { context in await self.tend(link, context) }
+                worker.spawn { context in await self.maintain(link, context) }
             }
             await alarm.sleep(nanoseconds: min(Self.roundNanoseconds, max(warmth.pingAfter / 4, 20_000_000)))
         }
@@ -68,17 +68,17 @@ public struct LinkWarmer: Sendable {
 
     private func entry(of link: MeshLink, _ state: State) -> Entry {
         if let known = state.links[ObjectIdentifier(link.upstream)] { return known }
-        let made = Entry()
-        state.links[ObjectIdentifier(link.upstream)] = made
-        return made
+        let created = Entry()
+        state.links[ObjectIdentifier(link.upstream)] = created
+        return created
     }
 
-    private func tend(_ link: MeshLink, _ context: WorkerContext) async {
+    private func maintain(_ link: MeshLink, _ context: WorkerContext) async {
         let state = context.attachment(State.self) { State() }
         let entry = entry(of: link, state)
         let began = context.loop.now
         defer { entry.isBusy = false }
-        let deadline = context.loop.now &+ Self.tendNanoseconds
+        let deadline = context.loop.now &+ Self.maintenanceNanoseconds
         do throws(TransportError) {
             try await context.pool.tend(link.upstream, warmth, deadline: deadline) {
                 (connection) throws(TransportError) in
@@ -154,10 +154,12 @@ extension MeshView {
             guard id != node.id, let carrier = self[id], let own = carrier.identity, own.via == nil else { return nil }
             return (carrier, own.mesh)
         }
-        let living = known.filter { $0.node.state == .alive || $0.node.state == .suspect }
+        let liveLinks = known.filter { $0.node.state == .alive || $0.node.state == .suspect }
         return MeshLocation(
             node: node.id, address: identity.mesh,
-            carriers: (living.isEmpty ? known : living).map { MeshLocation.Carrier(node: $0.node.id, address: $0.mesh) })
+            carriers: (liveLinks.isEmpty ? known : liveLinks).map {
+                MeshLocation.Carrier(node: $0.node.id, address: $0.mesh)
+            })
     }
 }
 
@@ -165,7 +167,7 @@ extension MeshView {
 public final class LinkMetrics: Sendable {
     private let handshakes: HandshakeCounters
     private let broker: RelayBroker?
-    private let parker = Locked<ReverseConnectionPool?>(nil)
+    private let reversePool = Locked<ReverseConnectionPool?>(nil)
 
     public init(handshakes: HandshakeCounters, broker: RelayBroker?) {
         self.handshakes = handshakes
@@ -173,10 +175,12 @@ public final class LinkMetrics: Sendable {
     }
 
     /// Adds the metrics of this node's reverse connections.
-    public func watch(_ parker: ReverseConnectionPool) { self.parker.withLock { $0 = parker } }
+    public func watch(_ reversePool: ReverseConnectionPool) { self.reversePool.withLock { $0 = reversePool } }
 
     /// The idle reverse connections per relay if this node is outbound-only, otherwise nil.
-    public var parked: [(carrier: HostPort, node: NodeID?, parked: Int)]? { parker.withLock { $0 }?.figures() }
+    public var idleConnections: [(carrier: HostPort, node: NodeID?, idleConnections: Int)]? {
+        reversePool.withLock { $0 }?.figures()
+    }
 
     public func add(to page: inout MetricsPage) {
         page.family(
@@ -187,15 +191,15 @@ public final class LinkMetrics: Sendable {
             $0.add(["on": "background"], handshakes.inBackground.load(ordering: .relaxed))
         }
         if let broker { add(broker.figures(), to: &page) }
-        guard let parker = parker.withLock({ $0 }) else { return }
+        guard let reversePool = reversePool.withLock({ $0 }) else { return }
         page.family(.gauge, "meshnode_parked", "Idle reverse connections to a carrier.") { series in
-            for (carrier, _, count) in parker.figures() { series.add(["carrier": "\(carrier)"], count) }
+            for (carrier, _, count) in reversePool.figures() { series.add(["carrier": "\(carrier)"], count) }
         }
     }
 
     private func add(_ figures: RelayBroker.Figures, to page: inout MetricsPage) {
         page.family(.gauge, "meshnode_carrier_parked", "Idle reverse connections from outbound-only nodes.") { series in
-            for (node, count) in figures.parked { series.add(["node": "\(node)"], count) }
+            for (node, count) in figures.idleConnections { series.add(["node": "\(node)"], count) }
         }
         page.gauge("meshnode_carrier_splices_open", "Connections being relayed.", figures.splices)
         page.counter("meshnode_carrier_splices_total", "Connections relayed.", figures.splicesEver)

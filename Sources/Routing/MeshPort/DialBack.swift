@@ -129,27 +129,27 @@ extension MeshPort {
         guard let dialBack else {
             return await answer(exchange, 404, "unknown_route", "this node does not support dial-back")
         }
-        let asked: DialBackRequest
+        let request: DialBackRequest
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: 256)
             guard let body = try? JSONDecoder().decode(DialBackRequest.self, from: Data(Array(exchange.headBytes[range])))
             else {
                 return await answer(exchange, 400, "bad_body", "invalid body: expected a JSON object with a port")
             }
-            asked = body
+            request = body
         } catch { return await answer(exchange, error.status, "bad_body", error.reason) }
         let known = router.view.mesh[peer].flatMap { $0.state == .left ? nil : $0.identity?.mesh }
-        guard let target = DialBack.target(record: known, source: exchange.stream.remoteAddress, port: asked.port) else {
+        guard let target = DialBack.target(record: known, source: exchange.stream.remoteAddress, port: request.port) else {
             return await answer(exchange, 400, "bad_body", "no port to dial in your node record or in the request")
         }
         guard dialBack.admits(peer, now: mesh_monotonic_ns()) else {
             return await answer(exchange, 429, "too_many", "too many dial-back requests: try again in a minute")
         }
         let result = await dialBack.dial(target, expecting: peer, exchange.worker)
-        let said = DialBackResponse(
+        let response = DialBackResponse(
             result: result, dialled: target.description, at: mesh_realtime_ns() / 1_000_000,
             software: router.view.mesh[router.me]?.identity?.software)
-        guard let body = try? JSONEncoder().encode(said) else {
+        guard let body = try? JSONEncoder().encode(response) else {
             return await answer(exchange, 500, "internal", "cannot encode the response")
         }
         await exchange.respond(status: 200, contentType: "application/json", body: Array(body))

@@ -148,7 +148,7 @@ public final class MeshPort: HTTPHandler {
         }
         if exchange.withPath({ Self.equal($0, Self.loadPath) }) { return await answerProbe(exchange) }
         if exchange.withPath({ Self.equal($0, Self.startPath) }) { return await start(exchange, peer) }
-        if exchange.withPath({ Self.equal($0, Self.parkPath) }) { return await park(exchange, peer) }
+        if exchange.withPath({ Self.equal($0, Self.reverseConnectionPath) }) { return await register(exchange, peer) }
         if exchange.withPath({ Self.equal($0, Self.carryPath) }) { return await carry(exchange, peer) }
         for route in routes where exchange.withPath({ Self.equal($0, route.path) }) {
             return await answer(exchange, by: route, peer)

@@ -64,7 +64,7 @@ extension RequestLabels {
     /// The nodes that produced the response or parts of it, in order.
     ///
     /// - Parameter me: this node, which is responsible for the endpoints that it uses directly.
-    public func answerers(me: NodeID) -> [NodeID] {
+    public func servingNodes(me: NodeID) -> [NodeID] {
         guard !wasContinued, (200..<300).contains(status), let server else { return [] }
         return earlierServers + [isDirect ? me : server]
     }

@@ -143,12 +143,12 @@ extension VerifiedRecord {
             return text
         }
         let (at, signedAt) = (try text("at"), try text("signedAt"))
-        guard let came = Timestamp.milliseconds(at), let moment = Timestamp.milliseconds(signedAt) else {
+        guard let arrivedAt = Timestamp.milliseconds(at), let moment = Timestamp.milliseconds(signedAt) else {
             throw .wrong("the record has an invalid timestamp")
         }
         let seconds = moment / 1000
         guard seconds <= now + leewaySeconds else { throw .wrong("it was signed in the future, at \(signedAt)") }
-        guard came / 1000 <= seconds + leewaySeconds else { throw .wrong("it was signed before the request arrived") }
+        guard arrivedAt / 1000 <= seconds + leewaySeconds else { throw .wrong("it was signed before the request arrived") }
         let (federation, site, node) = (try text("federation"), try text("site"), try text("node"))
         let signer: SPIFFEID
         do throws(PeerRefusal) {

@@ -7,7 +7,7 @@ import Gossip
 public final class QuotaLedger: Sendable {
     private let counters: Locked<[QuotaKey: QuotaCounter]>
     let shared: SharedQuotas
-    private let mostKeys: Int
+    private let maxKeys: Int
 
     /// - Parameters:
     ///   - me: this node. An unnamed node is standalone.
@@ -18,13 +18,13 @@ public final class QuotaLedger: Sendable {
         memory: QuotaSnapshot? = nil
     ) {
         let wall = Self.wall
-        mostKeys = settings.mostKeys
+        maxKeys = settings.maxKeys
         shared = SharedQuotas(
             QuotaMachine(
                 me: me, isAlone: isAlone, settings: settings, memory: memory, numbersFrom: UInt64.random(in: 0 ... .max),
                 now: Self.now, wall: wall))
         var table: [QuotaKey: QuotaCounter] = [:]
-        for count in (memory?.counts ?? []).prefix(mostKeys) where !count.quota.isShared {
+        for count in (memory?.counts ?? []).prefix(maxKeys) where !count.quota.isShared {
             let local = LocalCount(count.quota.key)
             local.remember(count, wall: wall)
             table[count.quota.key] = QuotaCounter(
@@ -44,7 +44,7 @@ public final class QuotaLedger: Sendable {
         counters.withLock { table in
             let known = table[key]
             if let known, known.limit == limit, known.isShared == isShared { return known }
-            if known == nil, table.count >= mostKeys { Self.makeRoom(in: &table, for: mostKeys / 8) }
+            if known == nil, table.count >= maxKeys { Self.makeRoom(in: &table, for: maxKeys / 8) }
             let counter = QuotaCounter(
                 key: key, limit: limit, isShared: isShared, local: known?.local ?? LocalCount(key), shared: shared)
             table[key] = counter

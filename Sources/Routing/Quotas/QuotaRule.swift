@@ -229,7 +229,7 @@ public struct QuotaRefusal: Error, Sendable {
 
 extension QuotaRule {
     /// Describes whom a request is counted for, as a phrase for messages.
-    func words(for request: QuotaRequest, at site: String) -> String {
+    func subjectDescription(for request: QuotaRequest, at site: String) -> String {
         switch each {
         case nil: "all matching users together"
         case .user: "each user"

@@ -17,7 +17,7 @@ public final class QuotaRules: Sendable {
     public static let peerTimeoutNanoseconds: UInt64 = 2_000_000_000
 
     /// Maximum number of distinct requests whose meters are cached.
-    private static let kept = 16_384
+    private static let maxEntries = 16_384
 
     /// The rules, and a cache of meters for the requests seen since the rules were set.
     private struct RuleTable {
@@ -91,7 +91,7 @@ public final class QuotaRules: Sendable {
     public func remember(_ hold: QuotaReservation?, for id: String) {
         guard let hold else { return }
         later.withLock { later in
-            if later.count >= Self.kept { later.removeAll() }
+            if later.count >= Self.maxEntries { later.removeAll() }
             later[id] = hold.meters
         }
     }
@@ -122,15 +122,16 @@ public final class QuotaRules: Sendable {
             return (nil, ruleTable.rules, ruleTable.round)
         }
         if let found { return found }
-        var made = rules.flatMap { rule in rule.subject(of: request, at: site).map { meters(of: rule, $0, request) } ?? [] }
-        if let key = request.key, let limit = request.keyTokensPerDay { made.append(meter(ofKey: key, limit)) }
+        var created = rules.flatMap { rule in rule.subject(of: request, at: site).map { meters(of: rule, $0, request) } ?? []
+        }
+        if let key = request.key, let limit = request.keyTokensPerDay { created.append(meter(ofKey: key, limit)) }
         ruleTable.withLock {
             // Do not cache meters of rules that were replaced in the meantime.
             guard $0.round == round else { return }
-            if $0.meters.count >= Self.kept { $0.meters.removeAll() }
-            $0.meters[request] = made
+            if $0.meters.count >= Self.maxEntries { $0.meters.removeAll() }
+            $0.meters[request] = created
         }
-        return made
+        return created
     }
 
     private static func find(_ request: QuotaRequest, in known: inout [QuotaRequest: [QuotaMeter]]) -> [QuotaMeter]? {
@@ -145,9 +146,9 @@ public final class QuotaRules: Sendable {
     }
 
     private func meters(of rule: QuotaRule, _ subject: String, _ request: QuotaRequest) -> [QuotaMeter] {
-        let words = rule.words(for: request, at: site)
+        let description = rule.subjectDescription(for: request, at: site)
         func meter(_ limit: Int?, _ count: (Int) -> QuotaMeter.Count) -> QuotaMeter? {
-            limit.map { QuotaMeter(rule: rule.name, subject: words, limit: $0, count: count($0)) }
+            limit.map { QuotaMeter(rule: rule.name, subject: description, limit: $0, count: count($0)) }
         }
         func counted(_ limit: Int?, _ unit: QuotaKey.Unit, _ window: QuotaKey.Window) -> QuotaMeter? {
             meter(limit) { limit in
@@ -184,10 +185,10 @@ public final class QuotaRules: Sendable {
     private func inFlightCount(_ subject: Subject) -> InFlightCount {
         running.withLock { running in
             if let known = running[subject]?.count { return known }
-            if running.count >= Self.kept { running = running.filter { $0.value.count != nil } }
-            let made = InFlightCount()
-            running[subject] = Running(count: made)
-            return made
+            if running.count >= Self.maxEntries { running = running.filter { $0.value.count != nil } }
+            let created = InFlightCount()
+            running[subject] = Running(count: created)
+            return created
         }
     }
 }

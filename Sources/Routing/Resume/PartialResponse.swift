@@ -39,7 +39,7 @@ final class PartialResponse {
     /// Tokens of the prefix that the continuing site was given.
     private var prefixTokens = 0
     /// Whether the continuing site is asked only for the end of the response.
-    private var givesEndOnly = false
+    private var sendsEndOnly = false
     /// Trailing whitespace that the continuing site was not given and may generate again.
     private var seam = Seam([])
 
@@ -75,7 +75,7 @@ final class PartialResponse {
         announcement = ": continued at site \(printable)\n\n"
         seam = Seam(Seam.trailingSpace(text).space)
         prefixTokens = tokens - blankTokens
-        givesEndOnly = lacksEndOnly
+        sendsEndOnly = lacksEndOnly
     }
 
     /// Whether the client has received anything from the current site.
@@ -170,10 +170,10 @@ final class PartialResponse {
         guard chunk.isPlain else { return markUnresumable("the server continued with something other than text") }
         if !plan.wantsUsage, UsageEvent.isOne(chunk) { return nil }
         var content = chunk.content.map { Array(data[$0]) } ?? []
-        let saysEnd = chunk.finishReason != nil && !hasFinishReason
+        let isFinalChunk = chunk.finishReason != nil && !hasFinishReason
         if lacksEndOnly { content = [] } else { content = seam.join(content) }
         // Drop events with nothing new for the client: a repeated role, whitespace or end.
-        guard !content.isEmpty || saysEnd || chunk.usage.isThere || (chunk.choices == 0 && chunk.delta == nil) else {
+        guard !content.isEmpty || isFinalChunk || chunk.usage.isThere || (chunk.choices == 0 && chunk.delta == nil) else {
             return nil
         }
         announce()
@@ -191,9 +191,9 @@ final class PartialResponse {
                     delta, content.isEmpty ? Array("{}".utf8) : Array(#"{"content":""#.utf8) + content + Array(#""}"#.utf8)))
         }
         if let reason = chunk.finishReason {
-            if !saysEnd {
+            if !isFinalChunk {
                 splices.append(BodySplice(reason, Array("null".utf8)))
-            } else if givesEndOnly {
+            } else if sendsEndOnly {
                 splices.append(BodySplice(reason, Array(#""length""#.utf8)))
             }
         }
@@ -212,7 +212,7 @@ final class PartialResponse {
         }
         let prompt = number(usage.promptTokens).map { max($0 - prefixTokens, 0) }
         // If only the end was missing, the one token that had to be requested is not delivered.
-        let completion = number(usage.completionTokens).map { givesEndOnly ? tokens : prefixTokens + $0 }
+        let completion = number(usage.completionTokens).map { sendsEndOnly ? tokens : prefixTokens + $0 }
         var splices: [BodySplice] = []
         func put(_ range: Range<Int>?, _ value: Int?) {
             if let range, let value { splices.append(BodySplice(range, Array("\(value)".utf8))) }

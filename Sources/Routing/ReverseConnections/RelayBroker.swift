@@ -7,7 +7,7 @@ import Transport
 /// The state of a relay node, shared by all event loops: idle reverse connections by node, and the number of active splices.
 public final class RelayBroker: Sendable {
     public let settings: RelayNodeSettings
-    private let parked = Locked<[NodeID: [ReverseConnection]]>([:])
+    private let idleConnections = Locked<[NodeID: [ReverseConnection]]>([:])
     /// When each node's reverse connection was last handed to a caller, in monotonic nanoseconds.
     private let taken = Locked<[NodeID: UInt64]>([:])
     /// Number of active splices, by caller.
@@ -19,10 +19,12 @@ public final class RelayBroker: Sendable {
     public init(_ settings: RelayNodeSettings = RelayNodeSettings()) { self.settings = settings }
 
     /// Registers a reverse connection. Returns false if a limit is reached.
-    func park(_ link: ReverseConnection) -> Bool {
-        let isTaken = parked.withLock { table in
+    func register(_ link: ReverseConnection) -> Bool {
+        let isTaken = idleConnections.withLock { table in
             let all = table.values.reduce(0) { $0 + $1.count }
-            guard all < settings.parked, table[link.node]?.count ?? 0 < settings.parkedPerNode else { return false }
+            guard all < settings.maxIdleConnections, table[link.node]?.count ?? 0 < settings.parkedPerNode else {
+                return false
+            }
             table[link.node, default: []].append(link)
             return true
         }
@@ -31,7 +33,7 @@ public final class RelayBroker: Sendable {
     }
 
     func remove(_ link: ReverseConnection) {
-        parked.withLock { table in
+        idleConnections.withLock { table in
             table[link.node]?.removeAll { $0 === link }
             if table[link.node]?.isEmpty ?? false { table[link.node] = nil }
         }
@@ -67,7 +69,9 @@ public final class RelayBroker: Sendable {
     private func recordTaken(_ node: NodeID) {
         let now = mesh_monotonic_ns()
         taken.withLock { table in
-            if table.count >= settings.parked { table = table.filter { $0.value &+ 2 * Self.refillTimeout > now } }
+            if table.count >= settings.maxIdleConnections {
+                table = table.filter { $0.value &+ 2 * Self.refillTimeout > now }
+            }
             table[node] = now
         }
     }
@@ -76,7 +80,7 @@ public final class RelayBroker: Sendable {
 
     /// Removes the newest connection, which is the most likely to be alive.
     private func next(of node: NodeID) -> ReverseConnection? {
-        parked.withLock { table in
+        idleConnections.withLock { table in
             let link = table[node]?.popLast()
             if table[node]?.isEmpty ?? false { table[node] = nil }
             return link
@@ -108,7 +112,7 @@ public final class RelayBroker: Sendable {
     /// Current and cumulative counts, for metrics and `doctor`.
     public struct Figures: Sendable {
         /// Number of idle reverse connections by node, sorted.
-        public var parked: [(node: NodeID, count: Int)]
+        public var idleConnections: [(node: NodeID, count: Int)]
         public var splices: Int
         public var splicesEver: Int
         public var bytes: Int
@@ -116,9 +120,11 @@ public final class RelayBroker: Sendable {
     }
 
     public func figures() -> Figures {
-        let parked = parked.withLock { $0.map { (node: $0.key, count: $0.value.count) } }.sorted { $0.node < $1.node }
+        let idleConnections = idleConnections.withLock { $0.map { (node: $0.key, count: $0.value.count) } }.sorted {
+            $0.node < $1.node
+        }
         return Figures(
-            parked: parked, splices: splices.withLock { $0.values.reduce(0, +) },
+            idleConnections: idleConnections, splices: splices.withLock { $0.values.reduce(0, +) },
             splicesEver: splicesEver.load(ordering: .relaxed),
             bytes: bytes.load(ordering: .relaxed), refusals: refusals.load(ordering: .relaxed))
     }
@@ -129,7 +135,7 @@ public struct RelayNodeSettings: Sendable, Equatable {
     /// Maximum number of idle reverse connections from one outbound-only node.
     public var parkedPerNode: Int
     /// Maximum number of idle reverse connections from all nodes.
-    public var parked: Int
+    public var maxIdleConnections: Int
     /// Maximum number of concurrent splices.
     public var splices: Int
     /// Maximum number of concurrent splices for one caller.
@@ -140,12 +146,12 @@ public struct RelayNodeSettings: Sendable, Equatable {
     public var keepAlive: UInt64
 
     public init(
-        parkedPerNode: Int = 16, parked: Int = 4096, splices: Int = 1024, splicesPerCaller: Int = 256,
+        parkedPerNode: Int = 16, maxIdleConnections: Int = 4096, splices: Int = 1024, splicesPerCaller: Int = 256,
         idle: UInt64 = 300_000_000_000,
         keepAlive: UInt64 = 20_000_000_000
     ) {
         self.parkedPerNode = parkedPerNode
-        self.parked = parked
+        self.maxIdleConnections = maxIdleConnections
         self.splices = splices
         self.splicesPerCaller = splicesPerCaller
         self.idle = idle
@@ -170,11 +176,11 @@ final class ReverseConnection: Sendable {
 
     // MARK: For the owning task, on the connection's event loop
 
-    /// Starts waiting with `parking`. Returns false if the connection is already claimed.
-    func rest(with parking: OneShotWaiter) -> Bool {
+    /// Starts waiting with `wakeUp`. Returns false if the connection is already claimed.
+    func rest(with wakeUp: OneShotWaiter) -> Bool {
         state.withLock {
             guard case .claimed = $0 else {
-                $0 = .waiting(parking)
+                $0 = .waiting(wakeUp)
                 return true
             }
             return false
@@ -207,8 +213,8 @@ final class ReverseConnection: Sendable {
     /// Claims the connection and returns its raw socket, or nil if it is gone.
     func claim() async -> OwnedSocket? {
         await withUnsafeContinuation { waiter in
-            let (isTaken, parking) = begin(waiter)
-            parking?.grant()
+            let (isTaken, wakeUp) = begin(waiter)
+            wakeUp?.grant()
             if !isTaken { waiter.resume(returning: nil) }
         }
     }
@@ -219,9 +225,9 @@ final class ReverseConnection: Sendable {
             case .resting:
                 $0 = .claimed(waiter)
                 return (true, nil)
-            case .waiting(let parking):
+            case .waiting(let wakeUp):
                 $0 = .claimed(waiter)
-                return (true, parking)
+                return (true, wakeUp)
             case .claimed, .over: return (false, nil)
             }
         }
@@ -231,16 +237,16 @@ final class ReverseConnection: Sendable {
 /// The two routes of a relay node. An outbound-only node opens reverse connections here, and a caller has one of them spliced to its own. Both
 /// sides shut down TLS with the relay cleanly and handshake with each other, so the relay cannot read their traffic.
 extension MeshPort {
-    public static let parkPath: StaticString = "/meshnode/v1/park"
+    public static let reverseConnectionPath: StaticString = "/meshnode/v1/park"
     public static let carryPath: StaticString = "/meshnode/v1/carry"
     /// The header that names the caller's target as `site/node`.
     public static let targetField: StaticString = "Meshnode-Target"
 
     /// Holds a peer's reverse connection until a caller claims it.
-    func park(_ exchange: HTTPExchange, _ peer: NodeID) async {
+    func register(_ exchange: HTTPExchange, _ peer: NodeID) async {
         guard let carrier else { return await rejectRelayRequest(exchange, 404, "not_a_carrier") }
         let link = ReverseConnection(node: peer)
-        guard carrier.park(link) else { return await rejectRelayRequest(exchange, 429, "too_many_parked") }
+        guard carrier.register(link) else { return await rejectRelayRequest(exchange, 429, "too_many_parked") }
         exchange.prepareToSwitch()
         exchange.stream.setTCPUserTimeout(milliseconds: Self.silenceMilliseconds)
         defer { carrier.remove(link) }
@@ -261,9 +267,9 @@ extension MeshPort {
             do throws(TransportError) {
                 try await exchange.sendInterim()
             } catch { return false }
-            let parking = OneShotWaiter()
-            guard link.rest(with: parking) else { return true }
-            switch await parking.wait(for: exchange.cancellation, deadline: exchange.worker.loop.now &+ keepAlive) {
+            let wakeUp = OneShotWaiter()
+            guard link.rest(with: wakeUp) else { return true }
+            switch await wakeUp.wait(for: exchange.cancellation, deadline: exchange.worker.loop.now &+ keepAlive) {
             case .granted: return true
             case .clientGone: return false
             case .timedOut: guard link.stopWaiting() else { return true }

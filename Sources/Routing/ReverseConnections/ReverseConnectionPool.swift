@@ -25,7 +25,7 @@ public final class ReverseConnectionPool: Sendable {
     /// The state of one relay.
     private struct RelayState {
         var node: NodeID?
-        var parked = 0
+        var idleConnections = 0
         /// When the last connection was claimed or lost, in monotonic nanoseconds. 0 if there never was one.
         var emptySince: UInt64 = 0
     }
@@ -72,20 +72,20 @@ public final class ReverseConnectionPool: Sendable {
         var pause = Self.firstPause
         var quickCalls = 0
         while true {
-            let parking = Flag()
+            let isRegistered = Flag()
             let began = context.loop.now
             do throws(TransportError) {
-                let stream = try await park(at: carrier, context, parking)
-                recordState(carrier, parking, isParked: false, now: context.loop.now)
+                let stream = try await register(at: carrier, context, isRegistered)
+                recordState(carrier, isRegistered, isIdle: false, now: context.loop.now)
                 pause = Self.firstPause
                 if let socket = stream.release() { worker.serve(over: socket, service) } else { stream.close() }
                 // Throttle, because a relay that hands out bogus calls would cause endless handshakes.
                 quickCalls = context.loop.now &- began < Self.quickNanoseconds ? quickCalls + 1 : 0
                 if quickCalls >= Self.quickCallsInARow { await alarm.sleep(nanoseconds: Self.firstPause) }
             } catch {
-                let wasParked = parking.isUp
-                recordState(carrier, parking, isParked: false, now: context.loop.now)
-                if wasParked { pause = Self.firstPause }
+                let wasRegistered = isRegistered.isUp
+                recordState(carrier, isRegistered, isIdle: false, now: context.loop.now)
+                if wasRegistered { pause = Self.firstPause }
                 log("carrier \(carriers[carrier].target): \(error.message)")
                 await alarm.sleep(nanoseconds: UInt64(Double(pause) * Double.random(in: 0.5...1.5)))
                 pause = min(pause * 2, Self.longestPause)
@@ -101,13 +101,13 @@ public final class ReverseConnectionPool: Sendable {
     private final class Flag { var isUp = false }
 
     /// Opens a reverse connection and waits until a caller claims it.
-    private func park(
+    private func register(
         at carrier: Int, _ context: WorkerContext, _ flag: Flag
     ) async throws(TransportError) -> Stream {
         let me = me
         var node: NodeID?
         return try await context.pool.dialer.switched(
-            over: carriers[carrier], target: MeshPort.parkPath.description, patience: settings.keepAlive * 3,
+            over: carriers[carrier], target: MeshPort.reverseConnectionPath.description, patience: settings.keepAlive * 3,
             deadline: context.loop.now &+ Self.connectNanoseconds,
             checkPeer: { (stream) throws(TransportError) in
                 node = stream.peerIdentity as? NodeID
@@ -116,17 +116,17 @@ public final class ReverseConnectionPool: Sendable {
                 }
             },
             interim: { stream in
-                if let node, !flag.isUp { self.recordState(carrier, flag, isParked: true, node: node, now: stream.now) }
+                if let node, !flag.isUp { self.recordState(carrier, flag, isIdle: true, node: node, now: stream.now) }
             })
     }
 
-    private func recordState(_ carrier: Int, _ flag: Flag, isParked: Bool, node: NodeID? = nil, now: UInt64) {
-        guard flag.isUp != isParked else { return }
-        flag.isUp = isParked
+    private func recordState(_ carrier: Int, _ flag: Flag, isIdle: Bool, node: NodeID? = nil, now: UInt64) {
+        guard flag.isUp != isIdle else { return }
+        flag.isUp = isIdle
         relayStates.withLock {
-            $0[carrier].parked += isParked ? 1 : -1
+            $0[carrier].idleConnections += isIdle ? 1 : -1
             if let node { $0[carrier].node = node }
-            if $0[carrier].parked == 0 { $0[carrier].emptySince = now }
+            if $0[carrier].idleConnections == 0 { $0[carrier].emptySince = now }
         }
     }
 
@@ -148,7 +148,8 @@ public final class ReverseConnectionPool: Sendable {
     private func current(now: UInt64) -> [NodeID] {
         let known = relayStates.withLock { relayStates in
             relayStates.compactMap { place in
-                let counts = place.parked > 0 || (place.emptySince > 0 && now &- place.emptySince < Self.graceNanoseconds)
+                let counts =
+                    place.idleConnections > 0 || (place.emptySince > 0 && now &- place.emptySince < Self.graceNanoseconds)
                 return counts ? place.node : nil
             }
         }
@@ -156,7 +157,7 @@ public final class ReverseConnectionPool: Sendable {
     }
 
     /// The current number of idle reverse connections per relay, for metrics and `doctor`.
-    public func figures() -> [(carrier: HostPort, node: NodeID?, parked: Int)] {
-        relayStates.withLock { relayStates in zip(carriers, relayStates).map { ($0.target, $1.node, $1.parked) } }
+    public func figures() -> [(carrier: HostPort, node: NodeID?, idleConnections: Int)] {
+        relayStates.withLock { relayStates in zip(carriers, relayStates).map { ($0.target, $1.node, $1.idleConnections) } }
     }
 }

@@ -11,7 +11,7 @@ public final class FirstByteTime: Sendable {
         var wholeEstimate = FirstByteEstimate()
         /// Recent samples of streamed and of non-streamed responses.
         var streams = RecentTimes()
-        var wholes = RecentTimes()
+        var wholeResponses = RecentTimes()
     }
 
     /// Storage for `lateness`: the bits of a double, and monotonic nanoseconds. Declared first, because every routing choice reads them.
@@ -49,14 +49,14 @@ public final class FirstByteTime: Sendable {
     /// Records a non-streamed response, whose first byte comes with its last token.
     func addWhole(seconds: Double, promptTokens: Int, answerTokens: Int, now: UInt64) {
         state.withLock { state in
-            state.wholes.add(seconds: seconds, promptTokens: promptTokens)
+            state.wholeResponses.add(seconds: seconds, promptTokens: promptTokens)
             state.wholeEstimate.add(seconds: seconds, promptTokens: answerTokens, now: now)
         }
     }
 
     /// The quantile of the time to first byte for prompts of at most `promptTokens`, in seconds; nil if there are too few samples.
     func quantile(_ part: Double, isStream: Bool, promptTokens: Int) -> Double? {
-        let times = state.withLock { isStream ? $0.streams : $0.wholes }
+        let times = state.withLock { isStream ? $0.streams : $0.wholeResponses }
         return times.quantile(part, promptTokens: promptTokens)
     }
 }
@@ -159,9 +159,9 @@ struct FirstByteEstimate: Sendable, Equatable {
         let taken = min(max(taken, 0), 86_400)
         let tokens = Double(max(tokens, 1))
         let isSlowest = count == 0 || taken >= seconds
-        let kept = isSlowest ? 0 : Self.halfLife / (Self.halfLife + Double(now - min(at, now)))
-        seconds = taken + (seconds - taken) * kept
-        promptTokens = tokens + (promptTokens - tokens) * kept
+        let retainedWeight = isSlowest ? 0 : Self.halfLife / (Self.halfLife + Double(now - min(at, now)))
+        seconds = taken + (seconds - taken) * retainedWeight
+        promptTokens = tokens + (promptTokens - tokens) * retainedWeight
         count = min(count + 1, 1_000_000)
         at = now
     }

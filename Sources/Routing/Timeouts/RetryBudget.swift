@@ -10,7 +10,7 @@ struct RetryBudget: Sendable, Equatable {
     var reserve = 100.0
     var perMinute = 10.0
     /// The maximum balance.
-    var most = 1000.0
+    var maximum = 1000.0
 
     private(set) var balance: Double
     private var requests = 0
@@ -22,12 +22,12 @@ struct RetryBudget: Sendable, Equatable {
         at = now
     }
 
-    init(share: Double, reserve: Double, perMinute: Double, most: Double) {
+    init(share: Double, reserve: Double, perMinute: Double, maximum: Double) {
         self.init()
         self.share = share
         self.reserve = reserve
         self.perMinute = perMinute
-        self.most = most
+        self.maximum = maximum
         balance = reserve
     }
 
@@ -48,7 +48,7 @@ struct RetryBudget: Sendable, Equatable {
         let earned = Double(max(requests - self.requests, 0)) * share
         // The time-based allowance is for low traffic, so it refills only up to the reserve.
         let given = Double(now - min(at, now)) / 60e9 * perMinute
-        balance = min(max(min(balance + given, reserve), balance) + earned, most)
+        balance = min(max(min(balance + given, reserve), balance) + earned, maximum)
         self.requests = max(requests, self.requests)
         at = max(now, at)
     }

@@ -279,17 +279,17 @@ public struct RoutingViewBuilder {
     private mutating func load(_ node: NodeID, _ model: String) -> LiveLoad {
         let key = LoadKey(node: node, model: model)
         if let known = loads[key] { return known }
-        let made = LiveLoad()
-        loads[key] = made
-        return made
+        let created = LiveLoad()
+        loads[key] = created
+        return created
     }
 
     private mutating func upstream(_ place: MeshLocation) -> Upstream? {
         let known = upstreams[place.node]
         if let known, known.place == place { return known.upstream }
-        guard let made = makeUpstream(place, known?.upstream) else { return nil }
-        upstreams[place.node] = (place, made)
-        return made
+        guard let created = makeUpstream(place, known?.upstream) else { return nil }
+        upstreams[place.node] = (place, created)
+        return created
     }
 }
 

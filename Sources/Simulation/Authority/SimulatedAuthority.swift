@@ -34,8 +34,8 @@ struct SimulatedAuthority: RecordAuthority {
         guard trust.trusts(signer.root) else { throw .badSignature }
         guard signed.record.origin == registry.names[Int(signer.node)] else { throw .wrongOrigin }
         guard signer.notAfter + SimulatedAuthority.leewaySeconds >= wallSeconds else { throw .expired }
-        if case .identity(let said) = signed.record.body {
-            guard said.certificate == signer.text, said.certificateExpires == signer.notAfter else { throw .malformed }
+        if case .identity(let claimed) = signed.record.body {
+            guard claimed.certificate == signer.text, claimed.certificateExpires == signer.notAfter else { throw .malformed }
         } else {
             guard shown == signer.text else { throw .unknownOrigin }
         }

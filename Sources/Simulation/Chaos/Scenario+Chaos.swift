@@ -56,9 +56,9 @@ struct ChaosScript {
         add(at, .mark(ChaosModel.peace))
     }
 
-    private mutating func make(_ trouble: ChaosFault, at: Double) {
+    private mutating func make(_ fault: ChaosFault, at: Double) {
         let until = min(at + duration(), chaos.toSeconds)
-        switch trouble {
+        switch fault {
         case .crash:
             let some = someNodes()
             add(at, .crash(some, isSilent: chance(0.5)))
@@ -187,9 +187,9 @@ enum ChaosFault: CaseIterable {
 
     static func drawn(_ random: inout SeededGenerator) -> ChaosFault {
         var rest = Int.random(in: 0..<allCases.reduce(0) { $0 + $1.weight }, using: &random)
-        for trouble in allCases {
-            rest -= trouble.weight
-            if rest < 0 { return trouble }
+        for fault in allCases {
+            rest -= fault.weight
+            if rest < 0 { return fault }
         }
         return .publish
     }

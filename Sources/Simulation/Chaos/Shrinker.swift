@@ -132,12 +132,12 @@ public struct Shrinker {
     private mutating func removeRepairs() {
         var index = best.steps.count - 1
         while index >= 0, runs < allowed {
-            if isNeedless(index) { _ = take(without([index])) }
+            if isRedundant(index) { _ = take(without([index])) }
             index -= 1
         }
     }
 
-    private func isNeedless(_ index: Int) -> Bool {
+    private func isRedundant(_ index: Int) -> Bool {
         let action = best.steps[index].action
         let repairs = action.undoes(baseline: best.network)
         guard !repairs.isEmpty, !isNeeded(action) else { return false }

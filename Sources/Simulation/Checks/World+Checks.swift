@@ -7,29 +7,31 @@ extension World {
     func checkObservation(_ observer: Int, _ origin: Int, _ old: ObservedNode, _ new: ObservedNode) -> (
         kind: Failure.Kind, text: String
     )? {
-        func words(_ text: String) -> String {
+        func describe(_ text: String) -> String {
             "\(nodes[observer].id) shows \(nodes[origin].id) \(text)"
         }
         // 1. A dead generation never returns.
         if new.isAlive || new.state == .unreachable, new.generation <= old.buried {
-            return (.ghost, words("as \(new.state?.rawValue ?? "") in generation \(new.generation), which it had seen end"))
+            return (
+                .ghost, describe("as \(new.state?.rawValue ?? "") in generation \(new.generation), which it had seen end")
+            )
         }
         guard new.state != nil else { return nil }
         // 2. The origin signed every version.
         let held = new.digest
         if held.identity > 0 || held.catalog > 0 || held.load > 0, !registry.signed[origin].covers(held) {
-            return (.forged, words("in versions that it never signed: \(held)"))
+            return (.forged, describe("in versions that it never signed: \(held)"))
         }
         // 3. Versions never decrease.
         guard old.state != nil else { return nil }
         if new.generation < old.generation {
-            return (.wentBack, words("in generation \(new.generation) after \(old.generation)"))
+            return (.wentBack, describe("in generation \(new.generation) after \(old.generation)"))
         }
         guard new.generation == old.generation else { return nil }
         for (name, before, after) in [
             ("identity", old.identity, new.identity), ("catalog", old.catalog, new.catalog), ("load", old.load, new.load),
         ] where after < before {
-            return (.wentBack, words("with \(name) \(after) after \(before)"))
+            return (.wentBack, describe("with \(name) \(after) after \(before)"))
         }
         return nil
     }
@@ -50,7 +52,7 @@ extension World {
     /// Checks that a machine's stored data is within its limits.
     mutating func checkHoldings(_ node: Int) {
         guard let life = nodes[node].life else { return }
-        tracker.mostRecordBytes = max(tracker.mostRecordBytes, life.recordBytes)
+        tracker.maxRecordBytes = max(tracker.maxRecordBytes, life.recordBytes)
         let settings = scenario.settings
         for (what, count, most) in [
             ("bytes of records", life.recordBytes, settings.memoryBytes),

@@ -1,7 +1,7 @@
 /// The pending events, earliest first.
 struct EventQueue {
     private var heap = Heap<Event>()
-    private var made: UInt64 = 0
+    private var createdCount: UInt64 = 0
 
     init() {}
 
@@ -9,8 +9,8 @@ struct EventQueue {
 
     mutating func push(_ event: Event) {
         var event = event
-        event.order = made
-        made += 1
+        event.order = createdCount
+        createdCount += 1
         heap.push(event)
     }
 

@@ -9,16 +9,16 @@ extension Expectation.Kind {
         case .detected(let group, let states, let share, let after, let seconds):
             "`\(group)` held \(list(states)) by \(percent(share)) within \(seconds) s\(since(after))"
         case .atEnd(let group, let states): "`\(group)` held \(list(states)) by all at the end"
-        case .falseDeaths(let most, let outside, let from, let to):
-            "at most \(most) false deaths\(outside.map { " outside `\($0)`" } ?? "")\(span(from, to))"
-        case .bytesPerSecond(let group, let from, let to, let most):
-            "at most \(most) B/s sent by a node of `\(group)`\(span(from, to))"
-        case .bytesFor(let from, let to, let most): "at most \(most) B sent for what happened\(span(from, to))"
-        case .refused(let cause, let least): "at least \(least) records refused as \(cause.rawValue)"
+        case .falseDeaths(let maximum, let outside, let from, let to):
+            "at most \(maximum) false deaths\(outside.map { " outside `\($0)`" } ?? "")\(span(from, to))"
+        case .bytesPerSecond(let group, let from, let to, let maximum):
+            "at most \(maximum) B/s sent by a node of `\(group)`\(span(from, to))"
+        case .bytesFor(let from, let to, let maximum): "at most \(maximum) B sent for what happened\(span(from, to))"
+        case .refused(let cause, let minimum): "at least \(minimum) records refused as \(cause.rawValue)"
         case .greylisted(let group, let share): "`\(group)` greylisted by \(percent(share)) of the others"
-        case .exchangesPerSecond(let group, let from, let to, let most):
-            "at most \(most) exchanges a second begun by a node of `\(group)`\(span(from, to))"
-        case .recordBytes(let most): "at most \(most) B of records held by any node"
+        case .exchangesPerSecond(let group, let from, let to, let maximum):
+            "at most \(maximum) exchanges a second begun by a node of `\(group)`\(span(from, to))"
+        case .recordBytes(let maximum): "at most \(maximum) B of records held by any node"
         }
     }
 

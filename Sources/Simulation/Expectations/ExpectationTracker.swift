@@ -16,7 +16,7 @@ struct ExpectationTracker {
     private(set) var history: [UInt64] = []
     var falseDeaths: [FalseDeaths] = []
     /// The peak record bytes held by any one node.
-    var mostRecordBytes = 0
+    var maxRecordBytes = 0
 
     init(_ scenario: Scenario, groups: [String: [Int]]) {
         unstartedCount = scenario.nodes
@@ -153,15 +153,15 @@ struct TimedExpectation {
         set(items.count - 1, item.origin, true)
     }
 
-    mutating func note(_ observer: Int, _ origin: Int, _ sight: ObservedNode) {
+    mutating func note(_ observer: Int, _ origin: Int, _ observation: ObservedNode) {
         switch kind {
         case .detected(_, let states, _, _, _):
             guard let index = members.firstIndex(of: origin) else { return }
-            let gone = sight.state == nil && (states.contains(.dead) || states.contains(.left))
-            set(index, observer, gone || sight.state.map(states.contains) ?? false)
+            let gone = observation.state == nil && (states.contains(.dead) || states.contains(.left))
+            set(index, observer, gone || observation.state.map(states.contains) ?? false)
         case .seen:
             for (index, item) in items.enumerated() where item.origin == origin {
-                let held = Version(generation: sight.generation, sequence: sight.digest[item.kind])
+                let held = Version(generation: observation.generation, sequence: observation.digest[item.kind])
                 set(index, observer, held >= item.version)
             }
         default: break

@@ -26,7 +26,7 @@ extension NetworkModel {
     }
 
     /// Samples the delivery outcome of one message.
-    func passage(bytes: Int, pathSeconds: Double, _ random: inout SeededGenerator) -> DeliveryOutcome {
+    func delivery(bytes: Int, pathSeconds: Double, _ random: inout SeededGenerator) -> DeliveryOutcome {
         var seconds = pathSeconds
         if jitterSeconds > 0 { seconds += jitterSeconds * random.unit() }
         if reorder > 0, random.unit() < reorder { seconds += 3 * pathSeconds * random.unit() }

@@ -134,7 +134,7 @@ struct PrefixCache: Sendable {
     }
 
     /// Caches at least the given number of a conversation's tokens.
-    mutating func keep(_ conversation: Int, tokens least: Double) {
+    mutating func insert(_ conversation: Int, tokens least: Double) {
         var count = least
         if let index = held.lastIndex(where: { $0.conversation == conversation }) {
             let before = held.remove(at: index).tokens

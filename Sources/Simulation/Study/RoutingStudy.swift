@@ -168,8 +168,8 @@ public struct StudyExpectation: Sendable, Equatable {
 
         func holds(_ value: Double) -> Bool {
             switch self {
-            case .atMost(let most): value <= most
-            case .atLeast(let least): value >= least
+            case .atMost(let maximum): value <= maximum
+            case .atLeast(let minimum): value >= minimum
             }
         }
     }

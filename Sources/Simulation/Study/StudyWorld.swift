@@ -369,7 +369,7 @@ extension StudyWorld {
         var cached = 0.0
         if drawn.conversation >= 0 {
             cached = sites[site].cache.use(drawn.conversation, prefix: drawn.prefix)
-            sites[site].cache.keep(drawn.conversation, tokens: drawn.input)
+            sites[site].cache.insert(drawn.conversation, tokens: drawn.input)
         }
         if drawn.isCounted {
             outcome.inputTokens += drawn.input
@@ -401,7 +401,7 @@ extension StudyWorld {
         guard mark == plans[site], let request = sites[site].finish(now: now) else { return }
         let drawn = setting.requests[request]
         if drawn.conversation >= 0 {
-            sites[site].cache.keep(drawn.conversation, tokens: drawn.input + drawn.output)
+            sites[site].cache.insert(drawn.conversation, tokens: drawn.input + drawn.output)
         }
         schedule(.end(site: site), at: now + setting.paths[drawn.entry][site], request: request)
         while let next = sites[site].next() { start(next, site) }

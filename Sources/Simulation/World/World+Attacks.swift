@@ -135,9 +135,10 @@ extension World {
 
     private func accusations(by node: Int) -> [Claim] {
         nodes.indices.filter { $0 != node && observations[node, $0].isAlive }.prefix(WireLimits.claims).map { other in
-            let sight = observations[node, other]
+            let observation = observations[node, other]
             return Claim(
-                node: nodes[other].id, version: Version(generation: sight.generation, sequence: UInt64(sight.identity)),
+                node: nodes[other].id,
+                version: Version(generation: observation.generation, sequence: UInt64(observation.identity)),
                 state: .dead)
         }
     }

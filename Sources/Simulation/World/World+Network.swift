@@ -74,7 +74,7 @@ extension World {
         delay += taken
         count(bytes, by: from)
         if network.exchangeFailure > 0, random.unit() < network.exchangeFailure { return lose(slot) }
-        switch network.passage(bytes: bytes, pathSeconds: path, &random) {
+        switch network.delivery(bytes: bytes, pathSeconds: path, &random) {
         case .arrives(let after):
             arrive(.request, slot, at: now + delay + after)
             if network.duplication > 0, random.unit() < network.duplication {
@@ -140,7 +140,7 @@ extension World {
         count(bytes, by: to)
         guard wiring.isOpen(to, from) else { return lose(slot) }
         flights[slot].message = answer
-        switch network.passage(bytes: bytes, pathSeconds: path, &random) {
+        switch network.delivery(bytes: bytes, pathSeconds: path, &random) {
         case .arrives(let after): arrive(.reply, slot, at: now + delay + after)
         case .breaks(let after):
             links.close(from, to)

@@ -71,20 +71,20 @@ extension World {
             return within(seconds, isHeldAtEnd: VirtualTime.seconds(now - latest) <= seconds)
         case .seen(_, _, let seconds), .detected(_, _, _, _, let seconds): return within(seconds)
         case .atEnd(let group, let states): return atMost(Double(exceptions(members(group), states)), 0, "exceptions")
-        case .falseDeaths(let most, _, _, _):
-            return atMost(Double(tracker.falseDeaths[index].count), Double(most), "verdicts")
-        case .bytesPerSecond(let group, _, _, let most):
+        case .falseDeaths(let maximum, _, _, _):
+            return atMost(Double(tracker.falseDeaths[index].count), Double(maximum), "verdicts")
+        case .bytesPerSecond(let group, _, _, let maximum):
             let nodes = members(group)
             let bytes = window.seconds.map { Double(window.sum(nodes).counted) / $0 / Double(max(nodes.count, 1)) }
-            return atMost(bytes, most, "B/s a node")
-        case .exchangesPerSecond(let group, _, _, let most):
+            return atMost(bytes, maximum, "B/s a node")
+        case .exchangesPerSecond(let group, _, _, let maximum):
             let nodes = members(group)
             let exchanges = window.seconds.map { Double(window.sum(nodes).exchanges) / $0 / Double(max(nodes.count, 1)) }
-            return atMost(exchanges, most, "/s a node")
-        case .bytesFor(_, _, let most): return atMost(window.beyondIdle, most, "B")
-        case .refused(let cause, let least): return atLeast(Double(refusals(cause)), Double(least), "records")
+            return atMost(exchanges, maximum, "/s a node")
+        case .bytesFor(_, _, let maximum): return atMost(window.beyondIdle, maximum, "B")
+        case .refused(let cause, let minimum): return atLeast(Double(refusals(cause)), Double(minimum), "records")
         case .greylisted(let group, let share): return atLeast(greylisted(members(group)), share, "of the others")
-        case .recordBytes(let most): return atMost(Double(tracker.mostRecordBytes), Double(most), "B")
+        case .recordBytes(let maximum): return atMost(Double(tracker.maxRecordBytes), Double(maximum), "B")
         }
     }
 
@@ -93,9 +93,9 @@ extension World {
         let voters = nodes.indices.filter { tracker.convergence.voters[$0] }
         guard let first = voters.first else { return "no node was running" }
         func words(_ observer: Int, _ origin: Int) -> String {
-            let sight = observations[observer, origin]
-            let versions = "\(sight.generation).\(sight.identity).\(sight.catalog).\(sight.load)"
-            return "\(nodes[observer].id) has \(nodes[origin].id) \(sight.state?.rawValue ?? "not at all") \(versions)"
+            let observation = observations[observer, origin]
+            let versions = "\(observation.generation).\(observation.identity).\(observation.catalog).\(observation.load)"
+            return "\(nodes[observer].id) has \(nodes[origin].id) \(observation.state?.rawValue ?? "not at all") \(versions)"
         }
         let withLoad = tracker.convergence.withLoad
         for other in voters.dropFirst() {
@@ -168,15 +168,15 @@ extension World {
 
     /// Whether one node can reach another, directly or through a helper.
     private func canReach(_ observer: Int, _ origin: Int) -> Bool {
-        if canTalk(observer, origin) { return true }
+        if canCommunicate(observer, origin) { return true }
         return nodes.indices.contains { helper in
-            helper != observer && helper != origin && isActive(helper) && canTalk(observer, helper)
-                && canTalk(helper, origin)
+            helper != observer && helper != origin && isActive(helper) && canCommunicate(observer, helper)
+                && canCommunicate(helper, origin)
         }
     }
 
     /// Whether either node can send requests to the other.
-    private func canTalk(_ a: Int, _ b: Int) -> Bool {
+    private func canCommunicate(_ a: Int, _ b: Int) -> Bool {
         (wiring.canAsk(a, b) || wiring.canAsk(b, a)) && accepts(a, b) && accepts(b, a)
     }
 }

@@ -125,7 +125,7 @@ actor AuditStore {
     /// Stores another node's chain head.
     ///
     /// - Returns: how it contradicts that node's earlier heads, or nil if it does not.
-    func keep(_ witness: AuditWitness) throws(StorageError) -> String? {
+    func save(_ witness: AuditWitness) throws(StorageError) -> String? {
         let known = try AuditWitness.all(database, site: witness.site, node: witness.node)
         if known.contains(where: { $0.head == witness.head }) { return nil }
         try witness.insert(database)

@@ -21,7 +21,7 @@ public struct AuditWitness: Sendable, Equatable {
     /// Maximum heads stored per node. Beyond that, `evictionIndex` selects one to delete.
     static let maxHeadsPerNode = 256
     /// Maximum number of nodes whose heads are stored.
-    static let nodesKept = 1024
+    static let maxNodes = 1024
 
     /// Describes how this head contradicts earlier ones; nil if it does not.
     func contradiction(to known: [AuditWitness]) -> String? {
@@ -110,11 +110,11 @@ struct WitnessedHeads: Sendable {
     static let pauseMilliseconds: UInt64 = 1000
 
     /// Whether the head is new and should be stored.
-    mutating func takes(_ witness: AuditWitness) -> Bool {
+    mutating func admit(_ witness: AuditWitness) -> Bool {
         let name = "\(witness.site)/\(witness.node)"
         if let last = heads[name] {
             guard last.head != witness.head, witness.heardAt >= last.at + Self.pauseMilliseconds else { return false }
-        } else if heads.count >= AuditWitness.nodesKept {
+        } else if heads.count >= AuditWitness.maxNodes {
             return false
         }
         heads[name] = Last(head: witness.head, at: witness.heardAt)
@@ -127,10 +127,10 @@ extension AuditLog {
     /// log.
     public func witness(site: String, node: String, head: ChainHead) {
         let witness = AuditWitness(site: site, node: node, head: head, heardAt: mesh_realtime_ns() / 1_000_000)
-        guard witnessed.withLock({ $0.takes(witness) }) else { return }
+        guard witnessed.withLock({ $0.admit(witness) }) else { return }
         Task {
             do throws(StorageError) {
-                guard let contradiction = try await store.keep(witness) else { return }
+                guard let contradiction = try await store.save(witness) else { return }
                 record(.refusal, actor: "\(site)/\(node)", subject: "its audit log", detail: contradiction)
                 log("the audit log of \(site)/\(node): \(contradiction)")
             } catch { log("cannot store another node's audit log head: \(error)") }

@@ -42,7 +42,7 @@ public struct MigrationBackup: Sendable, Equatable {
     }
 
     /// Backs up a database that is about to be migrated, replacing all earlier backups.
-    static func keep(
+    static func create(
         _ database: borrowing Database, version: Int, nowSeconds: UInt64
     ) throws(StorageError) {
         let before = list(of: database.path)

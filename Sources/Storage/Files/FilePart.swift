@@ -47,17 +47,17 @@ public struct FilePart: Sendable, Equatable {
         var failure: StorageError?
         let piece = [UInt8](unsafeUninitializedCapacity: range.count) { buffer, count in
             while count < range.count {
-                let got = pread(
+                let bytesRead = pread(
                     descriptor, buffer.baseAddress?.advanced(by: count), range.count - count, off_t(range.lowerBound + count)
                 )
-                if got < 0, errno == EINTR { continue }
-                guard got > 0 else {
+                if bytesRead < 0, errno == EINTR { continue }
+                guard bytesRead > 0 else {
                     failure =
-                        got < 0
+                        bytesRead < 0
                         ? .ofFile("read", path) : StorageError(.file, "\(path) is shorter than expected: it was modified")
                     return
                 }
-                count += got
+                count += bytesRead
             }
         }
         if let failure { throw failure }

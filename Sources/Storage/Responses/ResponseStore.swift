@@ -59,7 +59,7 @@ public actor ResponseStore {
 
     /// - Parameter now: seconds since 1970.
     /// - Returns: false if storing the response would exceed a limit.
-    public func keep(_ response: StoredResponse, now: UInt64) throws(StorageError) -> Bool {
+    public func save(_ response: StoredResponse, now: UInt64) throws(StorageError) -> Bool {
         let limits = limits
         guard response.bytes <= limits.bytesPerUser, limits.countPerUser > 0 else { return false }
         try Self.dropOld(database, limits, now)

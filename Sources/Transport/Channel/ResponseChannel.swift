@@ -82,14 +82,14 @@ public final class ResponseChannel: Sendable {
             let step: Step = state.withLock {
                 guard case .open = $0.phase else { return .ready(false) }
                 if $0.held.count < Self.heldBytes { return .ready(true) }
-                let parking = OneShotWaiter()
-                $0.producers.append(parking)
-                return .wait(parking)
+                let wakeUp = OneShotWaiter()
+                $0.producers.append(wakeUp)
+                return .wait(wakeUp)
             }
             switch step {
             case .ready(let isOpen): return isOpen
-            case .wait(let parking):
-                guard await parking.wait(for: producerConnection, deadline: deadline) == .granted else { return false }
+            case .wait(let wakeUp):
+                guard await wakeUp.wait(for: producerConnection, deadline: deadline) == .granted else { return false }
             }
         }
     }
@@ -169,15 +169,15 @@ public final class ResponseChannel: Sendable {
                 case .broken(let error): return .failed(error)
                 case .whole, .abandoned: return .failed(.connectionLost)
                 case .open:
-                    let parking = OneShotWaiter()
-                    $0.consumer = parking
-                    return .wait(parking)
+                    let wakeUp = OneShotWaiter()
+                    $0.consumer = wakeUp
+                    return .wait(wakeUp)
                 }
             }
             switch step {
             case .head(let head): return head
             case .failed(let error): throw error
-            case .wait(let parking): try await Self.wait(parking, client, deadline)
+            case .wait(let wakeUp): try await Self.wait(wakeUp, client, deadline)
             }
         }
     }
@@ -205,9 +205,9 @@ public final class ResponseChannel: Sendable {
                 case .broken(let error): return .failed(error)
                 case .abandoned: return .failed(.cancelled)
                 case .open:
-                    let parking = OneShotWaiter()
-                    $0.consumer = parking
-                    return .wait(parking)
+                    let wakeUp = OneShotWaiter()
+                    $0.consumer = wakeUp
+                    return .wait(wakeUp)
                 }
             }
             switch step {
@@ -217,15 +217,15 @@ public final class ResponseChannel: Sendable {
                 return true
             case .end: return false
             case .failed(let error): throw error
-            case .wait(let parking): try await Self.wait(parking, client, deadline)
+            case .wait(let wakeUp): try await Self.wait(wakeUp, client, deadline)
             }
         }
     }
 
-    private static func wait(_ parking: OneShotWaiter, _ client: RequestCancellation, _ deadline: UInt64)
+    private static func wait(_ wakeUp: OneShotWaiter, _ client: RequestCancellation, _ deadline: UInt64)
         async throws(TransportError)
     {
-        switch await parking.wait(for: client, deadline: deadline) {
+        switch await wakeUp.wait(for: client, deadline: deadline) {
         case .granted: return
         case .timedOut: throw .timedOut
         case .clientGone: throw client.reason ?? .cancelled

@@ -53,9 +53,9 @@ func connect(toFirstOf addresses: [SocketAddress], for client: RequestCancellati
                 continue
             }
         }
-        let parking = OneShotWaiter()
-        for attempt in attempts { attempt.waiter = parking }
-        _ = await parking.wait(for: client, deadline: untried.isEmpty ? deadline : min(deadline, loop.now &+ 250_000_000))
+        let wakeUp = OneShotWaiter()
+        for attempt in attempts { attempt.waiter = wakeUp }
+        _ = await wakeUp.wait(for: client, deadline: untried.isEmpty ? deadline : min(deadline, loop.now &+ 250_000_000))
         if let reason = client.reason { throw reason }
         while let index = attempts.firstIndex(where: \.hasEnded) {
             let attempt = attempts.remove(at: index)

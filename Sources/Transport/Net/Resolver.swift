@@ -55,13 +55,13 @@ public final class Resolver: Sendable {
         -> [SocketAddress]
     {
         if let literal = SocketAddress(literal: target.host, port: target.port) { return [literal] }
-        let (host, parking) = (target.host, OneShotWaiter())
+        let (host, wakeUp) = (target.host, OneShotWaiter())
         var outcome = OneShotWaiter.Outcome.granted
-        if let until = try enqueue(host, parking, now: client.loop.now).get() {
-            outcome = await parking.wait(for: client, deadline: min(until, deadline))
+        if let until = try enqueue(host, wakeUp, now: client.loop.now).get() {
+            outcome = await wakeUp.wait(for: client, deadline: min(until, deadline))
         }
         let found = state.withLock { state in
-            state.entries[host]?.waiters[ObjectIdentifier(parking)] = nil
+            state.entries[host]?.waiters[ObjectIdentifier(wakeUp)] = nil
             return state.entries[host]?.addresses ?? []
         }
         if let reason = client.reason { throw reason }
@@ -73,7 +73,7 @@ public final class Resolver: Sendable {
     }
 
     /// - Returns: the deadline for waiting on the lookup; nil if the cache has the result.
-    private func enqueue(_ host: String, _ parking: OneShotWaiter, now: UInt64) -> Result<UInt64?, TransportError> {
+    private func enqueue(_ host: String, _ wakeUp: OneShotWaiter, now: UInt64) -> Result<UInt64?, TransportError> {
         state.withLock { state in
             if let entry = state.entries[host], entry.expires > now { return .success(nil) }
             if state.entries[host]?.askedAt == nil {
@@ -89,7 +89,7 @@ public final class Resolver: Sendable {
                 state.entries[host, default: Entry()].askedAt = now
                 state.queue.append(host)
             }
-            state.entries[host]?.waiters[ObjectIdentifier(parking)] = parking
+            state.entries[host]?.waiters[ObjectIdentifier(wakeUp)] = wakeUp
             guard let entry = state.entries[host], !entry.addresses.isEmpty else { return .success(.max) }
             return .success((entry.askedAt ?? now) + Self.refreshWait)
         }

@@ -79,7 +79,7 @@ extension InferenceBody.Field {
 /// The places of a body's generation parameters, as a few runs of adjacent members. With them, nothing else of the body is read again.
 public struct ParameterRanges: Sendable {
     /// Longer parameters may exceed `InferenceBody.parameterBytes`, which counts them without white space.
-    private static let mostBytes = InferenceBody.parameterBytes / 2
+    private static let maxBytes = InferenceBody.parameterBytes / 2
 
     /// The start and end of each run.
     private var bounds = InlineArray<8, UInt32>(repeating: 0)
@@ -111,7 +111,7 @@ public struct ParameterRanges: Sendable {
     public func append(from body: UnsafeRawBufferPointer, prompt: Range<Int>?, to json: inout ByteBuffer) -> Bool {
         var size = 0
         for index in stride(from: 0, to: Int(count), by: 2) { size += Int(bounds[index + 1] - bounds[index]) }
-        guard count >= 0, size < Self.mostBytes else {
+        guard count >= 0, size < Self.maxBytes else {
             guard let found = InferenceBody.parameters(body, prompt: prompt) else { return false }
             json.append(found)
             return true

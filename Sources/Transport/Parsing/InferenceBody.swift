@@ -256,8 +256,8 @@ extension InferenceBody {
             // llama.cpp uses -1 for no limit.
             if walker.isWord(value, "-1") { return }
             // Allow 0: some servers use it to warm their cache without generating.
-            maxTokens = max(maxTokens ?? 0, try count(field, kind, value, walker, least: 0))
-        case .choices: choices = try count(field, kind, value, walker, most: Self.choicesAllowed)
+            maxTokens = max(maxTokens ?? 0, try count(field, kind, value, walker, minimum: 0))
+        case .choices: choices = try count(field, kind, value, walker, maximum: Self.choicesAllowed)
         case .tools, .functions:
             var after = walker
             after.at = value.lowerBound &+ 1
@@ -273,7 +273,7 @@ extension InferenceBody {
         case .serviceTier: if kind == .string { isFlexible = walker.isWord(inside, "flex") }
         case .truncatePromptTokens:
             // Servers interpret -1 as the full context length.
-            truncatedPromptTokens = walker.isWord(value, "-1") ? 0 : try count(field, kind, value, walker, least: 0)
+            truncatedPromptTokens = walker.isWord(value, "-1") ? 0 : try count(field, kind, value, walker, minimum: 0)
         case .truncation: if kind == .string, walker.isWord(inside, "auto") { truncatedPromptTokens = 0 }
         case .promptCacheKey: if kind == .string { promptCacheKey = inside }
         case .prompt, .promptEmbeddings, .messages, .input: break
@@ -286,8 +286,8 @@ extension InferenceBody {
     }
 
     private func count(
-        _ field: Field, _ kind: JSONKind, _ value: Range<Int>, _ walker: JSONWalker, least: Int = 1,
-        most: Int = largestCount
+        _ field: Field, _ kind: JSONKind, _ value: Range<Int>, _ walker: JSONWalker, minimum: Int = 1,
+        maximum: Int = largestCount
     ) throws(JSONSyntaxError) -> Int {
         var number = 0
         var isFraction = false
@@ -305,8 +305,8 @@ extension InferenceBody {
                 if !isFraction { number = number &* 10 &+ Int(byte &- 48) }
             }
         }
-        guard isNumber, number >= least, number <= most else {
-            throw wrong(field, value, "a whole number from \(least) to \(most)")
+        guard isNumber, number >= minimum, number <= maximum else {
+            throw wrong(field, value, "a whole number from \(minimum) to \(maximum)")
         }
         return number
     }

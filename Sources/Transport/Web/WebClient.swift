@@ -152,7 +152,7 @@ public protocol WebBodySource: Sendable {
 /// Receives a streamed response body. Like `WebBodySource`, it blocks the web thread.
 public protocol WebResponseSink: Sendable {
     /// Whether to stream the body of this response. Otherwise it is buffered, subject to the size limit.
-    func takes(_ head: WebResponse) -> Bool
+    func accepts(_ head: WebResponse) -> Bool
     /// - Returns: false to abort the call.
     func take(_ piece: UnsafeRawBufferPointer) -> Bool
 }

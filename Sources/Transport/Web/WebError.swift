@@ -63,7 +63,7 @@ extension WebError {
             return WebError(.tooLarge, "the response from \(name) has more header fields than allowed", mayHaveArrived: true)
         case nil: break
         }
-        let words =
+        let detail =
             reason.isEmpty
             ? String(cString: curl_easy_strerror(result)) : printable(reason.utf8, limit: WebLimits.reasonCharacters)
         switch result {
@@ -71,17 +71,17 @@ extension WebError {
         case CURLE_URL_MALFORMAT where !begun, CURLE_UNSUPPORTED_PROTOCOL where !begun:
             return WebError(.badURL, "\(name): \(String(cString: curl_easy_strerror(result)))", mayHaveArrived: false)
         case CURLE_COULDNT_RESOLVE_HOST, CURLE_COULDNT_RESOLVE_PROXY, CURLE_COULDNT_CONNECT, CURLE_PROXY:
-            return WebError(.unreachable, "cannot connect to \(name): \(words)", mayHaveArrived: false)
+            return WebError(.unreachable, "cannot connect to \(name): \(detail)", mayHaveArrived: false)
         case CURLE_SSL_CONNECT_ERROR, CURLE_PEER_FAILED_VERIFICATION, CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM,
             CURLE_SSL_CIPHER, CURLE_SSL_ISSUER_ERROR, CURLE_SSL_ENGINE_INITFAILED:
-            return WebError(.tls, "no TLS with \(name): \(words)", mayHaveArrived: begun)
+            return WebError(.tls, "no TLS with \(name): \(detail)", mayHaveArrived: begun)
         case CURLE_OPERATION_TIMEDOUT where begun:
             return WebError(.timedOut, "\(name) sent no data for too long", mayHaveArrived: true)
         case CURLE_OPERATION_TIMEDOUT:
             // The whole call has its own deadline; libcurl's covers only the connection.
             return WebError(.timedOut, "no connection to \(name) in time", mayHaveArrived: false)
         case CURLE_RECV_ERROR where !begun:
-            return WebError(.unreachable, "cannot connect to \(name): \(words)", mayHaveArrived: false)
+            return WebError(.unreachable, "cannot connect to \(name): \(detail)", mayHaveArrived: false)
         default:
             return WebError(
                 .broken, "the connection to \(name) broke: \(String(cString: curl_easy_strerror(result)))",

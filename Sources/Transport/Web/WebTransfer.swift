@@ -17,9 +17,9 @@ final class WebTransfer {
     var easy: UnsafeMutableRawPointer { handle.pointer }
 
     init?(_ call: WebCall) {
-        guard let made = EasyHandle() else { return nil }
+        guard let created = EasyHandle() else { return nil }
         self.call = call
-        handle = made
+        handle = created
         reason.initialize(repeating: 0, count: Int(CURL_ERROR_SIZE))
         answer.limit = call.request.answerBytes
     }
@@ -151,7 +151,7 @@ final class WebTransfer {
         if isForSink == nil {
             var status = 0
             _ = mesh_easy_info_long(easy, CURLINFO_RESPONSE_CODE, &status)
-            isForSink = sink.takes(WebResponse(status: status, fields: answer.fields, body: []))
+            isForSink = sink.accepts(WebResponse(status: status, fields: answer.fields, body: []))
         }
         return isForSink == true ? sink.take(piece) : answer.body(piece)
     }
@@ -195,8 +195,8 @@ private struct EasyHandle: ~Copyable {
     let pointer: UnsafeMutableRawPointer
 
     init?() {
-        guard let made = curl_easy_init() else { return nil }
-        pointer = made
+        guard let created = curl_easy_init() else { return nil }
+        pointer = created
     }
 
     deinit { curl_easy_cleanup(pointer) }

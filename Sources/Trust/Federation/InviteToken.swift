@@ -71,8 +71,8 @@ public struct InviteToken: Sendable, Equatable {
         let altered = TrustError(
             .malformedToken, "this invitation was truncated or altered: copy all of it again, on one line")
         guard let all = try? Base64.decodedURL(bytes[Self.prefix.utf8.count...]) else { throw altered }
-        let least = 1 + Self.pinBytes + Self.secretBytes + Self.checksumBytes
-        guard all.count > least else { throw altered }
+        let minBytes = 1 + Self.pinBytes + Self.secretBytes + Self.checksumBytes
+        guard all.count > minBytes else { throw altered }
         let body = Array(all.dropLast(Self.checksumBytes))
         guard Self.checksum(of: body) == Array(all.suffix(Self.checksumBytes)) else { throw altered }
         guard body[0] == Self.version else {

@@ -14,7 +14,7 @@ public final class TrustLedger: Sendable {
         let keyID: String
 
         /// Whether a previously verified statement is still valid under another bundle.
-        func stands(under bundle: TrustBundle, now: Int64) -> Bool {
+        func isValid(under bundle: TrustBundle, now: Int64) -> Bool {
             statement.signer(under: bundle, keyID: keyID, now: now) != nil
         }
     }
@@ -118,7 +118,7 @@ public final class TrustLedger: Sendable {
             state.held[subject] = held
             if let bundle {
                 state.bundle = bundle
-                state.held = state.held.filter { $0.key == subject || $0.value.stands(under: bundle, now: now) }
+                state.held = state.held.filter { $0.key == subject || $0.value.isValid(under: bundle, now: now) }
             }
             state.digest = Self.digest(of: state.held)
             return .success(true)

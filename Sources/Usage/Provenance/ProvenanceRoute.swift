@@ -9,7 +9,7 @@ extension UsageCapability {
         registry.route(
             "provenance", .get, "/v1/provenance/{id}", role: .user, handler: showProvenance,
             .init(
-                .kept, "Which model answered a request, signed by the node that ran it",
+                .storedData, "Which model answered a request, signed by the node that ran it",
                 text: "By its `X-Request-Id`. `meshnode verify` checks it without a network.", answer: .anything))
     }
 

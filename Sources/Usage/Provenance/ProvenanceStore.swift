@@ -105,7 +105,7 @@ actor ProvenanceStore {
     ///   - now: milliseconds since 1970.
     /// - Returns: whether there may be more rows.
     @discardableResult
-    func keep(
+    func save(
         _ rows: @Sendable () -> [Row]?, ended: @Sendable (StorageError?) -> Void = { _ in }, now: UInt64
     ) throws(StorageError) -> Bool {
         guard let rows = rows() else { return false }

@@ -76,7 +76,7 @@ package final class ProvenanceWriter: Sendable {
     /// - Returns: false if the disk is full or failing. The records then stay queued for a retry.
     private func write() async -> Bool {
         do throws(StorageError) {
-            while try await store.keep({ self.next() }, ended: { self.ended($0) }, now: Self.now) {}
+            while try await store.save({ self.next() }, ended: { self.ended($0) }, now: Self.now) {}
             return true
         } catch {
             guard !error.isTransient else {
@@ -120,7 +120,7 @@ package final class ProvenanceWriter: Sendable {
         let labels = copy labels
         let text = RecordText(federation: federation, node: me)
         let isAlone = labels.server == me && labels.earlierServers.isEmpty
-        let nodes = labels.entry == me && !isAlone ? labels.answerers(me: me) : []
+        let nodes = labels.entry == me && !isAlone ? labels.servingNodes(me: me) : []
         let isOfOthers = nodes.contains { $0 != me }
         guard labels.run != nil || isOfOthers else { return nil }
         return ProvenanceStore.Row(

@@ -31,7 +31,7 @@ extension UsageCapability {
     /// `GET /mesh/receipts?limit=N[&model=M&site=S&reason=R&outcome=O&since=T]`, newest first: the receipts in memory, then those on disk.
     func listReceipts(_ call: HTTPCall) async throws(APIError) {
         let (filter, limit) = try receiptFilter(call.exchange)
-        let (trails, oldest) = router.receipts.latest(limit) { filter.takes($0) }
+        let (trails, oldest) = router.receipts.latest(limit) { filter.matches($0) }
         var texts = await encoded(trails, whole: false)
         if texts.count < limit, let store = recorder.receipts?.store {
             var older = filter
@@ -56,20 +56,20 @@ extension UsageCapability {
             guard let text = await encoded([trail], whole: true).first else { throw APIError(unwritable: "the receipt") }
             return await call.json(text)
         }
-        var kept: String?
+        var storedJSON: String?
         if let store = recorder.receipts?.store {
             do throws(StorageError) {
-                if let id { kept = try await store.find(id: id) }
-                if kept == nil { kept = try await store.find(requestID: name) }
+                if let id { storedJSON = try await store.find(id: id) }
+                if storedJSON == nil { storedJSON = try await store.find(requestID: name) }
             } catch { throw unreadable(error) }
         }
-        guard let kept else {
+        guard let storedJSON else {
             throw APIError(
                 404, code: "receipt_not_found", parameter: "id",
                 "this node has no receipt \(name): it remembers the latest \(router.receipts.limits.count), and stores those of "
                     + "requests that had problems")
         }
-        await call.json(kept)
+        await call.json(storedJSON)
     }
 
     /// Encodes receipts off the event loops: a thousand receipts of fifty candidates take half a second.
@@ -142,7 +142,7 @@ extension UsageCapability {
 
 extension ReceiptStore.Filter {
     /// Whether a receipt matches, by the same rules as `ReceiptStore.list`.
-    fileprivate func takes(_ trail: ReceiptTrail) -> Bool {
+    fileprivate func matches(_ trail: ReceiptTrail) -> Bool {
         if let model, trail.model != model { return false }
         if let site, !trail.triedSites.contains(site) { return false }
         if let reason, trail.reason?.rawValue != reason { return false }

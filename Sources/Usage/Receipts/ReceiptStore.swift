@@ -102,7 +102,7 @@ package actor ReceiptStore {
     /// Writes receipts atomically, then enforces the retention limits.
     ///
     /// - Parameter now: milliseconds since 1970.
-    func keep(_ rows: [Row], now: UInt64) throws(StorageError) {
+    func save(_ rows: [Row], now: UInt64) throws(StorageError) {
         let limits = limits
         let before = held
         held = try database.transaction { (database) throws(StorageError) in

@@ -114,7 +114,7 @@ package final class ReceiptWriter: Sendable {
     /// Returns false if the write failed and may succeed later.
     private func write(_ rows: [ReceiptStore.Row]) async -> Bool {
         do throws(StorageError) {
-            try await store.keep(rows, now: mesh_realtime_ns() / 1_000_000)
+            try await store.save(rows, now: mesh_realtime_ns() / 1_000_000)
             let before = failedAt.load(ordering: .relaxed)
             guard before != 0, clock() - before > Self.recoveryNanoseconds else { return true }
             failedAt.store(0, ordering: .relaxed)

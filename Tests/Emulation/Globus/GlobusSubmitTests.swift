@@ -171,6 +171,6 @@ struct GlobusSubmitTests {
         var window = RateWindow()
         let waits = [0.0, 1, 2, 10, 10.5, 11].map { window.note(at: $0, allowed: 2, in: 10) }
         #expect(waits == [nil, nil, 8, nil, 0.5, nil])
-        #expect(window.mostSeen == 4 && window.refused == 2 && window.total == 6)
+        #expect(window.peakCount == 4 && window.refused == 2 && window.total == 6)
     }
 }

@@ -209,7 +209,7 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
             guard machine.arrived(garbage, now: 0, wall: 0) == .ask else { continue }
             _ = machine.answered(garbage, .failure(GlobusRefusal(.inactive, "")), now: 0, wall: 0)
         }
-        #expect(machine.refused.count == 1000 && machine.known.count == 1 && machine.asking.isEmpty)
+        #expect(machine.refused.count == 1000 && machine.known.count == 1 && machine.inFlight.isEmpty)
         #expect(machine.arrived(known, now: 0, wall: 0) == .answer(.active(identity)))
     }
 
@@ -227,7 +227,7 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Answer { AuthStub
         let refused = IntrospectionMachine.Step.answer(
             .unavailable(retryAfterSeconds: 1, "too many new tokens at once from your network address"))
         for number in 8..<5000 { #expect(arrives("garbage \(number)", "flood") == refused) }
-        #expect(machine.asking.count == 8)
+        #expect(machine.inFlight.count == 8)
         // Whom it does not concern: known users there, also when they are asked about again, those who wait, and others.
         #expect(arrives("known", "flood") == .answer(.active(identity)))
         #expect(arrives("known", "flood", now: 301_000_000_000) == .ask)

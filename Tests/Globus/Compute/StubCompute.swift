@@ -94,7 +94,7 @@ extension ComputeService {
         var settings = ComputeSettings()
         settings.requestsPerWindow = 2000
         settings.backoffSeconds = 0.02
-        settings.youngPollSeconds = 0.02
+        settings.initialPollSeconds = 0.02
         change(&settings)
         let service = ComputeService(
             settings: settings, services: GlobusServices(everythingAt: stub.base), token: NumberedTokens(), web: WebClient(),

@@ -110,7 +110,7 @@ struct QuotaLendingTests {
     @Test("Names that one site makes up leave room for what others ask for")
     func keys() {
         var settings = QuotaSettings()
-        settings.mostKeys = 64
+        settings.maxKeys = 64
         var lender = Lender(settings: settings)
         for number in 0..<1000 {
             _ = lender.lend(1, of: QuotaTests.quota(900, .minute, "user:\(number)"), to: "greedy", minute: 10)

@@ -251,7 +251,7 @@ struct QuotaTests {
 
         var long = want
         long.key.subject = String(repeating: "x", count: QuotaKey.textBytes)
-        for wants in [Array(repeating: want, count: QuotaLoanRequest.most + 1), [long]] {
+        for wants in [Array(repeating: want, count: QuotaLoanRequest.maximum + 1), [long]] {
             let reply = machine.onQuery(QuotaLoanRequest(number: 10, isNew: false, wants: wants), from: peer, wall: 60_001)
             #expect(reply == nil)
         }

@@ -28,13 +28,13 @@ import Transport
         workers[0].start()
         defer { for worker in workers { worker.stop() } }
         var pulse = WatchdogHeartbeat(of: workers, watchdog: 4)
-        let first = pulse.beats(now: 1)
+        let first = pulse.isDue(now: 1)
         await workers[0].run { _ in }
         // One of the loops has not answered.
-        let second = pulse.beats(now: 1_000_000)
+        let second = pulse.isDue(now: 1_000_000)
         workers[1].start()
         await workers[1].run { _ in }
-        let third = pulse.beats(now: 1_000_000)
+        let third = pulse.isDue(now: 1_000_000)
         #expect(first && !second && third)
     }
 }

@@ -74,7 +74,7 @@ private func run(
 
     @Test func whatTheServerTellsIsNeverExceeded() {
         var settings = ConcurrencyLimit.Settings()
-        settings.most = 0
+        settings.maximum = 0
         #expect(ConcurrencyLimit(settings: settings).limit == 1)
         var limit = ConcurrencyLimit()
         limit.bound(by: 10)

@@ -73,7 +73,7 @@ private func tokens(_ served: [(Asked, tokens: Int)], _ isOf: (Asked) -> Bool) -
             // Some ask for much, some for little.
             256 + Int(random.next() % (asker.user == 0 ? 16_000 : 1_000))
         }
-        let bound = FairQueue<Asked>.leastTokens + 16_256
+        let bound = FairQueue<Asked>.minTokens + 16_256
         var bySite: [UInt64: Int] = [:]
         for (asked, tokens) in served {
             bySite[asked.site, default: 0] += tokens

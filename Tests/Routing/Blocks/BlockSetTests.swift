@@ -21,16 +21,16 @@ private func block(_ kind: BlockKind, _ subject: String = "", id: String = "1", 
     arguments: [
         ("beta", true), ("beta/b1", true), ("beta/b2", false), ("bet", false), ("b1", false), ("BETA", false),
     ])
-func aPeerIsASiteOrANode(_ subject: String, _ isMeant: Bool) {
-    #expect((set(.peer, subject).peer(peer, nowSeconds: now) != nil) == isMeant)
+func aPeerIsASiteOrANode(_ subject: String, _ isForThisProcess: Bool) {
+    #expect((set(.peer, subject).peer(peer, nowSeconds: now) != nil) == isForThisProcess)
 }
 
 @Test(
     arguments: [
         ("alice@anl.gov", true), ("ALICE@ANL.GOV", true), ("9c8f-AA", true), ("alice", false), ("alice@anl.go", false),
     ])
-func aUserIsKnownByNameOrSubject(_ subject: String, _ isMeant: Bool) {
-    #expect((set(.user, subject).user(alice, nowSeconds: now) != nil) == isMeant)
+func aUserIsKnownByNameOrSubject(_ subject: String, _ isForThisProcess: Bool) {
+    #expect((set(.user, subject).user(alice, nowSeconds: now) != nil) == isForThisProcess)
     #expect(set(.user, subject).user(nil, nowSeconds: now) == nil)
 }
 

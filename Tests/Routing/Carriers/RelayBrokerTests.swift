@@ -9,17 +9,17 @@ import Transport
     private let b = NodeID(site: "b", node: "1")
 
     @Test func nodesAreBoundedEachAndTogether() {
-        let broker = RelayBroker(RelayNodeSettings(parkedPerNode: 2, parked: 3))
+        let broker = RelayBroker(RelayNodeSettings(parkedPerNode: 2, maxIdleConnections: 3))
         let links = [
             ReverseConnection(node: a), ReverseConnection(node: a), ReverseConnection(node: a), ReverseConnection(node: b),
             ReverseConnection(node: b),
         ]
-        #expect(links.map { broker.park($0) } == [true, true, false, true, false])
+        #expect(links.map { broker.register($0) } == [true, true, false, true, false])
         broker.remove(links[0])
-        #expect(broker.park(links[2]))
+        #expect(broker.register(links[2]))
         let figures = broker.figures()
-        #expect(figures.parked.map(\.node) == [a, b])
-        #expect(figures.parked.map(\.count) == [2, 1])
+        #expect(figures.idleConnections.map(\.node) == [a, b])
+        #expect(figures.idleConnections.map(\.count) == [2, 1])
         #expect(figures.refusals == 2)
     }
 
@@ -41,11 +41,11 @@ import Transport
     @Test func theDeadArePassedOver() async {
         let broker = RelayBroker()
         let links = [ReverseConnection(node: a), ReverseConnection(node: a)]
-        for link in links { #expect(broker.park(link)) }
+        for link in links { #expect(broker.register(link)) }
         for link in links { link.end(nil) }
         #expect(await broker.take(a) == nil)
         #expect(await broker.take(b) == nil)
-        #expect(broker.figures().parked.isEmpty)
+        #expect(broker.figures().idleConnections.isEmpty)
     }
 
     /// A claim at the very moment when the wait ends is not lost.

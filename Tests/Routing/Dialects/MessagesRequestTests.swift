@@ -203,7 +203,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
     @Test("a model that takes no images reads a line in place of a tool's, and the user is told of their own")
     func images() throws {
         let image = #"{"type":"image","source":{"type":"base64","media_type":"image/png","data":"iVBO"}}"#
-        let blind = ServerTraits(takesImages: false)
+        let blind = ServerTraits(acceptsImages: false)
         let result = messages(#"{"role":"user","content":[{"type":"tool_result","tool_use_id":"t","content":[\#(image)]}]}"#)
         #expect(
             try WireJSON.parse(chat(result, blind))["messages"]
@@ -233,7 +233,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
     @Test("an effort that the server does not know is the highest that it knows")
     func effort() throws {
         let body = try WireJSON.parse(
-            chat(hello + #","output_config":{"effort":"xhigh"}"#, ServerTraits(takesHighEfforts: false)))
+            chat(hello + #","output_config":{"effort":"xhigh"}"#, ServerTraits(acceptsHighEfforts: false)))
         #expect(body["reasoning_effort"]?.text == "high")
     }
 

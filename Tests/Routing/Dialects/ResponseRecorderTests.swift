@@ -10,7 +10,7 @@ private final class Kept: Sendable {
 
     init(takes: Bool = true) { self.takes = takes }
 
-    func keep(_ response: WireValue) -> Bool {
+    func save(_ response: WireValue) -> Bool {
         responses.withLock { $0.append(response) }
         return takes
     }
@@ -19,7 +19,7 @@ private final class Kept: Sendable {
 }
 
 private func recorder(_ kept: Kept, id: String? = "resp_ours") -> ResponseRecorder {
-    ResponseRecorder(id: id, previous: "resp_before") { kept.keep($0) }
+    ResponseRecorder(id: id, previous: "resp_before") { kept.save($0) }
 }
 
 private let whole = #"{"id":"resp_theirs","object":"response","status":"completed","output":[]}"#

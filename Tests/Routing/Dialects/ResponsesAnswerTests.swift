@@ -219,9 +219,9 @@ private func names(_ events: [WireValue]) -> [String] {
             Array(repeating: chunk(#"{"content":"\#(piece)"}"#), count: 2) + [
                 chunk("{}", reason: "stop"), "data: [DONE]\n\n",
             ]
-        let cut = try events(stream, by: ResponsesRewriter(frame, mostBytes: 1000))
+        let cut = try events(stream, by: ResponsesRewriter(frame, maxBytes: 1000))
         #expect(names(cut.events).last == "failed" && !names(cut.events).contains("completed"))
-        let whole = try events(stream, by: ResponsesRewriter(frame, mostBytes: 2000))
+        let whole = try events(stream, by: ResponsesRewriter(frame, maxBytes: 2000))
         #expect(whole.rest.isEmpty && names(whole.events).last == "completed")
     }
 }

@@ -31,7 +31,7 @@ import Testing
 
     @Test func theLatestCount() {
         var known = times(Array(repeating: 60, count: 1000))
-        for _ in 0..<RecentTimes.kept { known.add(seconds: 2, promptTokens: 10) }
+        for _ in 0..<RecentTimes.capacity { known.add(seconds: 2, promptTokens: 10) }
         #expect(known.quantile(1, promptTokens: 10) == 2)
     }
 

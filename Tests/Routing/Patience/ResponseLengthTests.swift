@@ -56,7 +56,7 @@ import Testing
 
     @Test func theSpeedIsThatOfLongAnswers() throws {
         let speed = GenerationSpeed()
-        speed.add(tokens: GenerationSpeed.fewestTokens - 1, seconds: 0.001)
+        speed.add(tokens: GenerationSpeed.minTokens - 1, seconds: 0.001)
         speed.add(tokens: 100, seconds: 0)
         #expect(speed.tokensPerSecond == nil)
         speed.add(tokens: 100, seconds: 4)

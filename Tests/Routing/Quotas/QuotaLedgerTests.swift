@@ -127,7 +127,7 @@ struct QuotaLedgerTests {
     @Test("Counters that somebody holds, and the fullest, outlive any number of others")
     func manyKeys() {
         var settings = QuotaSettings()
-        settings.mostKeys = 64
+        settings.maxKeys = 64
         let ledger = QuotaLedger(settings: settings)
         let wall = QuotaLedger.wall
         let held = ledger.counter(of: Self.key("held"), limit: 100, isShared: false)

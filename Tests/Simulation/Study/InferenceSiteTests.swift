@@ -66,7 +66,7 @@ import Testing
     @Test("where it ends, all that was there is lost, and it begins anew with nothing")
     func stopping() throws {
         var site = site(slots: 2, cacheTokens: 100)
-        site.cache.keep(1, tokens: 50)
+        site.cache.insert(1, tokens: 50)
         for request in 0..<2 { site.start(request, work: 9, now: 0) }
         site.wait(2)
         #expect(site.stop().sorted() == [0, 1, 2])
@@ -83,21 +83,21 @@ import Testing
     func use() {
         var cache = PrefixCache(capacity: 1000)
         #expect(cache.use(1, prefix: 100) == 0)
-        cache.keep(1, tokens: 80)
+        cache.insert(1, tokens: 80)
         #expect(cache.use(1, prefix: 100) == 80)
         #expect(cache.use(1, prefix: 30) == 30)
         #expect(cache.use(2, prefix: 30) == 0)
         // A shorter prompt of the same conversation takes nothing away.
-        cache.keep(1, tokens: 50)
+        cache.insert(1, tokens: 50)
         #expect(cache.use(1, prefix: 100) == 80 && cache.tokens == 80)
     }
 
     @Test("the least lately used makes room")
     func room() {
         var cache = PrefixCache(capacity: 100)
-        for conversation in 1...3 { cache.keep(conversation, tokens: 30) }
+        for conversation in 1...3 { cache.insert(conversation, tokens: 30) }
         #expect(cache.use(1, prefix: 30) == 30)
-        cache.keep(4, tokens: 40)
+        cache.insert(4, tokens: 40)
         // 2 is gone, and 1 stays although it came before: it was used.
         #expect([1, 2, 3, 4].map { cache.use($0, prefix: 40) } == [30, 0, 30, 40])
         #expect(cache.tokens == 100)
@@ -106,9 +106,9 @@ import Testing
     @Test("what is larger than all of it is not held, and what it held of it is gone")
     func large() {
         var cache = PrefixCache(capacity: 100)
-        cache.keep(1, tokens: 60)
-        cache.keep(2, tokens: 30)
-        cache.keep(1, tokens: 101)
+        cache.insert(1, tokens: 60)
+        cache.insert(2, tokens: 30)
+        cache.insert(1, tokens: 101)
         #expect(cache.use(1, prefix: 10) == 0 && cache.use(2, prefix: 30) == 30 && cache.tokens == 30)
     }
 }

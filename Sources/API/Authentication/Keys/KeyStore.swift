@@ -233,9 +233,9 @@ extension KeyStore {
         // All keys of an owner share one object, even if two are created concurrently.
         let owner = state.withLock { state in
             if let known = state.owners[user.subject] { return known }
-            let made = KeyOwner(user, seenAt: nowSeconds)
-            state.owners[user.subject] = made
-            return made
+            let newOwner = KeyOwner(user, seenAt: nowSeconds)
+            state.owners[user.subject] = newOwner
+            return newOwner
         }
         _ = owner.saw(user, at: nowSeconds, recheckSeconds: 0)
         let key = APIKey(
@@ -285,9 +285,9 @@ extension KeyStore {
         let outcome: Result<[APIKey], Refusal> = state.withLock { state in
             let own = state.byID.values.filter { $0.owner.subject == key.owner.subject }
             var gone = own.filter { $0.expiresAt <= nowSeconds }.sorted { $0.expiresAt < $1.expiresAt }
-            let living = own.count - gone.count
-            guard living < settings.perUser else {
-                return .failure(Refusal("you have \(living) keys, which is the limit per user: revoke some"))
+            let activeCount = own.count - gone.count
+            guard activeCount < settings.perUser else {
+                return .failure(Refusal("you have \(activeCount) keys, which is the limit per user: revoke some"))
             }
             gone = Array(gone.prefix(max(0, own.count + 1 - settings.perUser)))
             if gone.isEmpty, state.byID.count >= settings.allowed {
@@ -321,7 +321,7 @@ extension KeyStore {
     }
 
     /// Tracks a revocation that could not be persisted; a nil `key` clears it.
-    private func keepUnwritten(_ id: String, _ key: APIKey?) {
+    private func queueUnwritten(_ id: String, _ key: APIKey?) {
         state.withLock { $0.unwritten[id] = key }
     }
 
@@ -342,9 +342,9 @@ extension KeyStore {
         forget([key])
         do throws(StorageError) {
             try await storage.remove([id])
-            keepUnwritten(id, nil)
+            queueUnwritten(id, nil)
         } catch {
-            keepUnwritten(id, key)
+            queueUnwritten(id, key)
             log(.error, "the revocation of key \(id) could not be saved: \(error)")
             throw APIError(
                 503, type: "server_error", code: "storage_unavailable",

@@ -73,14 +73,14 @@ extension BatchAnswer {
     /// `validating`, or `in_progress: 4512 of 10000 lines, 12 failed, 90240 tokens, 1210 tokens/s (alpha 800, beta 410), 3 min left`.
     var line: String {
         guard total > 0 else { return Quoting.cut(status) }
-        var words = ["\(done) of \(total) lines"]
-        if let failed = counts?.failed, failed > 0 { words.append("\(failed) failed") }
-        if let tokens = mesh?.tokens, let all = tokens.all { words.append("\(all) tokens") }
-        if !isOver, let speed = mesh?.speed { words.append(speed) }
+        var parts = ["\(done) of \(total) lines"]
+        if let failed = counts?.failed, failed > 0 { parts.append("\(failed) failed") }
+        if let tokens = mesh?.tokens, let all = tokens.all { parts.append("\(all) tokens") }
+        if !isOver, let speed = mesh?.speed { parts.append(speed) }
         if !isOver, let seconds = mesh?.etaSeconds, (0..<1e9).contains(seconds) {
-            words.append("\(Lifetime.text(seconds: Int64(seconds.rounded(.up)))) left")
+            parts.append("\(Lifetime.text(seconds: Int64(seconds.rounded(.up)))) left")
         }
-        return "\(Quoting.cut(status)): \(words.joined(separator: ", "))"
+        return "\(Quoting.cut(status)): \(parts.joined(separator: ", "))"
     }
 
     /// `line`, preceded by a progress bar.

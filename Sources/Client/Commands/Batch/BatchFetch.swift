@@ -144,7 +144,7 @@ final class BatchDownload: WebResponseSink {
     var failure: String? { state.withLock { $0.failure } }
     var isWhole: Bool { total.map { count == $0 } ?? false }
 
-    func takes(_ head: WebResponse) -> Bool {
+    func accepts(_ head: WebResponse) -> Bool {
         switch head.status {
         case 200: return begin(at: 0)
         case 206:

@@ -182,11 +182,11 @@ extension NodeClient {
             throw CommandFailure(exitCode: 1, message: reason ?? "cannot upload the file to \(node): \(error.message)")
         }
         if (200..<300).contains(answer.status) { return answer.body }
-        guard answer.status == 400, let said = ErrorBody.message(answer.body) else {
+        guard answer.status == 400, let errorMessage = ErrorBody.message(answer.body) else {
             throw CommandFailure(exitCode: 1, message: explain(answer))
         }
         // Print each validation error on its own line.
-        let faults = Quoting.cut(said, scalars: 4000).replacing("; line ", with: "\n  line ")
+        let faults = Quoting.cut(errorMessage, scalars: 4000).replacing("; line ", with: "\n  line ")
         throw CommandFailure(exitCode: 1, message: "the file was rejected:\n  \(faults)")
     }
 

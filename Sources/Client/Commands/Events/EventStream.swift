@@ -22,7 +22,7 @@ final class EventStream: WebResponseSink {
     /// The id of the most recently received event.
     var last: UInt64 { newest.withLock { $0 } }
 
-    func takes(_ head: WebResponse) -> Bool {
+    func accepts(_ head: WebResponse) -> Bool {
         // Discard any partial event from the previous connection.
         parser.withLock { $0 = EventParser() }
         return head.status == 200

@@ -16,7 +16,7 @@ package enum EventsCommand {
             since: invocation.text(.eventsSince).flatMap { Lifetime.seconds($0) }.map { Int64(wallSeconds()) - $0 })
         let (asJSON, palette) = (invocation.flag(.json), Palette.output)
         let stream = EventStream(after: UInt64(invocation.integer(.afterEvent) ?? 0)) { event in
-            if filter.takes(event) { Output.write((asJSON ? event.json : event.text(palette)) + "\n") }
+            if filter.matches(event) { Output.write((asJSON ? event.json : event.text(palette)) + "\n") }
             return true
         }
         let follows = invocation.flag(.follow)
@@ -68,7 +68,7 @@ struct EventFilter: Sendable {
     /// Seconds since 1970.
     var since: Int64?
 
-    func takes(_ event: NodeEvent) -> Bool {
+    func matches(_ event: NodeEvent) -> Bool {
         // The kinds of dropped events are unknown.
         guard event.id != nil else { return kinds == nil }
         if let kinds, !kinds.contains(event.kind) { return false }

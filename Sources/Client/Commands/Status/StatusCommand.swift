@@ -14,9 +14,9 @@ package enum StatusCommand {
         let findings = try findings(client)
         if invocation.flag(.json) {
             // The node's response, with the findings as an additional field.
-            let said = String(decoding: body, as: UTF8.self).drop { $0 != "{" }.dropFirst()
+            let bodyText = String(decoding: body, as: UTF8.self).drop { $0 != "{" }.dropFirst()
             let wrong = try encode(findings).dropLast()
-            return Output.write("{\"findings\":\(wrong),\(said)\n")
+            return Output.write("{\"findings\":\(wrong),\(bodyText)\n")
         }
         Output.write(text(mesh, findings, .output, isWhole: invocation.flag(.wide)))
     }
@@ -57,8 +57,8 @@ package enum StatusCommand {
     private static func sites(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ rowsShown: Int) -> String
     {
         var table = Table(["SITE", "NODES", "VERSION", "ROUND TRIP", "SLOTS BUSY", "WAITING"])
-        let troubled = Set(findings.map(\.site))
-        for site in mesh.sites.leading({ troubled.contains($0.site) }).prefix(rowsShown) {
+        let affected = Set(findings.map(\.site))
+        for site in mesh.sites.leading({ affected.contains($0.site) }).prefix(rowsShown) {
             let names = Set(site.nodes.map { "\(site.site)/\($0.node)" })
             let trip = mesh.links.filter { names.contains($0.to) && $0.state == "up" }.compactMap(\.rttMilliseconds).min()
             let load = ModelLoads(site.models)
@@ -79,8 +79,8 @@ package enum StatusCommand {
         let places = mesh.sites.flatMap { site in site.models.map { (site: site.site, model: $0) } }
         let byModel = Dictionary(grouping: places) { $0.model.id }.sorted { $0.key < $1.key }
         var table = Table(["MODEL", "SITES"])
-        let troubled = Set(findings.map(\.model))
-        for (id, places) in byModel.leading({ troubled.contains($0.key) }).prefix(rowsShown) {
+        let affected = Set(findings.map(\.model))
+        for (id, places) in byModel.leading({ affected.contains($0.key) }).prefix(rowsShown) {
             let sites = places.leading { $0.model.state != "running" }.map { place in
                 place.model.state == "running"
                     ? "\(place.site) \(short(place.model.running))/\(short(place.model.slots))"
@@ -99,7 +99,7 @@ package enum StatusCommand {
 }
 
 /// Formats a count with its noun: `3 sites`, `1 site`.
-func counted(_ number: Int, _ thing: String) -> String { "\(number) \(thing)\(number == 1 ? "" : "s")" }
+func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
 
 /// Total slots and running and queued requests across running models.
 struct ModelLoads: Equatable {

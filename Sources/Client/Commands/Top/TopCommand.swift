@@ -26,15 +26,16 @@ package enum TopCommand {
         while true {
             if let signal = Signals.wait(milliseconds: tickMilliseconds), signal != SIGCHLD { return }
             if let key = screen.key(), key == UInt8(ascii: "q") || key == UInt8(ascii: "Q") { return }
-            let picture = watch.picture
-            guard picture.number != drawn else { continue }
-            drawn = picture.number
-            var lines = picture.frame?.lines(node: client.node, palette: palette) ?? ["\(client.node): loading…"]
-            if let problem = picture.problem {
+            let snapshot = watch.snapshot
+            guard snapshot.number != drawn else { continue }
+            drawn = snapshot.number
+            var lines = snapshot.frame?.lines(node: client.node, palette: palette) ?? ["\(client.node): loading…"]
+            if let problem = snapshot.problem {
                 lines.insert(palette.paint("this data is out of date: \(Quoting.cut(problem, scalars: 300))", .bad), at: 1)
             }
             screen.draw(
-                lines + [""] + picture.latest.reversed().flatMap { $0.text(palette).split(separator: "\n").map(String.init) }
+                lines + [""]
+                    + snapshot.latest.reversed().flatMap { $0.text(palette).split(separator: "\n").map(String.init) }
             )
         }
     }
@@ -47,11 +48,11 @@ package enum TopCommand {
         while true {
             watch.pause()
             watch.look()
-            let picture = watch.picture
-            if let problem = picture.problem {
+            let snapshot = watch.snapshot
+            if let problem = snapshot.problem {
                 guard !isOnce else { throw CommandFailure(exitCode: 1, message: problem) }
                 Output.note(problem)
-            } else if let frame = picture.frame {
+            } else if let frame = snapshot.frame {
                 let text = frame.lines(node: client.node, palette: .output).joined(separator: "\n") + "\n"
                 Output.write(asJSON ? try encode(frame) : isFirst ? text : "\n" + text)
                 isFirst = false
@@ -64,7 +65,7 @@ package enum TopCommand {
 /// Polls a node in the background, independently of rendering.
 final class TopPoller: Sendable {
     /// The current data to display.
-    struct Picture: Sendable {
+    struct Snapshot: Sendable {
         /// Incremented on every change.
         var number = 0
         var frame: TopFrame?
@@ -76,7 +77,7 @@ final class TopPoller: Sendable {
 
     private struct State {
         var samples: [TopSample]
-        var picture = Picture()
+        var snapshot = Snapshot()
         var findings: (all: [Finding], at: Double) = ([], -.infinity)
     }
 
@@ -87,8 +88,8 @@ final class TopPoller: Sendable {
     private let state: Locked<State>
 
     /// Number of samples over which rates are computed.
-    private static let samplesKept = 6
-    private static let eventsKept = 10
+    private static let maxSamples = 6
+    private static let maxEvents = 10
     /// Refresh interval for findings, which require a query to every node.
     private static let findingsSeconds = 15.0
     /// How far back the usage query reaches. Requests that started earlier are not counted when they finish.
@@ -102,7 +103,7 @@ final class TopPoller: Sendable {
         state = Locked(State(samples: [try Self.sample(client, since: since)]))
     }
 
-    var picture: Picture { state.withLock { $0.picture } }
+    var snapshot: Snapshot { state.withLock { $0.snapshot } }
 
     func start() {
         startThread(name: "top") { [self] in
@@ -135,24 +136,24 @@ final class TopPoller: Sendable {
                 state.withLock { $0.findings = (findings, sample.at) }
             }
             state.withLock { state in
-                state.picture.frame = TopFrame(state.samples[0], sample)
-                state.picture.frame?.findings = state.findings.all
-                state.samples = Array((state.samples + [sample]).suffix(Self.samplesKept))
-                state.picture.problem = nil
-                state.picture.number += 1
+                state.snapshot.frame = TopFrame(state.samples[0], sample)
+                state.snapshot.frame?.findings = state.findings.all
+                state.samples = Array((state.samples + [sample]).suffix(Self.maxSamples))
+                state.snapshot.problem = nil
+                state.snapshot.number += 1
             }
         } catch {
             state.withLock { state in
-                state.picture.problem = error.message
-                state.picture.number += 1
+                state.snapshot.problem = error.message
+                state.snapshot.number += 1
             }
         }
     }
 
     private func note(_ event: NodeEvent) {
         state.withLock { state in
-            state.picture.latest = Array((state.picture.latest + [event]).suffix(Self.eventsKept))
-            state.picture.number += 1
+            state.snapshot.latest = Array((state.snapshot.latest + [event]).suffix(Self.maxEvents))
+            state.snapshot.number += 1
         }
     }
 

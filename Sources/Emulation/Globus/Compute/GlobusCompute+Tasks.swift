@@ -68,11 +68,11 @@ extension GlobusCompute {
     private static func refusal(of body: WireValue, _ endpoint: EmulatedEndpoint) -> GlobusResponse? {
         let failed = "Request payload failed validation: "
         guard let configuration = body["user_endpoint_config"], configuration != .null else {
-            guard let schema = endpoint.settings.schema, let complaint = SchemaCheck.complaint(about: [:], schema: schema)
+            guard let schema = endpoint.settings.schema, let violation = SchemaCheck.violation(about: [:], schema: schema)
             else {
                 return nil
             }
-            return .compute(422, "SEMANTICALLY_INVALID", "Unable to start user endpoint process: \(complaint)")
+            return .compute(422, "SEMANTICALLY_INVALID", "Unable to start user endpoint process: \(violation)")
         }
         guard let members = configuration.pairs else {
             return .compute(422, "SEMANTICALLY_INVALID", failed + "user_endpoint_config: an object")
@@ -80,9 +80,9 @@ extension GlobusCompute {
         if let reserved = members.first(where: { configurationNames.contains($0.name) }) {
             return .compute(422, "SEMANTICALLY_INVALID", failed + "'\(reserved.name)' is a reserved word")
         }
-        if let schema = endpoint.settings.schema, let complaint = SchemaCheck.complaint(about: configuration, schema: schema)
+        if let schema = endpoint.settings.schema, let violation = SchemaCheck.violation(about: configuration, schema: schema)
         {
-            return .compute(422, "SEMANTICALLY_INVALID", "Unable to start user endpoint process: \(complaint)")
+            return .compute(422, "SEMANTICALLY_INVALID", "Unable to start user endpoint process: \(violation)")
         }
         return nil
     }
@@ -278,7 +278,7 @@ extension GlobusCompute {
 /// `additionalProperties`.
 enum SchemaCheck {
     /// - Returns: a description of the first violation; nil if the value is valid.
-    static func complaint(about value: WireValue, schema: WireValue) -> String? {
+    static func violation(about value: WireValue, schema: WireValue) -> String? {
         let members = value.pairs ?? []
         let properties = schema["properties"]?.pairs ?? []
         for name in schema["required"]?.items?.compactMap(\.text) ?? [] where value[name] == nil {

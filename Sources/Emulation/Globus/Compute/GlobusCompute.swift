@@ -177,13 +177,13 @@ final class EmulatedEndpoint {
 
 /// A sliding window of a client's recent requests. Times are seconds since the emulation started.
 struct RateWindow {
-    /// The window over which `mostSeen` is counted, in seconds.
+    /// The window over which `peakCount` is counted, in seconds.
     static let span = 10.0
 
     private var seen: [Double] = []
     private var admitted: [Double] = []
     /// The peak number of requests in any ten seconds.
-    private(set) var mostSeen = 0
+    private(set) var peakCount = 0
     private(set) var total = 0
     private(set) var refused = 0
 
@@ -194,7 +194,7 @@ struct RateWindow {
         total += 1
         seen.append(time)
         seen.removeFirst(seen.firstIndex { $0 > time - Self.span } ?? 0)
-        mostSeen = max(mostSeen, seen.count)
+        peakCount = max(peakCount, seen.count)
         admitted.removeFirst(admitted.firstIndex { $0 > time - seconds } ?? admitted.count)
         if admitted.count < allowed {
             admitted.append(time)

@@ -31,7 +31,7 @@ struct IntrospectionMachine: Sendable {
     private(set) var known: BoundedTable<SHA256Digest, AcceptedEntry>
     private(set) var refused: BoundedTable<SHA256Digest, RejectedEntry>
     /// Tokens with a query in flight.
-    private(set) var asking: Set<SHA256Digest> = []
+    private(set) var inFlight: Set<SHA256Digest> = []
     /// The client that presented each unknown token being queried, and the number of such queries per client.
     private var clientByToken: [SHA256Digest: String] = [:]
     private(set) var questions: [String: Int] = [:]
@@ -66,19 +66,19 @@ struct IntrospectionMachine: Sendable {
                 let answer = Introspection.active(entry.identity)
                 // Wait only if the last query succeeded; otherwise the result would be stale anyway.
                 let canUseCached = now < entry.freshUntil || entry.failures > 0 || outageUntil > now
-                if now < entry.refreshAt || (asking.contains(digest) && canUseCached) { return .answer(answer) }
-                if asking.contains(digest) { return .wait }
+                if now < entry.refreshAt || (inFlight.contains(digest) && canUseCached) { return .answer(answer) }
+                if inFlight.contains(digest) { return .wait }
                 if outageUntil > now { return .answer(answer) }
-                asking.insert(digest)
+                inFlight.insert(digest)
                 return canUseCached ? .answerAndRefresh(answer) : .ask
             }
         } else if let entry = refused.find(digest) {
             if entry.until > now { return .answer(.refused(entry.refusal)) }
             refused.remove(digest)
         }
-        if asking.contains(digest) { return .wait }
+        if inFlight.contains(digest) { return .wait }
         if outageUntil > now { return .answer(unavailable(now)) }
-        guard asking.count < settings.maxConcurrentQueries + settings.maxQueuedQueries else {
+        guard inFlight.count < settings.maxConcurrentQueries + settings.maxQueuedQueries else {
             return .answer(.unavailable(retryAfterSeconds: 1, "too many new users at once"))
         }
         if let client {
@@ -89,14 +89,14 @@ struct IntrospectionMachine: Sendable {
             questions[client] = own + 1
             clientByToken[digest] = client
         }
-        asking.insert(digest)
+        inFlight.insert(digest)
         return .ask
     }
 
     mutating func knows(_ digest: SHA256Digest) -> Bool { known.find(digest) != nil }
 
     private mutating func endQuery(_ digest: SHA256Digest) {
-        asking.remove(digest)
+        inFlight.remove(digest)
         guard let client = clientByToken.removeValue(forKey: digest), let own = questions[client] else { return }
         questions[client] = own > 1 ? own - 1 : nil
     }
@@ -134,7 +134,7 @@ struct IntrospectionMachine: Sendable {
 
     /// Handles a slow response from Globus Auth: a known user is served from the cache, as in an outage.
     mutating func onSlowAnswer(_ digest: SHA256Digest, now: UInt64, wall: UInt64) -> GlobusIdentity? {
-        guard asking.contains(digest), let entry = known.find(digest), entry.identity.expiresAt > wall,
+        guard inFlight.contains(digest), let entry = known.find(digest), entry.identity.expiresAt > wall,
             entry.staleUntil > now
         else { return nil }
         known.update(digest) { $0.failures = max($0.failures, 1) }

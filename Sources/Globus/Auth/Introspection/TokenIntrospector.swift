@@ -99,7 +99,7 @@ public final class TokenIntrospector: Sendable {
             var step = IntrospectionMachine.Step.wait
             if starts {
                 step = .ask
-            } else if !state.machine.asking.contains(asked.digest) {
+            } else if !state.machine.inFlight.contains(asked.digest) {
                 step = state.machine.arrived(asked.digest, from: asked.client, now: now, wall: wall)
             }
             if step == .ask || step == .wait { state.waiting[asked.digest, default: []].append(waiter) }

@@ -60,7 +60,7 @@ extension GlobusError {
         let body = WireValue.parseClaims(answer.body)
         let first = body?["errors"]?.items?.first
         let name = [body?["code"], body?["error"], first?["code"]].lazy.compactMap { $0?.text }.first
-        let words = [
+        let details = [
             body?["message"], body?["reason"], body?["detail"], body?["error_description"], first?["detail"],
             first?["title"],
             first?["message"],
@@ -76,10 +76,10 @@ extension GlobusError {
             case 500...: .unavailable
             default: .protocolViolation
             }
-        let said = [name, words].compactMap { $0 }.joined(separator: ": ")
-        let shown = String(said.unicodeScalars.prefix(Self.maxMessageCharacters)).withoutControlCharacters
+        let detail = [name, details].compactMap { $0 }.joined(separator: ": ")
+        let shown = String(detail.unicodeScalars.prefix(Self.maxMessageCharacters)).withoutControlCharacters
         self.init(
-            code, "\(service) answered \(answer.status)\(said.isEmpty ? "" : " (\(shown))")",
+            code, "\(service) answered \(answer.status)\(detail.isEmpty ? "" : " (\(shown))")",
             status: answer.status, retryAfterSeconds: Self.seconds(answer.field("retry-after")), name: name)
     }
 

@@ -131,7 +131,7 @@ public final class ClientToken: Sendable {
     }
 
     private func fetch() async {
-        let asked = clock.monotonic()
+        let requestedAt = clock.monotonic()
         let outcome: Result<GlobusToken, GlobusError>
         do throws(GlobusError) {
             outcome = .success(
@@ -144,8 +144,8 @@ public final class ClientToken: Sendable {
                 let life = token.expiresInSeconds
                 let ahead = min(life / 2, max(Self.aheadSeconds.lowerBound, min(life / 10, Self.aheadSeconds.upperBound)))
                 state.cached = CachedToken(
-                    token: token.accessToken, renewAt: asked + (life - ahead) * 1_000_000_000,
-                    expiresAt: asked + life * 1_000_000_000)
+                    token: token.accessToken, renewAt: requestedAt + (life - ahead) * 1_000_000_000,
+                    expiresAt: requestedAt + life * 1_000_000_000)
                 state.failure = nil
             case .failure(let error):
                 state.failure = error

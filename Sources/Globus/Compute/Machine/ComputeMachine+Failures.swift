@@ -190,7 +190,7 @@ enum SubmitVerdict: Sendable, Equatable {
         case .unreadable, .tooLong:
             self = .refusedAll(refusal(.protocolViolation, "Globus Compute returned an invalid response."))
         case .status(let status):
-            let words = failure.message.lowercased()
+            let lowercasedMessage = failure.message.lowercased()
             switch (status, failure.code) {
             case (401, _): self = .newToken(unauthorized)
             case (429, _): self = .later
@@ -198,15 +198,15 @@ enum SubmitVerdict: Sendable, Equatable {
                 self = .tooLarge(refusal(.tooLarge, "The request is too large for Globus Compute."))
             case (_, "TASK_GROUP_NOT_FOUND"), (_, "TASK_GROUP_ACCESS_FORBIDDEN"): self = .newGroup
             case (_, "FUNCTION_NOT_PERMITTED"),
-                (403, _) where words.contains("not permitted on endpoint"):
+                (403, _) where lowercasedMessage.contains("not permitted on endpoint"):
                 self = .refused(
                     refusal(
                         .functionNotPermitted,
                         "The site does not allow this service's function on its Globus Compute endpoint."))
-            case (_, _) where (400..<500).contains(status) && words.contains("quota"):
+            case (_, _) where (400..<500).contains(status) && lowercasedMessage.contains("quota"):
                 self = .refusedAll(
                     refusal(.quotaExceeded, "A quota of the site or of Globus Compute is exhausted.", retryAfter: 60))
-            case (422, _) where RemoteFailure.isRestart(words):
+            case (422, _) where RemoteFailure.isRestart(lowercasedMessage):
                 self = .startRefused(refusal(.endpointStartFailed, Self.startFailed, retryAfter: 30))
             case (422, _): self = .refusedAll(refusal(.endpointStartFailed, Self.startFailed))
             case (_, "ENDPOINT_NOT_FOUND"):

@@ -94,11 +94,11 @@ extension ComputeMachine {
     /// Seconds until a task's next poll, by its age. A task whose callback reports its end is polled only as a fallback.
     private func pollInterval(of task: TaskEntry) -> Double {
         if task.isReleased { return settings.lazyPollSeconds }
-        if task.isEnding { return settings.youngPollSeconds }
+        if task.isEnding { return settings.initialPollSeconds }
         let age = now.seconds(since: task.acceptedAt)
         if task.isBatch, age >= 60 { return settings.batchPollSeconds }
         if task.isStarted { return age < 60 ? settings.oldPollSeconds / 2 : settings.oldPollSeconds }
-        if age < 10 { return settings.youngPollSeconds }
+        if age < 10 { return settings.initialPollSeconds }
         if age < 60 { return settings.pollSeconds }
         return min(max(2 * settings.pollSeconds, age / 30), settings.oldPollSeconds)
     }

@@ -96,7 +96,7 @@ extension ComputeMachine {
         queues[key]?.inFlight -= 1
         queues[key]?.failures = 0
         queues[key]?.startRefusedSince = nil
-        keepGroup(reply.taskGroup, of: key, tasks: numbers.count)
+        rememberGroup(reply.taskGroup, of: key, tasks: numbers.count)
         // 2. Match ids to tasks, by function and then by position.
         var functions: [String] = []
         var members: [String: [UInt64]] = [:]
@@ -129,7 +129,7 @@ extension ComputeMachine {
         tasks[number]?.hadUnauthorized = false
         tasks[number]?.isSuspect = false
         numbers[id] = number
-        let wait = task.isReleased ? settings.lazyPollSeconds : settings.youngPollSeconds
+        let wait = task.isReleased ? settings.lazyPollSeconds : settings.initialPollSeconds
         tasks[number]?.nextPollAt = now.adding(seconds: wait)
         nextPoll = min(nextPoll, now.adding(seconds: wait))
         earliestDeadline = min(earliestDeadline, tasks[number]?.endsAt ?? .max)
@@ -147,7 +147,7 @@ extension ComputeMachine {
     }
 
     /// Reuses a task group until it holds 10,000 tasks.
-    private mutating func keepGroup(_ group: String?, of key: QueueKey, tasks count: Int) {
+    private mutating func rememberGroup(_ group: String?, of key: QueueKey, tasks count: Int) {
         guard let group, (1...128).contains(group.utf8.count) else { return }
         if queues[key]?.taskGroup != group { queues[key]?.groupTasks = 0 }
         queues[key]?.taskGroup = group

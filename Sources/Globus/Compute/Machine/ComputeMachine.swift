@@ -46,7 +46,7 @@ struct ComputeMachine: Sendable {
     }
 
     init(settings: ComputeSettings, seed: UInt64) {
-        let settings = settings.sound
+        let settings = settings.clamped
         self.settings = settings
         jitter = JitterGenerator(seed: seed)
         window = RequestWindow(

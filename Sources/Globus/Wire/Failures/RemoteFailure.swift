@@ -84,9 +84,9 @@ public struct RemoteFailure: Error, Sendable, Equatable, CustomStringConvertible
 
     /// Whether a user endpoint refused to start because its previous process still seems alive, in the wording of several agent versions.
     static func isRestart(_ text: String) -> Bool {
-        let words = text.lowercased()
+        let lowercasedText = text.lowercased()
         return ["systemexit) 73", "another instance of this endpoint", "endpoint is already active"].contains {
-            words.contains($0)
+            lowercasedText.contains($0)
         }
     }
 

@@ -80,22 +80,22 @@ enum InviteCommand {
             domains: invocation.list(.vouchedDomain),
             addsNodes: invocation.flag(.addNodes), address: invocation.text(.inviteAddress))
         let body = try NodeClient(invocation).post("/mesh/federation/invites", order)
-        let made = try decode(Answer.self, body)
-        if let address = (try? InviteToken(made.token))?.address, WebAddress("https://\(address)")?.isLoopback == true {
+        let created = try decode(Answer.self, body)
+        if let address = (try? InviteToken(created.token))?.address, WebAddress("https://\(address)")?.isLoopback == true {
             Output.note(
                 "warning: the invitation names the loopback address \(address), which no other machine reaches: set listen.mesh or advertise.mesh, or give \(OptionSpecification.inviteAddress.name)"
             )
         }
         if invocation.flag(.json) { return Output.writeLine(body) }
-        guard Names.isVisible(made.token) else {
+        guard Names.isVisible(created.token) else {
             throw CommandFailure(exitCode: 1, message: "the node returned no valid token")
         }
-        let count = made.nodes == 1 ? "one node" : "\(made.nodes) nodes"
-        let domains = made.domains.isEmpty ? "no users" : "users of \(made.domains.joined(separator: ", "))"
+        let count = created.nodes == 1 ? "one node" : "\(created.nodes) nodes"
+        let domains = created.domains.isEmpty ? "no users" : "users of \(created.domains.joined(separator: ", "))"
         Output.note(
-            "invites \(count) of \(Quoting.cut(made.site)), which may vouch for \(Quoting.cut(domains)), until \(Quoting.cut(made.expiresAt)); "
+            "invites \(count) of \(Quoting.cut(created.site)), which may vouch for \(Quoting.cut(domains)), until \(Quoting.cut(created.expiresAt)); "
                 + "give it to the facility over a confidential channel; there: meshnode federation join -")
-        Output.write(made.token + "\n")
+        Output.write(created.token + "\n")
     }
 
     private struct InviteList: Decodable {
@@ -141,11 +141,11 @@ enum RevokeCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let whom = invocation.positional(CommandSpecification.member) ?? ""
-        let parts = whom.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        let target = invocation.positional(CommandSpecification.member) ?? ""
+        let parts = target.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard (1...2).contains(parts.count), parts.allSatisfy({ !$0.isEmpty }) else {
             throw CommandFailure(
-                exitCode: 2, message: "\(Quoting.excerpt(whom)) is not a site or node name; allowed: SITE or SITE/NODE")
+                exitCode: 2, message: "\(Quoting.excerpt(target)) is not a site or node name; allowed: SITE or SITE/NODE")
         }
         guard let reason = invocation.text(.reason) else {
             throw CommandFailure(
@@ -159,7 +159,7 @@ enum RevokeCommand {
             _ = try NodeClient(invocation).post("/mesh/federation/revoke", order)
         }
         if invocation.flag(.json) { return Output.write(#"{"revoked":true}"# + "\n") }
-        Output.write("revoked \(Quoting.cut(whom)): its connections end and its certificates are refused everywhere\n")
+        Output.write("revoked \(Quoting.cut(target)): its connections end and its certificates are refused everywhere\n")
     }
 
     /// Signs the revocation locally with the federation's issuer and submits it to the node, which propagates it.

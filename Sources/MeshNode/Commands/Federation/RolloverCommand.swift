@@ -129,10 +129,10 @@ enum RolloverCommand {
                 context.answer.bundle.roots.count == 1
                 ? context.answer.statements.map { Array($0.utf8) }.first { StatementStore.isBundle($0) } : nil
             if token == nil {
-                let made = try context.rollover.bundleOfNew(
+                let newBundle = try context.rollover.bundleOfNew(
                     key: new, present: context.answer.bundleStatement, serial: context.answer.bundle.serial)
-                try submitStatements(context, [made])
-                token = made
+                try submitStatements(context, [newBundle])
+                token = newBundle
             }
             try context.rollover.finish(bundle: token ?? [])
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }

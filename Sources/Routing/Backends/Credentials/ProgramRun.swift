@@ -117,17 +117,17 @@ enum ProgramRun {
             if count < 0, mesh_errno() != EINTR { throw ProgramFault("could not be read") }
             guard count > 0 else { continue }
             for index in open.indices where open[index].fd >= 0 && open[index].revents != 0 {
-                let got = read(open[index].fd, &buffer, buffer.count)
-                if got < 0, mesh_errno() == EINTR { continue }
-                if got <= 0 {
+                let bytesRead = read(open[index].fd, &buffer, buffer.count)
+                if bytesRead < 0, mesh_errno() == EINTR { continue }
+                if bytesRead <= 0 {
                     open[index].fd = -1
                 } else if index == 0 {
-                    if readsAfterExit < 2 { text += buffer[..<got] }
+                    if readsAfterExit < 2 { text += buffer[..<bytesRead] }
                     if text.count > limits.outputBytes {
                         throw ProgramFault("wrote more than \(limits.outputBytes) bytes")
                     }
                 } else {
-                    errorOutput += buffer[..<min(got, limits.outputBytes - errorOutput.count)]
+                    errorOutput += buffer[..<min(bytesRead, limits.outputBytes - errorOutput.count)]
                 }
             }
         }

@@ -26,7 +26,7 @@ struct ChatBody {
     init(_ root: WireValue, _ server: ServerTraits) throws(RoutingFailure) {
         self.server = server
         guard let messages = root["messages"]?.items else { throw .untranslatable("messages", "expected a list") }
-        var turns = ChatTurns(takesImages: server.takesImages)
+        var turns = ChatTurns(acceptsImages: server.acceptsImages)
         if let system = root["system"], !system.isNull { try turns.addSystem(system, "system") }
         for (index, message) in messages.enumerated() { try turns.add(message, "messages.\(index)") }
         if turns.hasResultImages { alternatives.insert(.images) }
@@ -118,7 +118,7 @@ struct ChatBody {
     private mutating func set(effort: String) {
         let isHigh = ["xhigh", "max"].contains(effort)
         if isHigh { alternatives.insert(.highEfforts) }
-        set("reasoning_effort", .string(isHigh && !server.takesHighEfforts ? "high" : effort))
+        set("reasoning_effort", .string(isHigh && !server.acceptsHighEfforts ? "high" : effort))
     }
 
     private mutating func set(format: WireValue) {
@@ -143,10 +143,10 @@ struct ChatBody {
 
     /// Lowers `max_tokens` to what remains of the context. Anthropic's clients must send a limit, and send the largest that any model has.
     private mutating func limitTokens() {
-        guard let most = passed.first(where: { $0.key.text == "max_tokens" })?.value.integer else { return }
+        guard let maxTokens = passed.first(where: { $0.key.text == "max_tokens" })?.value.integer else { return }
         alternatives.insert(.tokenLimit)
         if server.choosesTokenLimit { return remove("max_tokens") }
-        guard let context = server.contextTokens, most > context - promptTokens else { return }
+        guard let context = server.contextTokens, maxTokens > context - promptTokens else { return }
         if context - promptTokens >= Self.minExplicitTokenLimit {
             set("max_tokens", .integer(Int64(context - promptTokens)))
         } else {

@@ -5,14 +5,14 @@ import Base
 /// There, tool results are separate messages that directly follow the calls. They can contain only text, so their images move to the next user
 /// message.
 struct ChatTurns {
-    let takesImages: Bool
+    let acceptsImages: Bool
     private(set) var list: [WireValue] = []
     /// Whether the last message is from the assistant and has no tool call.
     private(set) var endsWithAssistant = false
     private(set) var loadedTools = LoadedTools()
     private(set) var hasResultImages = false
 
-    init(takesImages: Bool) { self.takesImages = takesImages }
+    init(acceptsImages: Bool) { self.acceptsImages = acceptsImages }
 
     /// Claude Code's billing note for Anthropic. It differs per session, which would defeat the server's prefix cache.
     static let billing = "x-anthropic-billing-header"
@@ -88,7 +88,7 @@ struct ChatTurns {
                 ]))
             shown += result.images
         }
-        guard takesImages || messageContent.images.isEmpty else {
+        guard acceptsImages || messageContent.images.isEmpty else {
             throw .untranslatable(
                 path, "this model does not accept images: send text, or choose a model that has the capability images")
         }
@@ -110,7 +110,7 @@ struct ChatTurns {
             if isImage { hasResultImages = true }
             if let line = change(of: block) ?? Self.unreadable(block) {
                 result.add(text: line)
-            } else if isImage, !takesImages {
+            } else if isImage, !acceptsImages {
                 result.add(text: ContentPlaceholder.image)
             } else {
                 try result.add(block: block, "\(path).\(index)")

@@ -36,11 +36,11 @@ struct ResponseAssembler {
         if let reported = chunk["usage"], reported.pairs != nil { usage = ResponseFrame.usage(reported) }
         // Use the first choice. Only a stray field could have requested several.
         guard let choice = chunk["choices"]?.items?.first(where: { $0["index"]?.integer ?? 0 == 0 }) else { return }
-        if let said = choice["delta"] ?? choice["message"] {
-            write(said["reasoning_content"]?.text ?? said["reasoning"]?.text, .reasoning)
-            write(said["content"]?.text, .text, logprobs: choice["logprobs"]?["content"]?.items ?? [])
-            write(said["refusal"]?.text, .refusal)
-            for (position, call) in (said["tool_calls"]?.items ?? []).enumerated() {
+        if let delta = choice["delta"] ?? choice["message"] {
+            write(delta["reasoning_content"]?.text ?? delta["reasoning"]?.text, .reasoning)
+            write(delta["content"]?.text, .text, logprobs: choice["logprobs"]?["content"]?.items ?? [])
+            write(delta["refusal"]?.text, .refusal)
+            for (position, call) in (delta["tool_calls"]?.items ?? []).enumerated() {
                 takeCall(call, number: call["index"]?.integer ?? position)
             }
         }

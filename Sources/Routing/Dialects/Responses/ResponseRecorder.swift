@@ -7,18 +7,18 @@ public final class ResponseRecorder: ResponseRewriter {
     /// The id to store the response under; nil if it is not stored.
     private let id: String?
     private let previous: String?
-    private let keep: @Sendable (WireValue) async -> Bool
+    private let save: @Sendable (WireValue) async -> Bool
     /// The final response object, held back until it is stored.
     private var last: (response: WireValue, event: WireValue?)?
 
     /// - Parameters:
     ///   - id: The id to store the response under; nil if it is not stored.
     ///   - previous: The response that it continues.
-    ///   - keep: Stores the complete response; returns false if that failed.
-    public init(id: String?, previous: String?, keep: @escaping @Sendable (WireValue) async -> Bool) {
+    ///   - save: Stores the complete response; returns false if that failed.
+    public init(id: String?, previous: String?, save: @escaping @Sendable (WireValue) async -> Bool) {
         self.id = id
         self.previous = previous
-        self.keep = keep
+        self.save = save
     }
 
     public func rewrite(events bytes: UnsafeRawBufferPointer, into output: inout [UInt8]) {
@@ -54,7 +54,7 @@ public final class ResponseRecorder: ResponseRewriter {
     public func settle(_ output: inout [UInt8]) async {
         guard let (response, event) = last else { return }
         last = nil
-        let finalResponse = await keep(response) ? response : response.with("store", .bool(false))
+        let finalResponse = await save(response) ? response : response.with("store", .bool(false))
         output += event.map { Self.event($0, finalResponse) } ?? finalResponse.json
     }
 

@@ -2,7 +2,7 @@ import Base
 
 /// Converts Responses API input items into chat messages. Several items may form one message.
 struct ResponsesInput {
-    private let takesImages: Bool
+    private let acceptsImages: Bool
     private var list: [ChatMessage] = []
     /// The text of a reasoning item, for the next assistant message. Servers pass it to models that think between tool calls.
     private var reasoning: String?
@@ -14,8 +14,8 @@ struct ResponsesInput {
     /// The last `configuration_update`.
     private(set) var configuration = WireValue.null
 
-    init(_ root: WireValue, takesImages: Bool) throws(RoutingFailure) {
-        self.takesImages = takesImages
+    init(_ root: WireValue, acceptsImages: Bool) throws(RoutingFailure) {
+        self.acceptsImages = acceptsImages
         if let instructions = root["instructions"]?.text {
             list.append(ChatMessage(role: "system", content: .string(instructions)))
         }
@@ -84,7 +84,7 @@ struct ResponsesInput {
         case "assistant": addAssistantMessage(.string(try ResponsesParts.text(item["content"], at: path)))
         case "user":
             let content = try ResponsesParts.content(item["content"], at: path)
-            guard takesImages || !ResponsesParts.hasImages(content) else {
+            guard acceptsImages || !ResponsesParts.hasImages(content) else {
                 throw ResponsesTranslation.refusal(
                     path, "this model does not accept images: send text, or choose a model that has the capability images")
             }
@@ -114,7 +114,7 @@ struct ResponsesInput {
                 texts.append(text)
             } else if part["type"]?.text == "image_url" {
                 hasResultImages = true
-                if takesImages { pendingImages.append(part) } else { texts.append(ContentPlaceholder.image) }
+                if acceptsImages { pendingImages.append(part) } else { texts.append(ContentPlaceholder.image) }
             } else {
                 texts.append(ContentPlaceholder.document)
             }
@@ -189,9 +189,9 @@ enum ResponsesParts {
             throw ResponsesTranslation.refusal(path, "expected a string or a list of parts")
         }
         if parts.count == 1, let text = text(of: parts[0]) { return .string(text) }
-        var made: [WireValue] = []
-        for (index, part) in parts.enumerated() { made.append(try self.part(part, at: "\(path)[\(index)]")) }
-        return .list(made)
+        var converted: [WireValue] = []
+        for (index, part) in parts.enumerated() { converted.append(try self.part(part, at: "\(path)[\(index)]")) }
+        return .list(converted)
     }
 
     /// - Parameter content: A result of `content(_:at:)`.

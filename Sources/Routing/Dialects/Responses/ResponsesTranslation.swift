@@ -69,7 +69,7 @@ struct ResponsesRequest {
                 "prompt", "prompts stored at OpenAI are not available here; send the text as `instructions` and `input`")
         }
         put("model", root["model"])
-        let input = try ResponsesInput(root, takesImages: server.takesImages)
+        let input = try ResponsesInput(root, acceptsImages: server.acceptsImages)
         if input.hasResultImages { alternatives.insert(.images) }
         put("messages", .list(input.messages))
         put("max_tokens", root["max_output_tokens"])
@@ -101,7 +101,7 @@ struct ResponsesRequest {
     private mutating func put(effort: WireValue?) {
         let isHigh = ["xhigh", "max"].contains(effort?.text)
         if isHigh { alternatives.insert(.highEfforts) }
-        put("reasoning_effort", isHigh && !server.takesHighEfforts ? .string("high") : effort)
+        put("reasoning_effort", isHigh && !server.acceptsHighEfforts ? .string("high") : effort)
     }
 
     /// `text.format` as `response_format`; nil for plain text.
@@ -123,18 +123,18 @@ struct ResponsesRequest {
 final class ResponsesRewriter: ResponseRewriter {
     private let frame: ResponseFrame
     private let tools: [String: ClientTool]
-    private let mostBytes: Int
+    private let maxBytes: Int
     private var assembly: ResponseAssembler
     /// Whether the stream has ended; further input is ignored.
     private var isOver = false
 
     /// - Parameters:
     ///   - tools: The request's tools, by the names that the model sees.
-    ///   - mostBytes: Maximum size of a streamed response, which is buffered because the final event repeats it.
-    init(_ frame: ResponseFrame, tools: [String: ClientTool] = [:], mostBytes: Int = 32 << 20) {
+    ///   - maxBytes: Maximum size of a streamed response, which is buffered because the final event repeats it.
+    init(_ frame: ResponseFrame, tools: [String: ClientTool] = [:], maxBytes: Int = 32 << 20) {
         self.frame = frame
         self.tools = tools
-        self.mostBytes = mostBytes
+        self.maxBytes = maxBytes
         assembly = ResponseAssembler(frame, tools: tools, isStream: true)
     }
 
@@ -159,9 +159,9 @@ final class ResponsesRewriter: ResponseRewriter {
                     assembly.take(chunk)
                 }
             }
-            if assembly.bytes > mostBytes, !isOver {
+            if assembly.bytes > maxBytes, !isOver {
                 isOver = true
-                _ = assembly.fail("the response is larger than \(mostBytes) bytes")
+                _ = assembly.fail("the response is larger than \(maxBytes) bytes")
             }
             output += assembly.events.take()
         }
