@@ -47,6 +47,6 @@ import Trust
     @Test(arguments: ["b1", nil])
     func rejectsACertificateThatContradictsTheResponse(expected: String?) throws {
         let failure = try #require(throws: JoinFailure.self) { try check(expected: expected, stated: "b1", certified: "b2") }
-        #expect(failure.message.hasPrefix("the certificate that was given cannot be used"))
+        #expect(failure.message.hasPrefix("the issued certificate cannot be used"))
     }
 }
