@@ -95,6 +95,16 @@ def answers(mesh: Mesh, site: str) -> bool:
         return False
 
 
+def milliseconds(request_id: str) -> int:
+    return int(request_id[4:16], 16)
+
+
+def packed(request_id: str) -> bytes:
+    """A request's ID as it stands in a group of accounts: two little-endian words."""
+    number = bytes.fromhex(request_id.removeprefix("req_"))
+    return number[:8][::-1] + number[8:][::-1]
+
+
 def kill_and_count(mesh: Mesh, node: Serving, options: argparse.Namespace, chance: random.Random) -> dict:
     """One kill at full load: which answers that a client had whole are not in the node's books."""
     with Load(mesh, "near", options.rate, options.clients) as load:
@@ -104,9 +114,11 @@ def kill_and_count(mesh: Mesh, node: Serving, options: argparse.Namespace, chanc
         killed = time.monotonic()
         node.kill()
     with books(mesh, ENTRY) as database:
-        written = {name for name, in database.execute("SELECT requestId FROM accounts")}
+        rows = {name for name, in database.execute("SELECT requestId FROM accounts")}
+        groups = b"".join(group for group, in database.execute(
+            "SELECT accounts FROM accountGroups WHERE until >= ?", [min(map(milliseconds, load.answered)) - 1000]))
         is_whole = database.execute("PRAGMA integrity_check").fetchone() == ("ok",)
-    lost = [killed - at for name, at in load.answered.items() if name not in written]
+    lost = [killed - at for name, at in load.answered.items() if name not in rows and packed(name) not in groups]
     node.start()
     wait_for("the node is back", lambda: answers(mesh, ENTRY), BACK_SECONDS)
     return {"answered": len(load.answered), "rate": len(load.answered) / (killed - began), "lost": len(lost),
@@ -127,7 +139,8 @@ def open_rows(mesh: Mesh) -> int:
     total = 0
     for site in (ENTRY, SERVER):
         with books(mesh, site) as database:
-            total += database.execute("SELECT count(*) FROM accounts WHERE state = 0").fetchone()[0]
+            total += database.execute(
+                "SELECT count(*) + (SELECT ifnull(sum(open), 0) FROM accountGroups) FROM accounts WHERE state = 0").fetchone()[0]
     return total
 
 

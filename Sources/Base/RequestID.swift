@@ -44,7 +44,7 @@ public struct RequestID: Sendable, Equatable, CustomStringConvertible {
 /// A request ID in MeshNode's format: `req_` and 32 hex digits, of which the first 12 are milliseconds since 1970.
 ///
 /// Formatting and parsing are on the request path, so both process eight digits per machine word.
-public struct RequestNumber: Sendable, Equatable {
+public struct RequestNumber: Sendable, Hashable {
     public var high: UInt64
     public var low: UInt64
 

@@ -21,7 +21,8 @@ extension [UInt8] {
 /// Reads what `append(packed:)` wrote. Each method returns nil if the data is corrupt.
 public struct PackedReader {
     private let bytes: [UInt8]
-    private var offset = 0
+    /// Number of bytes read.
+    public private(set) var offset = 0
 
     public init(_ bytes: [UInt8]) { self.bytes = bytes }
 

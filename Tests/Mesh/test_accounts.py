@@ -48,7 +48,8 @@ def between(mesh: Mesh) -> tuple[dict, dict]:
 
 def open_rows(mesh: Mesh, site: str) -> int:
     with sqlite3.connect(f"file:{pathlib.Path(mesh.node(site).state) / 'usage.db'}?mode=ro", uri=True) as database:
-        return database.execute("SELECT count(*) FROM accounts WHERE state = 0").fetchone()[0]
+        return database.execute(
+            "SELECT count(*) + (SELECT ifnull(sum(open), 0) FROM accountGroups) FROM accounts WHERE state = 0").fetchone()[0]
 
 
 def agree(mesh: Mesh) -> dict:

@@ -22,6 +22,12 @@ private func row(_ id: Int, at: UInt64 = noon, user: String = "alice@anl.gov", s
     return row
 }
 
+private let alone = AccountGroup.Parties(node: "a/a1")
+
+private func isGrouped(_ row: AccountRow) -> Bool {
+    AccountGroup.Parties(grouping: row, me: "a/a1") != nil && AccountGroup.hasUsableID(AccountEntry(row))
+}
+
 private struct Books {
     let folder: Folder
     let store: AccountStore
@@ -44,6 +50,8 @@ private struct Books {
 }
 
 extension AccountStore {
+    fileprivate var latestGroupCount: Int { groups.latestCount }
+
     fileprivate func count(_ table: String) throws(StorageError) -> Int64? {
         try database.integer("SELECT count(*) FROM \(table)")
     }
@@ -60,25 +68,40 @@ extension AccountStore {
         let rows = [full, row(2, server: nil), large, row(4, at: noon + 5), full]
         var group = AccountGroup()
         for row in rows {
-            #expect(AccountGroup.takes(AccountEntry(row), me: "a/a1"))
+            #expect(isGrouped(row))
             group.append(AccountEntry(row))
         }
         #expect((group.since, group.until) == (noon - 700, noon + 5))
-        var reader = AccountGroup.Reader(group.bytes, node: "a/a1")
-        for row in rows { #expect(reader.next() == row) }
+        var reader = AccountGroup.Reader(group.bytes, of: alone)
+        for row in rows { #expect(reader.next()?.row == row) }
         #expect(reader.isAtEnd)
     }
 
-    /// What another node has part in, or what this program did not name, needs a row of its own.
+    /// What nobody reconciles, the parts of a continued response, and what this program did not name need a row each.
     @Test func whatIsNotInGroups() {
-        var (foreign, direct, named, late) = (row(1), row(1), row(1), row(1))
-        foreign.entry = "b/b1"
+        var (foreign, direct, named, late) = (row(1), row(1, server: "b/b1"), row(1), row(1))
+        var (begun, continued, ofOthers) = (row(1, server: "b/b1"), row(1, server: "b/b1"), row(1, server: "b/b1"))
+        foreign.entry = "other:b/b1"
         direct.isDirect = true
         named.requestID = "sitebatch_1"
         late.at += 1001
-        for row in [foreign, direct, named, late, row(1, server: "b/b1")] {
-            #expect(!AccountGroup.takes(AccountEntry(row), me: "a/a1"))
+        begun.requests = 0
+        continued.isContinuation = true
+        ofOthers.entry = "c/c1"
+        for row in [foreign, direct, named, late, begun, continued, ofOthers, row(1, server: "other:b/b1")] {
+            #expect(!isGrouped(row))
         }
+    }
+
+    @Test func fewGroupsStayInMemory() async throws {
+        let books = try Books()
+        let peers = AccountGroups.latestLimit + 1
+        for round in 0..<2 {
+            try await books.store.keep((0..<peers).map { row(round * peers + $0, server: "s\($0)/n") }, now: noon)
+            #expect(await books.store.latestGroupCount <= AccountGroups.latestLimit)
+        }
+        #expect(try await books.requests == 2 * peers)
+        #expect(try await books.store.unreconciledPeers().count == peers)
     }
 
     @Test func damagedBytesAreNoAccounts() {
@@ -86,13 +109,13 @@ extension AccountStore {
         for id in 0..<3 { group.append(AccountEntry(row(id))) }
         for count in 1..<group.bytes.count {
             for damaged in [Array(group.bytes.prefix(count)), Array(group.bytes.dropFirst(count))] {
-                var reader = AccountGroup.Reader(damaged, node: "a/a1")
+                var reader = AccountGroup.Reader(damaged, of: alone)
                 while !reader.isAtEnd, reader.next() != nil {}
             }
         }
-        var cut = AccountGroup.Reader(Array(group.bytes.dropLast()), node: "a/a1")
-        #expect([cut.next(), cut.next()].allSatisfy { $0 != nil })
-        #expect(cut.next() == nil)
+        var cut = AccountGroup.Reader(Array(group.bytes.dropLast()), of: alone)
+        #expect([cut.next(), cut.next()].allSatisfy { $0?.row != nil })
+        #expect(cut.next()?.row == nil)
     }
 
     /// Few accounts share a group with earlier ones, until it is full or an hour is over.
@@ -120,7 +143,8 @@ extension AccountStore {
         for id in 0..<600 {
             let at = noon + UInt64.random(in: 0..<3 * day)
             var one = row(id, at: at, user: "u\(Int.random(in: 0..<5))@\(["anl.gov", "ORNL.gov"].randomElement() ?? "")")
-            one.server = Bool.random() ? "a/a1" : nil
+            one.server = ["a/a1", "b/b1", "c/c1", nil].randomElement() ?? nil
+            if one.server == "a/a1", Bool.random() { one.entry = Bool.random() ? "b/b1" : "c/c1" }
             one.project = [nil, "p", "q"].randomElement() ?? nil
             one.key = Bool.random() ? "k" : nil
             one.failures = Int.random(in: 0...1)

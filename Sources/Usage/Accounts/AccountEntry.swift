@@ -9,14 +9,9 @@ struct AccountEntry {
     final class Labels {
         /// Its ID, time, tokens and durations are not used.
         let row: AccountRow
-        /// Whether no other node or site took part.
-        let isLocal: Bool
         private(set) lazy var institution = row.institution
 
-        init(_ row: AccountRow) {
-            self.row = row
-            isLocal = !row.isDirect && (row.server == nil || row.server == row.entry)
-        }
+        init(_ row: AccountRow) { self.row = row }
     }
 
     let id: RequestID
@@ -42,6 +37,19 @@ struct AccountEntry {
 }
 
 extension AccountRow {
+    /// Whether two nodes of this federation have a record of the request, which they reconcile.
+    var isShared: Bool {
+        guard let server, !server.isEmpty, server != entry, !isDirect else { return false }
+        return !entry.utf8.contains(UInt8(ascii: ":")) && !server.utf8.contains(UInt8(ascii: ":"))
+    }
+
+    /// The row as others may see it.
+    var withoutKey: AccountRow {
+        var row = self
+        row.key = nil
+        return row
+    }
+
     fileprivate init(_ labels: borrowing RequestLabels) {
         self.init(
             requestID: "", entry: labels.entry.description, server: labels.server?.description, at: 0, user: labels.user,

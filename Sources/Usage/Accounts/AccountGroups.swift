@@ -2,14 +2,54 @@ import Base
 import Routing
 import Storage
 
-/// The table `accountGroups`. Appends records to the latest group until it is full, and reads, aggregates and purges all groups.
+/// A row of the table `accountGroups`.
+struct StoredGroup {
+    static let columns = "id, accounts, node, peer, isServed, open"
+
+    let id: Int64
+    var bytes: [UInt8]
+    let parties: AccountGroup.Parties
+    var openCount: Int
+
+    /// - Parameter found: a result row with `columns`.
+    init(_ found: borrowing Statement) {
+        (id, bytes, openCount) = (found.integer(0), found.bytes(1), Int(found.integer(5)))
+        parties = AccountGroup.Parties(node: found.text(2) ?? "", peer: found.text(3) ?? "", isServed: found.integer(4) != 0)
+    }
+
+    /// Decodes the records, except those that were moved to `accounts`.
+    func read(_ database: borrowing Database, _ body: (AccountGroup.Record) -> Void) throws(StorageError) {
+        var reader = AccountGroup.Reader(bytes, of: parties)
+        while !reader.isAtEnd {
+            guard let record = reader.next() else {
+                throw StorageError(.damaged, "\(database.path): cannot decode a group of usage records")
+            }
+            if record.state != .moved { body(record) }
+        }
+    }
+}
+
+/// The table `accountGroups`. Appends each record to the latest group of its parties until that is full, and reads, aggregates and purges all
+/// groups.
 struct AccountGroups {
+    private struct Latest {
+        let parties: AccountGroup.Parties
+        var group = AccountGroup()
+        /// Its row ID; nil if it has not been written yet.
+        var id: Int64?
+        /// The sequence number of its last record, if that is not written yet.
+        var unwritten: Int64?
+    }
+
+    /// Maximum number of groups that stay in memory between two writes.
+    static let latestLimit = 256
+
     private let me: String
-    private var latest = AccountGroup()
-    /// Row ID of the latest group; nil if it has not been written yet.
-    private var latestID: Int64?
+    private var latest: [Latest] = []
 
     init(me: String) { self.me = me }
+
+    var latestCount: Int { latest.count }
 
     /// The sequence number of the newest record, grouped or not.
     static func newest(_ database: borrowing Database) throws(StorageError) -> Int64 {
@@ -18,85 +58,141 @@ struct AccountGroups {
         return try newest.step() ? newest.integer(0) : 0
     }
 
-    /// Writes the records that `AccountGroup.takes` accepts.
+    /// Writes the records that can be grouped.
     ///
     /// - Returns: the remaining records.
-    mutating func keep(_ entries: [AccountEntry], _ database: borrowing Database) throws(StorageError) -> [AccountEntry] {
-        guard entries.contains(where: { AccountGroup.takes($0, me: me) }) else { return entries }
+    mutating func append(_ entries: [AccountEntry], _ database: borrowing Database) throws(StorageError) -> [AccountEntry] {
         var others: [AccountEntry] = []
         var newest = try Self.newest(database)
-        var isWritten = true
+        var labels: AccountEntry.Labels?
+        var indexOfLabels: Int?
         for entry in entries {
-            guard AccountGroup.takes(entry, me: me) else {
+            if entry.labels !== labels {
+                labels = entry.labels
+                indexOfLabels = AccountGroup.Parties(grouping: entry.labels.row, me: me).map { index(of: $0) }
+            }
+            guard let index = indexOfLabels, AccountGroup.hasUsableID(entry) else {
                 others.append(entry)
                 continue
             }
-            if !latest.hasRoom(at: entry.at) {
-                if !isWritten { try write(newest, database) }
-                (latest, latestID) = (AccountGroup(), nil)
+            if !latest[index].group.hasRoom(at: entry.at) {
+                try write(index, database)
+                latest[index] = Latest(parties: latest[index].parties)
             }
-            latest.append(entry)
+            let isOpen = latest[index].parties.isShared
+            latest[index].group.append(entry, isOpen: isOpen)
             newest += 1
-            isWritten = false
+            latest[index].unwritten = newest
         }
-        try write(newest, database)
+        for index in latest.indices { try write(index, database) }
+        if latest.count > Self.latestLimit { latest = [] }
         return others
     }
 
-    private mutating func write(_ number: Int64, _ database: borrowing Database) throws(StorageError) {
-        var write = try database.statement(
-            latestID == nil
-                ? "INSERT INTO accountGroups(id, since, until, accounts, node) VALUES(?1, ?2, ?3, ?4, ?5)"
-                : "UPDATE accountGroups SET id = ?1, since = ?2, until = ?3, accounts = ?4 WHERE id = ?5")
+    private mutating func index(of parties: AccountGroup.Parties) -> Int {
+        if let known = latest.indices.first(where: { latest[$0].parties == parties }) { return known }
+        latest.append(Latest(parties: parties))
+        return latest.count - 1
+    }
+
+    private static let insertion = """
+        INSERT INTO accountGroups(id, since, until, accounts, open, idsSince, idsUntil, node, peer, isServed)
+        VALUES(?1,?2,?3,?4,?5,?6,?7,?8,?9,?10)
+        """
+    private static let replacement =
+        "UPDATE accountGroups SET id = ?1, since = ?2, until = ?3, accounts = ?4, open = ?5, idsSince = ?6, idsUntil = ?7 WHERE id = ?8"
+
+    private mutating func write(_ index: Int, _ database: borrowing Database) throws(StorageError) {
+        guard let number = latest[index].unwritten else { return }
+        let (parties, group, id) = (latest[index].parties, latest[index].group, latest[index].id)
+        var write = try database.statement(id == nil ? Self.insertion : Self.replacement)
         try write.bind(1, number)
-        try write.bind(2, Int64(clamping: latest.since))
-        try write.bind(3, Int64(clamping: latest.until))
-        try write.bind(4, latest.bytes)
-        if let latestID { try write.bind(5, latestID) } else { try write.bind(5, me) }
+        try write.bind(2, Int64(clamping: group.since))
+        try write.bind(3, Int64(clamping: group.until))
+        try write.bind(4, group.bytes)
+        try write.bind(5, Int64(group.openCount))
+        try write.bind(6, Int64(clamping: group.idsSince))
+        try write.bind(7, Int64(clamping: group.idsUntil))
+        if let id {
+            try write.bind(8, id)
+        } else {
+            try write.bind(8, parties.node)
+            try write.bind(9, parties.peer)
+            try write.bind(10, parties.isServed ? 1 : 0)
+        }
         try write.run()
-        latestID = number
+        (latest[index].id, latest[index].unwritten) = (number, nil)
+    }
+
+    /// Writes a group back. If it is still being appended to, only the states of its records may have changed.
+    mutating func update(_ group: StoredGroup, _ database: borrowing Database) throws(StorageError) {
+        var update = try database.statement("UPDATE accountGroups SET accounts = ?2, open = ?3 WHERE id = ?1")
+        try update.bind(1, group.id)
+        try update.bind(2, group.bytes)
+        try update.bind(3, Int64(group.openCount))
+        try update.run()
+        if let index = latest.firstIndex(where: { $0.id == group.id }) {
+            latest[index].group.adoptStates(of: group.bytes, openCount: group.openCount)
+        }
     }
 
     // MARK: Reading
 
-    private static func read(
-        _ bytes: [UInt8], node: String, _ database: borrowing Database, _ body: (AccountRow) -> Void
-    ) throws(StorageError) {
-        var reader = AccountGroup.Reader(bytes, node: node)
-        while !reader.isAtEnd {
-            guard let row = reader.next() else {
-                throw StorageError(.damaged, "\(database.path): cannot decode a group of usage records")
-            }
-            body(row)
-        }
-    }
+    private static let overlapping = """
+        SELECT \(StoredGroup.columns) FROM accountGroups WHERE until BETWEEN ?1 AND ?2 + \(AccountGroup.spanMilliseconds) AND since <= ?2
+        """
+    private static let byArrival = overlapping + " AND (?3 IS NULL OR instr(accounts, ?3))"
+    private static let byID =
+        overlapping + " AND ifnull(idsUntil >= ?3 AND idsSince <= ?4, true) AND (?5 IS NULL OR peer = ?5)"
 
-    /// Reads all records of every group that overlaps a time range.
+    /// Reads the groups that may have requests which arrived in a time range.
     ///
     /// - Parameters:
-    ///   - since: start of the range, in milliseconds since 1970.
-    ///   - until: end of the range, inclusive.
+    ///   - times: milliseconds since 1970.
+    ///   - user: skip the groups that cannot have a record with this user name.
     static func read(
-        since: UInt64, until: UInt64, _ database: borrowing Database, _ body: (AccountRow) -> Void
+        arrivedIn times: ClosedRange<UInt64>, user: String?, _ database: borrowing Database,
+        _ body: (StoredGroup) throws(StorageError) -> Void
     ) throws(StorageError) {
-        var groups = try database.prepare("SELECT accounts, node FROM accountGroups WHERE until >= ?1 AND since <= ?2")
-        try groups.bind(1, Int64(clamping: since))
-        try groups.bind(2, Int64(clamping: until))
-        while try groups.step() { try read(groups.bytes(0), node: groups.text(1) ?? "", database, body) }
+        var groups = try database.statement(byArrival)
+        try groups.bind(1, Int64(clamping: times.lowerBound))
+        try groups.bind(2, Int64(clamping: times.upperBound))
+        if let user, !user.isEmpty { try groups.bind(3, Array(user.utf8)) }
+        while try groups.step() { try body(StoredGroup(groups)) }
     }
 
-    /// The records of one request.
+    /// Reads the groups that may have IDs from a time range.
+    ///
+    /// - Parameter peer: read only the groups with this peer.
+    static func read(
+        idsIn times: ClosedRange<UInt64>, peer: String? = nil, _ database: borrowing Database,
+        _ body: (StoredGroup) throws(StorageError) -> Void
+    ) throws(StorageError) {
+        // The times in IDs have 48 bits.
+        let (first, last, slack) = (
+            Int64(times.lowerBound), Int64(times.upperBound), Int64(AccountGroup.idToleranceMilliseconds)
+        )
+        var groups = try database.statement(byID)
+        for (index, time) in [first - slack, last + slack, first, last].enumerated() { try groups.bind(index + 1, time) }
+        try groups.bind(5, peer)
+        while try groups.step() { try body(StoredGroup(groups)) }
+    }
+
+    /// The records of one request, without its API key.
     static func rows(of requestID: String, _ database: borrowing Database) throws(StorageError) -> [AccountRow] {
         guard let number = RequestNumber(requestID) else { return [] }
-        let (at, slack) = (number.milliseconds, AccountGroup.idToleranceMilliseconds)
         var found: [AccountRow] = []
-        try read(since: at - min(at, slack), until: at + slack, database) {
-            if $0.requestID == requestID { found.append($0) }
+        try read(idsIn: number.milliseconds...number.milliseconds, database) { (group) throws(StorageError) in
+            try group.read(database) { if $0.number == number { found.append($0.row.withoutKey) } }
         }
         return found
     }
 
     // MARK: Retention
+
+    private static let firstByID = "SELECT \(StoredGroup.columns) FROM accountGroups WHERE id <= ?1 ORDER BY id LIMIT 1"
+    private static let firstByAge =
+        "SELECT \(StoredGroup.columns) FROM accountGroups WHERE until < ?1 ORDER BY until LIMIT 1"
 
     /// Rolls groups up into daily totals and deletes them, at most a few thousand records per call.
     ///
@@ -107,59 +203,52 @@ struct AccountGroups {
     mutating func rollUp(last: Int64, oldest: Int64, _ database: borrowing Database) throws(StorageError) -> Int {
         var sums = AccountSums()
         var count = 0
-        let byID = "SELECT id, accounts, node FROM accountGroups WHERE id <= ?1 ORDER BY id LIMIT 1"
-        let byAge = "SELECT id, accounts, node FROM accountGroups WHERE until < ?1 ORDER BY until LIMIT 1"
-        for (query, limit) in [(byID, last), (byAge, oldest)] {
+        for (query, limit) in [(Self.firstByID, last), (Self.firstByAge, oldest)] {
             while count < AccountStore.rollUpBatchSize {
                 var first = try database.statement(query)
                 try first.bind(1, limit)
                 guard try first.step() else { break }
-                let id = first.integer(0)
-                try Self.read(first.bytes(1), node: first.text(2) ?? "", database) {
+                let group = StoredGroup(first)
+                first.reset()
+                try group.read(database) {
                     sums.add($0)
                     count += 1
                 }
-                first.reset()
                 var delete = try database.statement("DELETE FROM accountGroups WHERE id = ?1")
-                try delete.bind(1, id)
+                try delete.bind(1, group.id)
                 try delete.run()
-                if id == latestID { self = AccountGroups(me: me) }
+                latest.removeAll { $0.id == group.id }
             }
         }
         try sums.write(AccountTables.addTotal, database)
         return count
     }
 
-    /// Anonymizes a user's records.
+    /// Anonymizes a user's records, and drops what remains of moved ones.
     ///
     /// - Parameter user: the user name or subject.
     /// - Returns: the number of records changed.
     mutating func purge(user: String, _ database: borrowing Database) throws(StorageError) -> Int {
-        self = AccountGroups(me: me)
-        var candidates = try database.prepare("SELECT id, accounts, node FROM accountGroups WHERE instr(accounts, ?1)")
+        latest = []
+        var candidates = try database.prepare("SELECT \(StoredGroup.columns) FROM accountGroups WHERE instr(accounts, ?1)")
         try candidates.bind(1, Array(user.utf8))
-        var changed: [(id: Int64, bytes: [UInt8])] = []
+        var changed: [StoredGroup] = []
         var count = 0
         while try candidates.step() {
+            var stored = StoredGroup(candidates)
             var group = AccountGroup()
-            let before = count
-            try Self.read(candidates.bytes(1), node: candidates.text(2) ?? "", database) { row in
-                var row = row
+            try stored.read(database) { record in
+                var row = record.row
                 if row.user == user || row.subject == user {
                     (row.user, row.subject, row.key) = ("", "", nil)
                     count += 1
                 }
-                group.append(AccountEntry(row))
+                group.append(AccountEntry(row), isOpen: record.state == .open)
             }
-            if count > before { changed.append((candidates.integer(0), group.bytes)) }
+            stored.bytes = group.bytes
+            changed.append(stored)
         }
-        var update = try database.prepare("UPDATE accountGroups SET accounts = ?2 WHERE id = ?1")
-        for group in changed {
-            try update.bind(1, group.id)
-            try update.bind(2, group.bytes)
-            try update.run()
-            update.reset()
-        }
+        for group in changed { try update(group, database) }
         return count
     }
 }
@@ -169,6 +258,7 @@ struct AccountSums {
     private struct SumKey: Hashable {
         var day: UInt64
         var isAsked: Bool
+        var scope: Int64
         var model: String
         var user: String
         var subject: String
@@ -194,9 +284,11 @@ struct AccountSums {
     private var last: (name: SumKey, sumIndex: Int)?
 
     /// - Parameter isAsked: whether the record is within the queried time range; see `AccountTables.recent`.
-    mutating func add(_ row: AccountRow, isAsked: Bool = true) {
+    mutating func add(_ record: AccountGroup.Record, isAsked: Bool = true) {
+        let row = record.row
         let name = SumKey(
-            day: row.at / AccountTables.dayMilliseconds, isAsked: isAsked, model: row.model, user: row.user,
+            day: row.at / AccountTables.dayMilliseconds, isAsked: isAsked, scope: record.scope, model: row.model,
+            user: row.user,
             subject: row.subject, key: row.key, project: row.project, entry: row.entry, server: row.server)
         let sumIndex: Int
         if let last, last.name == name {
@@ -223,9 +315,8 @@ struct AccountSums {
         var insert = try database.statement(sql)
         for (name, sumIndex) in indexByKey {
             let sum = sums[sumIndex]
-            let scope = AccountScope.entered.bit | (name.server == nil ? 0 : AccountScope.served.bit)
             try insert.bind(1, Int64(name.day))
-            try insert.bind(2, scope)
+            try insert.bind(2, name.scope)
             let texts = [
                 name.user, name.subject, sum.institution, name.key ?? "", name.project ?? "", name.model, name.entry,
                 name.server ?? "",
@@ -239,149 +330,5 @@ struct AccountSums {
             try insert.run()
             insert.reset()
         }
-    }
-}
-
-/// Usage records of local-only requests, packed into one value of the table `accountGroups`. An indexed row per request would cost more than the
-/// rest of the request, and records are rarely read individually.
-///
-/// Each record is encoded as its flags, the strings that differ from the previous record, its ID, and its numbers (mostly one byte each).
-struct AccountGroup {
-    /// A group of this size takes no more records, so that it still fits in one database page.
-    private static let fullBytes = 3500
-    /// Maximum time between a group's first and last record. A record may outlive its retention period by this much.
-    private static let spanMilliseconds: UInt64 = 3_600_000
-    /// Maximum difference between the time in a request ID and the time of its record.
-    static let idToleranceMilliseconds: UInt64 = 1000
-
-    private(set) var bytes: [UInt8]
-    /// Arrival times of the earliest and latest request, in milliseconds since 1970.
-    private(set) var since = UInt64.max
-    private(set) var until: UInt64 = 0
-    private var texts = Texts(repeating: "")
-    /// The labels that `texts` come from.
-    private var labels: AccountEntry.Labels?
-    private var lastAt: UInt64 = 0
-
-    fileprivate typealias Texts = InlineArray<8, String>
-
-    fileprivate struct Flags: OptionSet {
-        let rawValue: UInt8
-        static let hasServer = Self(rawValue: 1)
-        static let isContinuation = Self(rawValue: 2)
-        static let isEstimated = Self(rawValue: 4)
-        static let hasFirstToken = Self(rawValue: 8)
-        /// Exactly one request and no failures.
-        static let isSingleSuccess = Self(rawValue: 16)
-    }
-
-    init() {
-        bytes = []
-        bytes.reserveCapacity(2 * Self.fullBytes)
-    }
-
-    /// Whether a record can be grouped: the request arrived at this node, ran nowhere else, and has an ID generated by MeshNode.
-    static func takes(_ entry: AccountEntry, me: String) -> Bool {
-        guard entry.labels.isLocal, entry.labels.row.entry == me, let id = entry.id.number else { return false }
-        return max(id.milliseconds, entry.at) - min(id.milliseconds, entry.at) <= Self.idToleranceMilliseconds
-    }
-
-    func hasRoom(at: UInt64) -> Bool {
-        bytes.isEmpty
-            || bytes.count < Self.fullBytes && max(until, at) - min(since, at) < Self.spanMilliseconds
-    }
-
-    /// Appends a record that `takes` accepts.
-    mutating func append(_ entry: AccountEntry) {
-        guard let id = entry.id.number else { return }
-        let (requests, failures) = (entry.labels.row.requests, entry.labels.row.failures)
-        var flags: Flags = []
-        if entry.labels.row.server != nil { flags.insert(.hasServer) }
-        if entry.labels.row.isContinuation { flags.insert(.isContinuation) }
-        if entry.tokens.isEstimated { flags.insert(.isEstimated) }
-        if entry.firstTokenMilliseconds != nil { flags.insert(.hasFirstToken) }
-        if requests == 1, failures == 0 { flags.insert(.isSingleSuccess) }
-        bytes.append(flags.rawValue)
-        if entry.labels === labels { bytes.append(0) } else { appendChanges(to: entry.labels) }
-        withUnsafeBytes(of: (id.high.littleEndian, id.low.littleEndian)) { bytes.append(contentsOf: $0) }
-        // The time is a delta from the previous record; the lowest bit is its sign.
-        bytes.append(packed: entry.at >= lastAt ? (entry.at - lastAt) << 1 : (lastAt - entry.at) << 1 | 1)
-        if !flags.contains(.isSingleSuccess) {
-            bytes.append(packed: UInt64(clamping: requests))
-            bytes.append(packed: UInt64(clamping: failures))
-        }
-        bytes.append(packed: UInt64(clamping: entry.tokens.input))
-        bytes.append(packed: UInt64(clamping: entry.tokens.output))
-        bytes.append(packed: UInt64(clamping: entry.tokens.cached))
-        bytes.append(packed: UInt64(clamping: entry.milliseconds))
-        bytes.append(packed: UInt64(clamping: entry.labels.row.status))
-        if let milliseconds = entry.firstTokenMilliseconds { bytes.append(packed: UInt64(clamping: milliseconds)) }
-        lastAt = entry.at
-        since = min(since, entry.at)
-        until = max(until, entry.at)
-    }
-
-    /// Appends a bit for each string that differs from the previous record, and these strings.
-    private mutating func appendChanges(to next: AccountEntry.Labels) {
-        let row = next.row
-        let new: Texts = [
-            row.user, row.subject, row.key ?? "", row.project ?? "", row.model, row.variant, row.route, row.outcome,
-        ]
-        var changes: UInt8 = 0
-        for index in texts.indices where new[index] != texts[index] { changes |= 1 << UInt8(index) }
-        bytes.append(changes)
-        for index in texts.indices where changes & 1 << UInt8(index) != 0 { bytes.append(packed: new[index]) }
-        (texts, labels) = (new, next)
-    }
-
-    /// Decodes a group's records in order.
-    struct Reader {
-        private var packed: PackedReader
-        private let node: String
-        private var texts = Texts(repeating: "")
-        private var at: UInt64 = 0
-
-        /// - Parameter node: the node that the records belong to.
-        init(_ bytes: [UInt8], node: String) {
-            packed = PackedReader(bytes)
-            self.node = node
-        }
-
-        var isAtEnd: Bool { packed.isAtEnd }
-
-        /// The next record, or nil if the data is corrupt.
-        mutating func next() -> AccountRow? {
-            guard let flags = packed.byte().map(Flags.init), let changes = packed.byte() else { return nil }
-            for index in texts.indices where changes & 1 << UInt8(index) != 0 {
-                guard let text = packed.text() else { return nil }
-                texts[index] = text
-            }
-            guard let high = packed.word(), let low = packed.word(), let change = packed.number() else { return nil }
-            at = change & 1 == 0 ? at &+ change >> 1 : at &- change >> 1
-            var row = AccountRow(
-                requestID: RequestNumber(high: high, low: low).text, entry: node,
-                server: flags.contains(.hasServer) ? node : nil, at: at, user: texts[0], subject: texts[1],
-                key: texts[2].isEmpty ? nil : texts[2], project: texts[3].isEmpty ? nil : texts[3], model: texts[4],
-                variant: texts[5], route: texts[6], outcome: texts[7], status: 0)
-            row.isContinuation = flags.contains(.isContinuation)
-            row.isEstimated = flags.contains(.isEstimated)
-            if !flags.contains(.isSingleSuccess) {
-                guard let requests = count(), let failures = count() else { return nil }
-                (row.requests, row.failures) = (requests, failures)
-            }
-            guard let input = count(), let output = count(), let cached = count(), let milliseconds = count(),
-                let status = count()
-            else { return nil }
-            (row.inputTokens, row.outputTokens, row.cachedTokens) = (input, output, cached)
-            (row.milliseconds, row.status) = (milliseconds, status)
-            if flags.contains(.hasFirstToken) {
-                guard let milliseconds = count() else { return nil }
-                row.firstTokenMilliseconds = milliseconds
-            }
-            return row
-        }
-
-        /// Reads a number, clamped by `AccountStore.bounded` so that sums cannot overflow.
-        private mutating func count() -> Int? { packed.number().map { Int(AccountStore.bounded(Int(clamping: $0))) } }
     }
 }

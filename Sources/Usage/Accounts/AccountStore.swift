@@ -4,7 +4,7 @@ import Storage
 
 /// A node's usage accounting in `usage.db`: a record per request, and daily totals that outlive the records. Runs on the storage thread.
 ///
-/// Records of local-only requests are packed into groups (`AccountGroups`); all others get one row each.
+/// Most records are packed into groups (`AccountGroups`). The rest get one row each, and so does a grouped record that reconciliation changes.
 ///
 /// A record is identified by request ID, entry node and serving node. A duplicate is either a retry after a broken connection or a peer reusing
 /// an ID. In both cases the work was done, so the usage is added up.
@@ -14,7 +14,7 @@ package actor AccountStore {
     let database: Database
     let limits: Limits
     let me: String
-    var groups: AccountGroups
+    private(set) var groups: AccountGroups
     /// ID of the current row in `spans`.
     private var span: Int64
 
@@ -71,10 +71,8 @@ package actor AccountStore {
     ///   - change: how this write affects the period for which the records are complete.
     func keep(entries: [AccountEntry], now: UInt64, _ change: AccountSpan.Change = .extend) throws(StorageError) {
         let (me, limits, before) = (me, limits, span)
-        // Work on a copy, so that a failed transaction leaves the in-memory state unchanged.
-        var groups = groups
-        span = try database.transaction { (database) throws(StorageError) in
-            try Self.insert(try groups.keep(entries, database), database, me: me)
+        span = try transaction { (groups, database) throws(StorageError) in
+            try Self.insert(try groups.append(entries, database), database, me: me)
             try Self.rollUp(database, &groups, limits, now: now)
             switch change {
             case .none: break
@@ -85,7 +83,16 @@ package actor AccountStore {
             }
             return before
         }
-        self.groups = groups
+    }
+
+    /// Runs a transaction on a copy of `groups`, so that a failure leaves the in-memory state unchanged too.
+    func transaction<Result>(_ body: (inout AccountGroups, borrowing Database) throws(StorageError) -> Result)
+        throws(StorageError) -> Result
+    {
+        var changed = groups
+        let result = try database.transaction { (database) throws(StorageError) in try body(&changed, database) }
+        groups = changed
+        return result
     }
 
     /// Records that every request finished by now has been written.
@@ -140,10 +147,6 @@ package actor AccountStore {
         let row = labels.row
         let server = row.server ?? ""
         let scope = (row.entry == me ? AccountScope.entered.bit : 0) | (server == me ? AccountScope.served.bit : 0)
-        // Only requests between two nodes of the same federation are reconciled.
-        let isShared =
-            row.entry != server && !server.isEmpty && !row.isDirect && !row.entry.utf8.contains(UInt8(ascii: ":"))
-            && !server.utf8.contains(UInt8(ascii: ":"))
         try insert.bind(2, row.entry)
         try insert.bind(3, server)
         try insert.bind(4, scope)
@@ -159,7 +162,7 @@ package actor AccountStore {
         try insert.bind(15, Int64(row.failures))
         try insert.bind(22, row.outcome)
         try insert.bind(23, Int64(row.status))
-        try insert.bind(24, isShared ? AccountState.open.rawValue : nil)
+        try insert.bind(24, row.isShared ? AccountState.open.rawValue : nil)
         try insert.bind(25, row.isDirect ? 1 : 0)
         try insert.bind(26, row.isContinuation ? 1 : 0)
     }
@@ -178,8 +181,7 @@ extension AccountStore {
     /// - Returns: whether there is more to do.
     func expire(now: UInt64) throws(StorageError) -> Bool {
         let limits = limits
-        var groups = groups
-        let isMore = try database.transaction { (database) throws(StorageError) in
+        return try transaction { (groups, database) throws(StorageError) in
             let count = try Self.rollUp(database, &groups, limits, now: now)
             guard count == 0 else { return true }
             let day = Int64(now / AccountTables.dayMilliseconds) - Int64(limits.totalDays)
@@ -189,8 +191,6 @@ extension AccountStore {
                 "DELETE FROM totals WHERE day <= (SELECT day FROM totals ORDER BY day DESC LIMIT 1 OFFSET \(limits.totals))")
             return false
         }
-        self.groups = groups
-        return isMore
     }
 
     /// Rolls up the oldest rows if they exceed the count or age limit.
@@ -238,8 +238,7 @@ extension AccountStore {
     /// - Returns: the number of rows and totals changed.
     func purge(user: String) throws(StorageError) -> Int {
         guard !user.isEmpty else { return 0 }
-        var groups = groups
-        let count = try database.transaction { (database) throws(StorageError) in
+        let count = try transaction { (groups, database) throws(StorageError) in
             var count = try groups.purge(user: user, database)
             for sql in [
                 "UPDATE accounts SET user = '', subject = '', key = '' WHERE user = ?1 OR subject = ?1",
@@ -253,7 +252,6 @@ extension AccountStore {
             }
             return count
         }
-        self.groups = groups
         try database.scrubDeletedData()
         return count
     }

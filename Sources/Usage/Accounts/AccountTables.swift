@@ -56,6 +56,15 @@ enum AccountTables {
             accounts BLOB NOT NULL) STRICT;
         CREATE INDEX accountGroupsByTime ON accountGroups(until, since);
         """,
+        // `open` counts the records that are not compared with those of `peer` yet.
+        """
+        ALTER TABLE accountGroups ADD COLUMN peer TEXT NOT NULL DEFAULT '';
+        ALTER TABLE accountGroups ADD COLUMN isServed INTEGER NOT NULL DEFAULT 0;
+        ALTER TABLE accountGroups ADD COLUMN open INTEGER NOT NULL DEFAULT 0;
+        ALTER TABLE accountGroups ADD COLUMN idsSince INTEGER;
+        ALTER TABLE accountGroups ADD COLUMN idsUntil INTEGER;
+        CREATE INDEX accountGroupsOpen ON accountGroups(peer, id) WHERE open > 0;
+        """,
     ]
 
     static let dayMilliseconds: UInt64 = 86_400_000
@@ -73,7 +82,8 @@ enum AccountTables {
         CREATE TEMP TABLE IF NOT EXISTS recent(
             day INTEGER NOT NULL, scope INTEGER NOT NULL, user TEXT NOT NULL, subject TEXT NOT NULL, institution TEXT NOT NULL,
             key TEXT NOT NULL, project TEXT NOT NULL, model TEXT NOT NULL, entry TEXT NOT NULL, server TEXT NOT NULL,
-            peer TEXT GENERATED ALWAYS AS (server) VIRTUAL, requests INTEGER NOT NULL, failures INTEGER NOT NULL,
+            peer TEXT GENERATED ALWAYS AS (iif(scope = 2, entry, server)) VIRTUAL,
+            requests INTEGER NOT NULL, failures INTEGER NOT NULL,
             inputTokens INTEGER NOT NULL, outputTokens INTEGER NOT NULL, cachedTokens INTEGER NOT NULL,
             milliseconds INTEGER NOT NULL, isAsked INTEGER NOT NULL);
         DELETE FROM recent;

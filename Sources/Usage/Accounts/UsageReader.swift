@@ -28,9 +28,14 @@ actor UsageReader {
         let day = AccountTables.dayMilliseconds
         var sums = AccountSums()
         let (first, end) = (query.since / day * day, (query.until - min(1, query.until)) / day * day + day)
-        try AccountGroups.read(since: first, until: end - 1, database) { row in
-            guard row.at >= first, row.at < end else { return }
-            sums.add(row, isAsked: row.at >= query.since && row.at < query.until)
+        // Node hours are apportioned among all who used a model.
+        let user = query.scope == .entered ? query.owner?.username : nil
+        try AccountGroups.read(arrivedIn: first...max(first, end - 1), user: user, database) {
+            (group) throws(StorageError) in
+            try group.read(database) { record in
+                let at = record.row.at
+                if at >= first, at < end { sums.add(record, isAsked: at >= query.since && at < query.until) }
+            }
         }
         try database.execute(AccountTables.recent)
         try sums.write(AccountTables.addRecent, database)

@@ -73,7 +73,21 @@ struct AccountAgreement: Equatable {
         project = entry.project
     }
 
-    /// Whether a row already holds the agreed values.
+    init?(ours: AccountRow, theirs: AccountRow, me: String, now: UInt64) {
+        if ours.server == me {
+            self.init(server: ours, entry: theirs, now: now)
+        } else {
+            self.init(server: theirs, entry: ours, now: now)
+        }
+    }
+
+    /// Whether a row already holds all agreed values.
+    func leavesUnchanged(_ row: AccountRow) -> Bool {
+        isCounted(by: row) && row.failures == failures && row.isEstimated == isEstimated && row.outcome == outcome
+            && row.status == status && row.project == project
+    }
+
+    /// Whether a row already holds the agreed counts.
     func isCounted(by row: AccountRow) -> Bool {
         row.requests == requests && row.inputTokens == inputTokens && row.outputTokens == outputTokens
             && row.cachedTokens == cachedTokens && row.isContinuation == isContinuation

@@ -84,7 +84,6 @@ final class AccountReconciler: Sendable {
                 return mesh.log.warnThrottled(
                     "accounts \(peer)", "accounts were not compared with those of \(peer): \(error)")
             }
-            if open.rows.count < Self.mostRows { return }
         }
     }
 

@@ -4,7 +4,8 @@ import Storage
 extension AccountStore {
     /// Peers with requests that are not reconciled yet.
     func unreconciledPeers() throws(StorageError) -> [String] {
-        var rows = try database.statement("SELECT DISTINCT peer FROM accounts WHERE state = 0")
+        var rows = try database.statement(
+            "SELECT peer FROM accounts WHERE state = 0 UNION SELECT peer FROM accountGroups WHERE open > 0")
         var found: [String] = []
         while try rows.step() { rows.text(0).map { found.append($0) } }
         return found
@@ -21,23 +22,38 @@ extension AccountStore {
     func rowsToReport(
         _ peer: String, served: UInt64, entered: UInt64, after: Int64, limit: Int
     ) throws(StorageError) -> (rows: [AccountRow], last: Int64) {
-        var rows = try database.statement(
-            """
-            SELECT id, \(Self.reportedColumns) FROM accounts
-            WHERE state = 0 AND peer = ?1 AND id > ?2 AND at + milliseconds < iif(scope = 2, ?3, ?4) ORDER BY id LIMIT ?5
-            """)
-        try rows.bind(1, peer)
-        try rows.bind(2, after)
-        try rows.bind(3, Int64(clamping: served))
-        try rows.bind(4, Int64(clamping: entered))
-        try rows.bind(5, Int64(limit))
-        var found: [AccountRow] = []
-        var last = after
-        while try rows.step() {
-            last = rows.integer(0)
-            found.append(Self.row(rows, from: 1))
+        let due = DueRecords(peer: peer, served: served, entered: entered, after: after, limit: limit)
+        while true {
+            let report = try due.read(database)
+            if try !mergeDuplicates(of: report.rows) { return report }
         }
-        return (found, last)
+    }
+
+    /// Adds up the records of requests that have several, so that each request is reported once.
+    ///
+    /// - Returns: whether there were any.
+    private func mergeDuplicates(of rows: [AccountRow]) throws(StorageError) -> Bool {
+        guard !rows.isEmpty else { return false }
+        return try transaction(matching: rows) { (grouped, database) throws(StorageError) in
+            var isChanged = false
+            for row in rows where try grouped.isDuplicated(row, database) {
+                try grouped.moveOut(row, database)
+                isChanged = true
+            }
+            return isChanged
+        }
+    }
+
+    private func transaction<Result>(
+        matching rows: [AccountRow], _ body: (inout GroupedMatches, borrowing Database) throws(StorageError) -> Result
+    ) throws(StorageError) -> Result {
+        let me = me
+        return try transaction { (groups, database) throws(StorageError) in
+            var grouped = try GroupedMatches(rows, me: me, database)
+            let result = try body(&grouped, database)
+            try grouped.write(to: &groups, database)
+            return result
+        }
     }
 
     /// Applies a peer's replies to the reported rows.
@@ -45,12 +61,19 @@ extension AccountStore {
         _ reported: [AccountRow], by answers: [ReconciliationReply], now: UInt64, patience: UInt64
     ) throws(StorageError) -> AccountTally {
         let me = me
-        return try database.transaction { (database) throws(StorageError) in
+        return try transaction(matching: reported) { (grouped, database) throws(StorageError) in
             var tally = AccountTally()
             for (row, answer) in zip(reported, answers) {
                 let age = now - min(now, row.at + UInt64(row.milliseconds))
+                if answer.verdict == .later, age <= 2 * row.patience(patience) { continue }
+                if answer.verdict == .known, let theirs = answer.row,
+                    try grouped.agree(with: theirs, now: now, database) != nil
+                {
+                    tally.agreed += 1
+                    continue
+                }
+                try grouped.moveOut(row, database)
                 switch answer.verdict {
-                case .later where age <= 2 * row.patience(patience): continue
                 // Rows are only rolled up into totals once they are more than a day old.
                 case .forgotten where age > AccountTables.dayMilliseconds: try Self.set(.agreed, of: row, database)
                 case .later, .forgotten, .unknown:
@@ -100,11 +123,9 @@ extension AccountStore {
         _ ours: AccountRow, _ theirs: AccountRow, _ database: borrowing Database, me: String, now: UInt64,
         isAgreed: Bool = false, _ tally: inout AccountTally
     ) throws(StorageError) {
-        let isServer = ours.server == me
         // An agreement is final: neither node may revise it.
         guard
-            let agreement = AccountAgreement(
-                server: isServer ? ours : theirs, entry: isServer ? theirs : ours, now: now),
+            let agreement = AccountAgreement(ours: ours, theirs: theirs, me: me, now: now),
             !isAgreed || agreement.isCounted(by: ours)
         else {
             try dispute(ours, theirs, .tokens, database, now: now)
@@ -134,7 +155,7 @@ extension AccountStore {
         try bindPrimaryKey(of: ours, &settled)
         try settled.run()
         tally.agreed += 1
-        guard ours.isFile, !isServer, !isAgreed else { return }
+        guard ours.isFile, ours.server != me, !isAgreed else { return }
         // The entry node determines the user; the serving node only the usage.
         var file = ours
         file.inputTokens = agreement.inputTokens
@@ -172,17 +193,17 @@ extension AccountStore {
         _ reported: [AccountRow], now: UInt64, patience: UInt64
     ) throws(StorageError) -> (answers: [ReconciliationReply], tally: AccountTally) {
         let (me, spans) = (me, try spans())
-        return try database.transaction { (database) throws(StorageError) in
+        return try transaction(matching: reported) { (grouped, database) throws(StorageError) in
             var tally = AccountTally()
             var answers: [ReconciliationReply] = []
-            let oldest =
-                try database.integer("SELECT 1 FROM totals LIMIT 1") == nil
-                ? 0
-                : try database.integer(
-                    "SELECT min(at) FROM (SELECT min(at) AS at FROM accounts UNION ALL SELECT min(since) FROM accountGroups)"
-                )
-                    ?? .max
+            let oldest = try Self.oldestRecord(database)
             for row in reported {
+                if let ours = try grouped.agree(with: row, now: now, database) {
+                    answers.append(ReconciliationReply(.known, ours))
+                    tally.agreed += 1
+                    continue
+                }
+                try grouped.moveOut(row, database)
                 if let (ours, state) = try Self.find(row, database) {
                     answers.append(ReconciliationReply(.known, ours))
                     try Self.compare(ours, row, database, me: me, now: now, isAgreed: state == .agreed, &tally)
@@ -201,6 +222,17 @@ extension AccountStore {
             }
             return (answers, tally)
         }
+    }
+
+    /// The time before which records exist only as totals.
+    private static func oldestRecord(_ database: borrowing Database) throws(StorageError) -> Int64 {
+        guard try database.integer("SELECT 1 FROM totals LIMIT 1") != nil else { return 0 }
+        return try database.integer(
+            """
+            SELECT min(at) FROM (
+                SELECT min(at) AS at FROM accounts UNION ALL SELECT min(since) FROM accountGroups
+                WHERE until <= (SELECT min(until) FROM accountGroups) + \(AccountGroup.spanMilliseconds))
+            """) ?? .max
     }
 
     private static let finding =
@@ -248,7 +280,8 @@ extension AccountStore {
             "SELECT \(reportedColumns) FROM accounts WHERE requestId = ?1 AND entry = ?2 ORDER BY id LIMIT 1")
         try rows.bind(1, row.requestID)
         try rows.bind(2, row.entry)
-        return try rows.step() ? Self.row(rows, from: 0) : AccountGroups.rows(of: row.requestID, database).first
+        return try rows.step()
+            ? Self.row(rows, from: 0) : AccountGroups.rows(of: row.requestID, database).first { $0.entry == row.entry }
     }
 
     /// Whether the request was in flight during a possible gap in our records. A clean shutdown leaves no gap, and no request arrives while the
@@ -315,6 +348,71 @@ extension AccountStore {
                     reason: reason, requestID: rows.text(1) ?? "", entry: rows.text(2) ?? "", server: rows.text(3) ?? "",
                     at: UInt64(clamping: rows.integer(4)), foundAt: UInt64(clamping: rows.integer(5)),
                     model: rows.text(6) ?? "", ours: tokens(7), theirs: tokens(9)))
+        }
+        return found
+    }
+}
+
+/// A query for the open records that are due to be reported to a peer; see `rowsToReport`.
+private struct DueRecords {
+    let peer: String
+    let served: UInt64
+    let entered: UInt64
+    let after: Int64
+    let limit: Int
+
+    /// A row, or the due records of a group. Both take their IDs from one sequence.
+    private typealias Part = (id: Int64, rows: [AccountRow])
+
+    /// The first records by ID. A group is split only if it exceeds the limit alone; its rest then waits for the next round.
+    func read(_ database: borrowing Database) throws(StorageError) -> (rows: [AccountRow], last: Int64) {
+        var found: [AccountRow] = []
+        var last = after
+        for part in try (rows(database) + groups(database)).sorted(by: { $0.id < $1.id }) {
+            guard found.isEmpty || found.count + part.rows.count <= limit else { break }
+            found += part.rows.prefix(limit)
+            last = part.id
+        }
+        return (found, last)
+    }
+
+    private func statement(_ sql: String, _ database: borrowing Database) throws(StorageError) -> Statement {
+        var statement = try database.statement(sql)
+        try statement.bind(1, peer)
+        try statement.bind(2, after)
+        try statement.bind(3, Int64(clamping: served))
+        try statement.bind(4, Int64(clamping: entered))
+        return statement
+    }
+
+    private func rows(_ database: borrowing Database) throws(StorageError) -> [Part] {
+        var rows = try statement(
+            """
+            SELECT id, \(AccountStore.reportedColumns) FROM accounts
+            WHERE state = 0 AND peer = ?1 AND id > ?2 AND at + milliseconds < iif(scope = 2, ?3, ?4) ORDER BY id
+            """, database)
+        var found: [Part] = []
+        while found.count < limit, try rows.step() { found.append((rows.integer(0), [AccountStore.row(rows, from: 1)])) }
+        return found
+    }
+
+    private func groups(_ database: borrowing Database) throws(StorageError) -> [Part] {
+        var groups = try statement(
+            """
+            SELECT \(StoredGroup.columns) FROM accountGroups
+            WHERE open > 0 AND peer = ?1 AND id > ?2 AND since < iif(isServed, ?3, ?4) ORDER BY id
+            """, database)
+        var found: [Part] = []
+        var count = 0
+        while count < limit, try groups.step() {
+            let group = StoredGroup(groups)
+            let cutoff = group.parties.isServed ? served : entered
+            var due: [AccountRow] = []
+            try group.read(database) {
+                if $0.state == .open, $0.row.at + UInt64($0.row.milliseconds) < cutoff { due.append($0.row.withoutKey) }
+            }
+            if !due.isEmpty { found.append((group.id, due)) }
+            count += due.count
         }
         return found
     }

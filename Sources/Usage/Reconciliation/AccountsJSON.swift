@@ -1,4 +1,5 @@
 import Base
+import Glibc
 import Storage
 import Transport
 
@@ -62,15 +63,60 @@ private func invalid(_ range: Range<Int>) -> JSONSyntaxError {
     JSONSyntaxError(offset: range.lowerBound, reason: "a member is missing or has the wrong type")
 }
 
-/// The members of a row.
+/// The members of a row, in the order in which they are written.
 private enum Member: UInt8, CaseIterable {
-    case requestID, entry, at, user, subject, model, variant, route, outcome, status, isDirect, isContinuation, isEstimated
-    case requests, failures, inputTokens, outputTokens, cachedTokens, milliseconds
-    // These may be missing or null.
-    case server, key, project, firstTokenMilliseconds
+    case requestID, entry, server, at, user, subject, key, project, model, variant, route, outcome, status
+    case isDirect, isContinuation, isEstimated, requests, failures, inputTokens, outputTokens, cachedTokens
+    case firstTokenMilliseconds, milliseconds
 
-    static let required: UInt32 = 1 << UInt32(server.rawValue) - 1
-    static let names = allCases.map { Array("\($0)".utf8) }
+    /// The others may be missing or null.
+    static let required = Set(allCases).subtracting([.server, .key, .project, .firstTokenMilliseconds]).reduce(0) {
+        $0 | $1.bit
+    }
+
+    var bit: UInt32 { 1 << UInt32(rawValue) }
+
+    var name: StaticString {
+        switch self {
+        case .requestID: "requestID"
+        case .entry: "entry"
+        case .server: "server"
+        case .at: "at"
+        case .user: "user"
+        case .subject: "subject"
+        case .key: "key"
+        case .project: "project"
+        case .model: "model"
+        case .variant: "variant"
+        case .route: "route"
+        case .outcome: "outcome"
+        case .status: "status"
+        case .isDirect: "isDirect"
+        case .isContinuation: "isContinuation"
+        case .isEstimated: "isEstimated"
+        case .requests: "requests"
+        case .failures: "failures"
+        case .inputTokens: "inputTokens"
+        case .outputTokens: "outputTokens"
+        case .cachedTokens: "cachedTokens"
+        case .firstTokenMilliseconds: "firstTokenMilliseconds"
+        case .milliseconds: "milliseconds"
+        }
+    }
+
+    /// Searches from the member after `previous`, which is nearly always the one.
+    init?(_ key: UnsafeRawBufferPointer, after previous: Member) {
+        guard let bytes = key.baseAddress else { return nil }
+        var member = previous
+        repeat {
+            member = Member(rawValue: member.rawValue + 1) ?? .requestID
+            if member.name.utf8CodeUnitCount == key.count, memcmp(bytes, member.name.utf8Start, key.count) == 0 {
+                self = member
+                return
+            }
+        } while member != previous
+        return nil
+    }
 }
 
 extension TextBuffer {
@@ -80,7 +126,7 @@ extension TextBuffer {
             append(byte: separator)
             separator = UInt8(ascii: ",")
             append("\"")
-            Member.names[Int(member.rawValue)].withUnsafeBufferPointer { append($0) }
+            append(member.name)
             append("\":")
         }
         func text(_ member: Member, _ value: String?) {
@@ -131,6 +177,7 @@ private struct RowReader: JSONFieldVisitor {
         requestID: "", entry: "", server: nil, at: 0, user: "", subject: "", model: "", route: "", outcome: "", status: 0)
     /// One bit for each `Member`.
     var seen: UInt32 = 0
+    var previous = Member.milliseconds
 
     static func read(_ bytes: UnsafeRawBufferPointer, _ range: Range<Int>) throws(JSONSyntaxError) -> AccountRow {
         var reader = RowReader(bytes: bytes)
@@ -141,11 +188,11 @@ private struct RowReader: JSONFieldVisitor {
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         let bytes = bytes
-        guard kind != .null,
-            let index = Member.names.firstIndex(where: { $0.count == key.count && $0.elementsEqual(bytes[key]) }),
-            let member = Member(rawValue: UInt8(index))
-        else { return }
-        seen |= 1 << UInt32(index)
+        guard kind != .null, let member = Member(UnsafeRawBufferPointer(rebasing: bytes[key]), after: previous) else {
+            return
+        }
+        seen |= member.bit
+        previous = member
         func text() throws(JSONSyntaxError) -> String {
             guard kind == .string else { throw invalid(value) }
             return JSONScanner.text(bytes, in: value.lowerBound + 1..<value.upperBound - 1)
