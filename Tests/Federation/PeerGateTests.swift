@@ -63,6 +63,20 @@ import Trust
         }
     }
 
+    @Test func aVerifiedChainCountsForOneMoment() {
+        var recent = RecentChains()
+        let moment = RecentChains.Moment(round: 1, second: 100)
+        for leaf in 0...RecentChains.limit { recent.add([[UInt8(leaf)], [9]], of: node, at: moment) }
+        #expect(recent.node(of: [[0], [9]], at: moment) == node)
+        #expect(recent.node(of: [[0], [8]], at: moment) == nil, "with another issuer")
+        #expect(recent.node(of: [[UInt8(RecentChains.limit)], [9]], at: moment) == nil, "beyond the limit")
+        for later in [RecentChains.Moment(round: 2, second: 100), RecentChains.Moment(round: 1, second: 101)] {
+            #expect(recent.node(of: [[0], [9]], at: later) == nil)
+            recent.add([[1]], of: node, at: later)
+            #expect(recent.node(of: [[0], [9]], at: later) == nil)
+        }
+    }
+
     @Test func aRevokedNodeIsRefusedAndItsWordWithIt() throws {
         let certificate = try leaf()
         _ = try gate.admit(shown(certificate), isDialled: false)

@@ -14,6 +14,7 @@ package final class PeerGate: Sendable {
     /// Roots of linked federations, by name.
     private let linked = Locked<[String: TrustBundle]>([:])
     private let proven = VerifiedCertificates()
+    private let recent = Locked(RecentChains())
     /// Newly revoked nodes that are being notified; we may still connect to them.
     private let notifying = Locked<Set<NodeID>>([])
     /// Up to two nodes that have connected to us. One may be `doctor`, using this node's own certificate.
@@ -71,11 +72,13 @@ package final class PeerGate: Sendable {
     /// - Parameter isDialled: Whether we initiated the connection.
     /// - Throws: `PeerRefusal`; for a revoked peer, a `TransportError` with that code, so that the peer is notified.
     package func admit(_ shown: PeerCertificates, isDialled: Bool) throws -> NodeID {
+        let (chain, moment) = ([shown.leaf] + shown.intermediates, RecentChains.Moment(round: round, second: Self.now))
+        if let node = recent.withLock({ $0.node(of: chain, at: moment) }) { return try admit(node, isDialled: isDialled) }
         let leaf = try Certificate(der: shown.leaf)
         let intermediates = try shown.intermediates.map { try Certificate(der: $0) }
         let node: NodeID
         do throws(PeerRefusal) {
-            let identity = try current.verify(leaf: leaf, intermediates: intermediates, now: Self.now)
+            let identity = try current.verify(leaf: leaf, intermediates: intermediates, now: moment.second)
             let isOurs = identity.federation == federation
             node = NodeID(federation: isOurs ? nil : identity.federation, site: identity.site, node: identity.node)
             proven.add(leaf, intermediates: intermediates, of: node)
@@ -87,6 +90,11 @@ package final class PeerGate: Sendable {
             }
             throw TransportError(.revoked, "\(error)")
         }
+        recent.withLock { $0.add(chain, of: node, at: moment) }
+        return try admit(node, isDialled: isDialled)
+    }
+
+    private func admit(_ node: NodeID, isDialled: Bool) throws -> NodeID {
         try admits(node)
         if !isDialled { callers.withLock { if $0.count < 2 { $0.insert(node) } } }
         return node
@@ -162,6 +170,27 @@ package final class PeerGate: Sendable {
 
     package static func decode(_ encoded: String) -> Certificate? {
         (try? Base64.decode(encoded)).flatMap { try? Certificate(der: $0) }
+    }
+}
+
+/// The certificate chains that were verified within one second and one state of the ledger, in which the result cannot change. A burst of
+/// requests opens many connections between the same two nodes, and OpenSSL takes milliseconds to parse and verify a chain.
+struct RecentChains {
+    struct Moment: Equatable {
+        let round: UInt64
+        let second: Int64
+    }
+
+    static let limit = 64
+
+    private var moment: Moment?
+    private var nodes: [[[UInt8]]: NodeID] = [:]
+
+    func node(of chain: [[UInt8]], at now: Moment) -> NodeID? { now == moment ? nodes[chain] : nil }
+
+    mutating func add(_ chain: [[UInt8]], of node: NodeID, at now: Moment) {
+        if now != moment { (moment, nodes) = (now, [:]) }
+        if nodes.count < Self.limit { nodes[chain] = node }
     }
 }
 
