@@ -174,21 +174,6 @@ package func nearest(_ name: String, among names: [String]) -> String? {
     return best.name
 }
 
-/// The Levenshtein distance, computed with one row of memory.
-private func editDistance(_ a: [UInt8], _ b: [UInt8]) -> Int {
-    var row = Array(0...b.count)
-    for (i, x) in a.enumerated() {
-        var diagonal = row[0]
-        row[0] = i + 1
-        for (j, y) in b.enumerated() {
-            let above = row[j + 1]
-            row[j + 1] = min(above + 1, row[j] + 1, diagonal + (x == y ? 0 : 1))
-            diagonal = above
-        }
-    }
-    return row[b.count]
-}
-
 extension APIError {
     package static func invalidParameter(_ name: String, _ message: String) -> APIError {
         APIError(400, code: "invalid_parameter", parameter: name, message)
