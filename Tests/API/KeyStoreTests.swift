@@ -39,7 +39,7 @@ private final class Shop: Sendable {
     func remove() { try? FileManager.default.removeItem(atPath: folder) }
 
     func identify(_ text: String, at time: UInt64 = now) -> Authentication {
-        Array(text.utf8).withUnsafeBytes { store.identify($0, nowSeconds: time) }
+        Array(text.utf8).withUnsafeBytes { store.identify($0, digest: Digest.sha256($0), nowSeconds: time) }
     }
 
     /// The code of a refusal; nil for a caller.

@@ -21,7 +21,7 @@ import Trust
                 expiresAt: .max, limits: KeyLimits(networks: ["10.0.0.0/8"]))
         }
 
-        func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication {
+        func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
             .caller(Caller(user: key.owner.current.user, role: .user, key: key))
         }
     }

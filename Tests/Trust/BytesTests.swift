@@ -1,5 +1,6 @@
 import Testing
-import Trust
+
+@testable import Trust
 
 @Suite struct BytesTests {
     /// FIPS 180-4 examples, and sizes around the block of 64 bytes.
@@ -65,5 +66,13 @@ import Trust
         let tokens = Set((0..<100).map { _ in Random.token() })
         #expect(tokens.count == 100)
         for token in tokens { #expect(try Base64.decodeURL(token).count == 32) }
+    }
+}
+
+@Test func aDigestMemoAlwaysGivesTheDigest() {
+    let memo = DigestMemo()
+    let (longest, tooLong) = (String(repeating: "x", count: DigestMemo.capacity), String(repeating: "x", count: 5000))
+    for text in ["token", "token", "tokem", "toke", "", "token-1", tooLong, "token-1", longest, longest, longest + "x"] {
+        Array(text.utf8).withUnsafeBytes { #expect(memo.digest(of: $0) == Digest.sha256($0)) }
     }
 }

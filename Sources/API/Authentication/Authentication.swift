@@ -82,8 +82,9 @@ package protocol Authenticator: Sendable {
     ///
     /// - Parameters:
     ///   - token: as sent, without `Bearer `.
+    ///   - digest: the SHA-256 of the token.
     ///   - nowSeconds: Unix time.
-    func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication
+    func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication
 
     /// Asks the identity providers about a token that `identify` does not know.
     ///
@@ -115,9 +116,9 @@ package final class AuthenticationChain: Authenticator {
     /// Replaces the static tokens, for a configuration reload.
     package func replaceTokens(with tokens: StaticTokens) { self.tokens.replace(with: tokens) }
 
-    package func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication {
-        if let caller = tokens.current.caller(token) { return .caller(caller) }
-        return keys?.identify(token, nowSeconds: nowSeconds) ?? .unknown
+    package func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
+        if let caller = tokens.current.caller(digest: digest) { return .caller(caller) }
+        return keys?.identify(token, digest: digest, nowSeconds: nowSeconds) ?? .unknown
     }
 
     package func introspect(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?) async
@@ -147,7 +148,7 @@ package struct StaticTokens: Authenticator {
 
     package init(_ callers: [SHA256Digest: Caller]) { self.callers = callers }
 
-    package func caller(_ token: UnsafeRawBufferPointer) -> Caller? { callers[Digest.sha256(token)] }
+    package func caller(digest: SHA256Digest) -> Caller? { callers[digest] }
 
     /// The proof for a `TokenChallenge`; nil if the challenge matches none of these tokens.
     package func proof(for question: String, api: String) -> String? {
@@ -157,8 +158,8 @@ package struct StaticTokens: Authenticator {
         .first { constantTimeEqual(Array($0.question.utf8), Array(question.utf8.prefix(97))) }?.proof
     }
 
-    package func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication {
-        caller(token).map { .caller($0) } ?? .unknown
+    package func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
+        caller(digest: digest).map { .caller($0) } ?? .unknown
     }
 }
 

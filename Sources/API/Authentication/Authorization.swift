@@ -18,7 +18,8 @@ extension NodeAPI {
     @inline(never)
     private func authorizeStoredToken(_ call: HTTPCall, _ role: Role, _ path: () -> String) throws(APIError) -> Bool {
         guard let token = token(of: call) else { throw missingToken() }
-        let found = authenticator.identify(token, nowSeconds: wallSeconds())
+        let found = authenticator.identify(
+            token, digest: call.exchange.inFlight.digest(of: token), nowSeconds: wallSeconds())
         if case .unknown = found { return false }
         try accept(found, for: call, role, path)
         return true

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import Transport
+import Trust
 
 /// The state of one in-flight request: its client, the sink for its response, and its progress. There is one instance per connection, reused so
 /// that the request path does not allocate. Confined to its worker.
@@ -42,6 +43,7 @@ public final class InFlightRequest {
 
     /// Storage for the next request's receipt.
     var spareTrail: TrailSlot?
+    private var lastToken: DigestMemo?
 
     /// Captures token counts and the finish reason from the response.
     let notes = ResponseTap()
@@ -61,6 +63,12 @@ public final class InFlightRequest {
         self.sink = sink
         self.cancellation = cancellation
         registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
+    }
+
+    /// The SHA-256 of the client's token. A connection that is reused mostly brings the same one again.
+    public func digest(of token: UnsafeRawBufferPointer) -> SHA256Digest {
+        if lastToken == nil, serial > 0 { lastToken = DigestMemo() }
+        return lastToken?.digest(of: token) ?? Digest.sha256(token)
     }
 
     /// Whether the client is gone.

@@ -136,6 +136,31 @@ extension Digest {
     }
 }
 
+/// Remembers the digest of the last secret, which it compares in constant time and erases when it is done with it.
+public final class DigestMemo {
+    /// Longer secrets are not remembered.
+    static let capacity = 128
+
+    private let secret = UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 8)
+    private var last: (count: Int, digest: SHA256Digest)?
+
+    public init() {}
+
+    deinit {
+        OPENSSL_cleanse(secret, Self.capacity)
+        secret.deallocate()
+    }
+
+    public func digest(of bytes: UnsafeRawBufferPointer) -> SHA256Digest {
+        guard let start = bytes.baseAddress, bytes.count <= Self.capacity else { return Digest.sha256(bytes) }
+        if let last, last.count == bytes.count, CRYPTO_memcmp(secret, start, bytes.count) == 0 { return last.digest }
+        let digest = Digest.sha256(bytes)
+        secret.copyMemory(from: start, byteCount: bytes.count)
+        last = (bytes.count, digest)
+        return digest
+    }
+}
+
 /// Compares secrets in a time that depends only on their lengths.
 public func constantTimeEqual(_ a: [UInt8], _ b: [UInt8]) -> Bool {
     guard a.count == b.count else { return false }

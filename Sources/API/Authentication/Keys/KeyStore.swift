@@ -90,7 +90,7 @@ package final class KeyStore: Sendable {
     }
 
     /// Authenticates an API key. Tokens without the key prefix are `.unknown`.
-    package func identify(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64) -> Authentication {
+    package func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
         guard token.starts(with: KeyText.prefix.utf8) else { return .unknown }
         guard let site = KeyText.site(token) else {
             return .refused(AuthenticationRefusal(code: "invalid_key", "this looks like an API key, but is malformed"))
@@ -101,7 +101,6 @@ package final class KeyStore: Sendable {
                     code: "key_of_other_site",
                     "this key was created at the site \(site) and is valid only there; this is \(self.site)"))
         }
-        let digest = Digest.sha256(token)
         guard let key = state.withLock({ $0.byDigest[digest] }) else {
             return .refused(
                 AuthenticationRefusal(
