@@ -60,8 +60,10 @@ public actor Worker {
     public nonisolated func stop() { loop.stop() }
 
     /// Runs `body` on this worker with its context.
+    ///
+    /// Without the loop as its executor preference, a task may be suspended between checking for an event and waiting for it, and miss the event.
     public func run<Result: Sendable>(_ body: @Sendable (WorkerContext) async -> Result) async -> Result {
-        await body(context)
+        await withTaskExecutorPreference(loop) { await body(context) }
     }
 
     /// Starts `body` on this worker and does not wait for it.
