@@ -269,16 +269,11 @@ extension HTTPExchange {
 
 /// Periodically signals to a client that its response is still pending.
 final class InterimTimer: TimerNode {
-    /// Weak, because the loop may hold the timer after the connection is gone.
-    weak var exchange: HTTPExchange?
+    /// Set only while keep-alives are wanted. A weak reference would slow down every retain and release of the exchange.
+    var exchange: HTTPExchange?
     var interval: UInt64 = 0
     /// Response bytes sent as of the previous check.
     var sentBefore = 0
-
-    init(_ exchange: HTTPExchange) {
-        self.exchange = exchange
-        super.init()
-    }
 
     override func expired() { exchange?.interimIsDue() }
 }
@@ -288,15 +283,18 @@ extension HTTPExchange {
     /// §10.1) before the response, or a comment between the events of a stream. Stops when the response ends. Only for clients that accept
     /// interim responses, that is, other nodes.
     public func startKeepAlives(every interval: UInt64) {
-        let timer = interim ?? InterimTimer(self)
+        let timer = interim ?? InterimTimer()
         interim = timer
+        timer.exchange = self
         timer.interval = interval
         timer.sentBefore = bytesSent
         worker.loop.arm(timer, at: worker.loop.now &+ interval)
     }
 
     func stopKeepAlives() {
-        if let interim { worker.loop.disarm(interim) }
+        guard let interim else { return }
+        worker.loop.disarm(interim)
+        interim.exchange = nil
     }
 
     func interimIsDue() {
