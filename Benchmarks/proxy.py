@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import dataclasses
 import json
+import math
 import os
 import pathlib
 import re
@@ -261,8 +262,9 @@ def cpu_nanoseconds(pid: int) -> int:
     return time.clock_gettime_ns((~pid << 3) | scheduler_clock)
 
 
-def drive(server: Server, seconds: float, connections: int, folder: pathlib.Path) -> dict:
-    """Loads a server with wrk; gives requests completed, requests a second and errors."""
+def drive(server: Server, seconds: float, connections: int, folder: pathlib.Path,
+          meanwhile: Callable[[int], object] = lambda _: None) -> dict:
+    """Loads a server with wrk; gives requests completed, requests a second and errors. `meanwhile` gets wrk's process id."""
     script = folder / "post.lua"
     script.write_text(
         'wrk.method = "POST"\n'
@@ -274,9 +276,11 @@ def drive(server: Server, seconds: float, connections: int, folder: pathlib.Path
         '  io.write(string.format("RESULT %d %d %d %d\\n", summary.requests, summary.duration,\n'
         "    e.connect + e.read + e.write + e.timeout + e.status, latency:percentile(50)))\n"
         "end\n")
-    output = subprocess.run(
-        ["taskset", "-c", str(LOAD_CPU), "wrk", "-t1", f"-c{connections}", f"-d{seconds:g}s", "-s", str(script),
-         f"{server.url}/v1/chat/completions"], capture_output=True, text=True, check=True).stdout
+    command = ["taskset", "-c", str(LOAD_CPU), "wrk", "-t1", f"-c{connections}", f"-d{math.ceil(seconds)}s",
+               "-s", str(script), f"{server.url}/v1/chat/completions"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as wrk:
+        meanwhile(wrk.pid)
+        output = wrk.communicate()[0]
     found = re.search(r"^RESULT (\d+) (\d+) (\d+) (\d+)$", output, re.MULTILINE)
     if not found:
         raise SystemExit(f"proxy: cannot read wrk's output:\n{output}")
@@ -285,15 +289,39 @@ def drive(server: Server, seconds: float, connections: int, folder: pathlib.Path
             "medianMilliseconds": median / 1000}
 
 
-def measure(server: Server, options: argparse.Namespace, folder: pathlib.Path) -> dict:
+def measure_whole_run(server: Server, options: argparse.Namespace, folder: pathlib.Path) -> tuple[dict, float]:
+    """Gives wrk's result and the nanoseconds a request, from opening the connections to closing them."""
     drive(server, options.warm_up, options.connections, folder)
     before = sum(map(cpu_nanoseconds, server.processes))
     result = drive(server, options.seconds, options.connections, folder)
-    spent = sum(map(cpu_nanoseconds, server.processes)) - before
+    return result, (sum(map(cpu_nanoseconds, server.processes)) - before) / max(1, result["requests"])
+
+
+def measure_within_run(server: Server, options: argparse.Namespace, folder: pathlib.Path) -> tuple[dict, float]:
+    """The same on connections that are open already. When wrk ends, it abandons its requests, and the proxies close their
+    connections for them. wrk sends each request with one write, which the kernel counts."""
+    samples = []
+
+    def sample(wrk: int) -> None:
+        for seconds in options.warm_up, options.seconds:
+            time.sleep(seconds)
+            writes = re.search(r"syscw: (\d+)", pathlib.Path(f"/proc/{wrk}/io").read_text())[1]
+            samples.append((sum(map(cpu_nanoseconds, server.processes)), int(writes)))
+
+    result = drive(server, options.warm_up + options.seconds + 0.5, options.connections, folder, sample)
+    spent, requests = (after - before for before, after in zip(*samples))
+    if not 0 < requests <= result["requests"] + options.connections:
+        raise SystemExit(f"proxy: {server.name}, {server.way}: {requests} writes for {result['requests']} requests")
+    return result, spent / requests
+
+
+def measure(server: Server, options: argparse.Namespace, folder: pathlib.Path) -> dict:
+    # Streams begin in waves, so the number that begin in some seconds says little.
+    method = measure_whole_run if options.reconnect or server.way == "stream" else measure_within_run
+    result, nanoseconds = method(server, options, folder)
     if result["errors"] or not result["requests"]:
         raise SystemExit(f"proxy: {server.name}, {server.way}: {result['errors']} errors in {result['requests']} requests")
-    return {"server": server.name, "way": server.way, **result,
-            "cpuMicrosecondsPerRequest": spent / result["requests"] / 1000}
+    return {"server": server.name, "way": server.way, **result, "cpuMicrosecondsPerRequest": nanoseconds / 1000}
 
 
 def private_kilobytes(pid: int) -> int:
@@ -365,12 +393,13 @@ def positive(text: str) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, prog="Benchmarks/proxy")
     parser.add_argument("--repeats", type=int, default=3, help="measurements of each server, alternating (default 3)")
-    parser.add_argument("--seconds", type=positive, default=5, help="length of a measurement (default 5)")
+    parser.add_argument("--seconds", type=positive, default=10, help="length of a measurement (default 10)")
     parser.add_argument("--warm-up", type=positive, default=3, help="seconds of load before each (default 3)")
     parser.add_argument("--connections", type=int, default=64, help="kept connections (default 64)")
     parser.add_argument("--loops", type=int, default=1, help="event loops of the node; nginx has one worker (default 1)")
     parser.add_argument("--way", choices=list(WAYS), action="append", help="measure this way; may be given again (default: all)")
     parser.add_argument("--only", choices=["nginx", "meshnode"], help="measure one of the two")
+    parser.add_argument("--reconnect", action="store_true", help="include opening the connections in each measurement")
     parser.add_argument("--quotas", action="store_true", help="give each user two limits that no measurement reaches")
     parser.add_argument("--memory", action="store_true", help="measure the node's private memory instead")
     parser.add_argument("--json", action="store_true", help="one JSON object on stdout")
