@@ -167,7 +167,7 @@ extension Router {
             do throws(TransportError) {
                 let remainder = try write(request, to: connection, &leg)
                 if request.hedge == nil, remainder == .nothing {
-                    try await connection.stream.flush()
+                    if !connection.stream.flushSoon() { try await connection.stream.flush() }
                     status = try await readHead(connection, stopAtContinue: false, wait)
                 } else {
                     switch try await sendAndReadHead(request, remainder, connection, leg.destination, wait, fields: fields) {

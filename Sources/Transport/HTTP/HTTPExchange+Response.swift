@@ -123,6 +123,10 @@ extension HTTPExchange {
     /// - Returns: false if it was not fully sent; `flush` must follow.
     public func writeNow(_ bytes: UnsafeRawBufferPointer) -> Bool {
         append(bytes)
+        return flushNow()
+    }
+
+    private func flushNow() -> Bool {
         do throws(TransportError) { return try stream.flushNow() } catch {
             stream.fail(error)
             return false
@@ -170,7 +174,10 @@ extension HTTPExchange {
 
     public func finishNow(body: UnsafeRawBufferPointer) -> Forwarding {
         guard body.count <= Self.copiedBytes, body.count == lengthLeft else { return .declined }
-        guard writeNow(body) else { return .blocked }
+        append(body)
+        // Reading the next request completes the flush, so that must be what comes next.
+        let awaitsRequest = !closesAfter && self.body.isComplete && stream.input.count == self.body.rawStart
+        guard awaitsRequest && stream.flushSoon() || flushNow() else { return .blocked }
         answer = .done
         return .done
     }

@@ -238,13 +238,11 @@ final class HTTPServerConnection {
         await service.handler.handle(exchange)
         isIdle = true
         usedAt = worker.loop.now
-        switch await exchange.finish() {
-        case .next: return true
-        case .close: return false
-        case .closeLingering:
-            await stream.closeLingering()
-            return false
-        }
+        let finish = await exchange.finish()
+        if finish == .next { return true }
+        try? await stream.finishFlush()
+        if finish == .closeLingering { await stream.closeLingering() }
+        return false
     }
 
     /// Returns false if the connection closed cleanly before a request.

@@ -35,6 +35,8 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     private var wheel: TimerWheel
     private var due: [TimerNode] = []
     private var arrived: [UnownedJob] = []
+    /// Streams whose output is sent after the jobs (`Stream.flushSoon`).
+    private var unsent: [Stream] = []
 
     /// Connections with authenticated peers, tracked so that they can be closed when a peer is no longer trusted.
     var proven: [ObjectIdentifier: any AuthenticatedConnection] = [:]
@@ -48,6 +50,8 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     public private(set) var now: UInt64
     /// Maximum jobs run between two polls of the descriptors, so that neither starves the other.
     private static let maxJobsPerIteration = 512
+    /// Maximum number of streams whose output waits for other jobs.
+    static let maxUnsent = 32
 
     public init() throws(TransportError) {
         epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
@@ -166,7 +170,19 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
         while left > 0, let job = jobs.pop() {
             job.runSynchronously(isolatedTo: serial, taskExecutor: task)
             left &-= 1
+            if unsent.count >= Self.maxUnsent { sendUnsent() }
         }
+        sendUnsent()
+    }
+
+    func sendSoon(_ stream: Stream) {
+        assertCurrent()
+        unsent.append(stream)
+    }
+
+    private func sendUnsent() {
+        unsent.reverse()
+        while let stream = unsent.popLast() { stream.sendDeferred() }
     }
 
     /// The epoll timeout in milliseconds: 0 if work is pending, -1 to wait indefinitely.

@@ -21,6 +21,20 @@ public final class Stream: Source {
     /// Whether a `flush` is waiting for the socket, so that part of its data may already be sent.
     var isWriting = false
 
+    /// What has become of the output that `flushSoon` left to the loop.
+    private enum DeferredOutput {
+        case none
+        /// The loop has not tried to send it yet.
+        case due
+        /// The socket did not take all of it, so the task must send the rest.
+        case blocked
+    }
+
+    private var deferred = DeferredOutput.none
+    /// The buffer space that a waiting `fill` wants, or 0 if none is waiting; and the number of bytes that the loop has read for it.
+    private var wantedBytes: Int32 = 0
+    private var prefetched: Int32?
+
     var readWaiter: UnsafeContinuation<Void, Never>?
     var writeWaiter: UnsafeContinuation<Void, Never>?
     /// Reads directly from the loop on behalf of the waiting task.
@@ -76,12 +90,21 @@ public final class Stream: Source {
         }
         if events & ~MESH_EPOLLOUT != 0 {
             canRead = true
-            if readWaiter != nil, forwarder?.forwardReceived() != true { wakeReader() }
+            if readWaiter != nil, forwarder?.forwardReceived() != true {
+                prefetch()
+                wakeReader()
+            }
         }
         if events & ~MESH_EPOLLIN != 0 {
             canWrite = true
             wakeWriter()
         }
+    }
+
+    /// Reads for a waiting `fill`, so that the loop makes the system calls of all ready streams before any of their tasks runs.
+    private func prefetch() {
+        guard wantedBytes > 0, !peerHungUp else { return }
+        do throws(TransportError) { prefetched = try fillNow(Int(wantedBytes)).map(Int32.init) } catch { fail(error) }
     }
 
     override func expired() {
@@ -132,6 +155,7 @@ public final class Stream: Source {
 
     /// Fails all pending and future operations. The owner must still call `close`.
     public func fail(_ error: TransportError) {
+        sendDeferred()
         guard failure == nil else { return }
         failure = error
         receiver?.receiverLeft()
@@ -150,6 +174,7 @@ public final class Stream: Source {
     /// Closes the connection, sending close_notify first if it uses TLS.
     public func close() {
         guard isOpen else { return }
+        sendDeferred()
         isOpen = false
         closeSecure()
         loop.proven[ObjectIdentifier(self)] = nil
@@ -184,14 +209,27 @@ extension Stream {
     /// - Parameter wanted: the minimum buffer space to offer.
     public func fill(_ wanted: Int = 1024) async throws(TransportError) -> Int {
         while true {
-            if let received = try fillNow(wanted) { return received }
-            if tls?.mustSendFirst == true {
+            if let received = try takePrefetched(orRead: wanted) {
+                if deferred != .none { try await finishFlush() }
+                return received
+            }
+            if deferred == .blocked {
+                try await finishFlush()
+            } else if tls?.mustSendFirst == true {
                 try await waitWritable()
             } else {
                 try checkReadDeadline()
+                wantedBytes = Int32(clamping: wanted)
                 await waitForBytes()
+                wantedBytes = 0
             }
         }
+    }
+
+    private func takePrefetched(orRead wanted: Int) throws(TransportError) -> Int? {
+        guard let received = prefetched.take() else { return try fillNow(wanted) }
+        try checkOpen()
+        return Int(received)
     }
 
     /// Reads available bytes into `input` without waiting.
@@ -244,6 +282,41 @@ extension Stream {
         }
         output.releaseBlock()
         return true
+    }
+
+    /// Maximum size of output that `flushSoon` takes. An idle socket has room for it.
+    static let deferredBytes = 8192
+
+    /// Leaves sending `output` to the loop, which does so for many streams in a row before it waits again. The kernel's code and the program's then
+    /// displace each other less often from the processor's caches.
+    ///
+    /// `output` must stay as it is until `fill` or `finishFlush` has returned. An error fails the stream.
+    ///
+    /// - Returns: false if the caller must `flush` instead.
+    public func flushSoon() -> Bool {
+        guard output.count <= Self.deferredBytes, deferred == .none, !peerHungUp, failure == nil else { return false }
+        deferred = .due
+        loop.sendSoon(self)
+        return true
+    }
+
+    /// Sends what `flushSoon` has left, as far as the socket takes it.
+    func sendDeferred() {
+        guard deferred == .due else { return }
+        deferred = .none
+        do throws(TransportError) {
+            guard try !flushNow() else { return }
+            deferred = .blocked
+            wakeReader()
+        } catch { fail(error) }
+    }
+
+    /// Returns once the output of `flushSoon` is sent.
+    @inline(never)
+    func finishFlush() async throws(TransportError) {
+        guard deferred != .none else { return }
+        deferred = .none
+        try await flush()
     }
 
     /// Sends `output` and then `bytes` without copying them. They must stay valid until this returns.
