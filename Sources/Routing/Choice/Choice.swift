@@ -100,7 +100,7 @@ public struct Choice: Sendable {
         guard needs.policy == .best || needs.policy == .home, needs.sites == nil else { return nil }
         for index in candidates.indices where tried & (1 << UInt64(index)) == 0 && candidates.isLocal(index) {
             let candidate = candidates[index]
-            guard exclusion(of: candidate, for: needs) == nil else { continue }
+            if case .some = exclusion(of: candidate, for: needs) { continue }
             let isHere = needs.servedBy == 0 || needs.servedBy == candidate.tag || needs.policy == .home
             guard isHere, loads[index].free > 0, !isSkipped(loads[index], needs, now: now) else { return nil }
             return Picked(index: index, reason: .home, hasRoom: true)

@@ -46,11 +46,11 @@ public final class ResponseLengthTable: Sendable {
 
     /// The table key for a user and a model; never 0.
     public static func key(user: String, model: String) -> UInt64 {
-        var hasher = Hasher()
-        hasher.combine(user)
-        hasher.combine(model)
-        return UInt64(bitPattern: Int64(hasher.finalize())) | 1
+        AffinityKey.hash(model, AffinityKey.hash(user, seed)) | 1
     }
+
+    /// Random, so that nobody can choose a name that shares another user's entry.
+    private static let seed = UInt64.random(in: .min ... .max)
 
     /// A token count that nearly all responses for this key stay below; nil if there are too few samples.
     public func most(of key: UInt64) -> Int? {
