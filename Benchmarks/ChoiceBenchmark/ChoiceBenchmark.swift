@@ -64,10 +64,10 @@ enum ChoiceBenchmark {
     private static func candidate(site: Int, model: Int, now: UInt64, random: inout SplitMix64) -> Candidate {
         let load = LiveLoad()
         let slots = 4 << Int.random(in: 0..<5, using: &random)
-        let mostRunning = site == 0 ? slots - 1 : slots
+        let peakRunning = site == 0 ? slots - 1 : slots
         for age in [90, 60, 30, 1] as [UInt64] {
             load.update(
-                slots: slots, running: Int.random(in: 0...mostRunning, using: &random), waiting: 0,
+                slots: slots, running: Int.random(in: 0...peakRunning, using: &random), waiting: 0,
                 now: now - age * 1_000_000_000)
         }
         load.setRoundTrip(seconds: Double.random(in: 0.002..<0.08, using: &random))

@@ -122,10 +122,11 @@ enum LimitsBenchmark {
     private static func one(_ request: QuotaRequest, _ rules: QuotaRules) async {
         do throws(QuotaRefusal) {
             guard
-                let hold = try await rules.take(request, TokenEstimate(expected: 1500, least: 500), now: now, deadline: .max)
+                let reservation = try await rules.take(
+                    request, TokenEstimate(expected: 1500, minimum: 500), now: now, deadline: .max)
             else { return }
-            _ = hold.met
-            hold.settle(700)
+            _ = reservation.appliedQuotas
+            reservation.settle(700)
         } catch {
             print("a request was refused: \(error.message)")
             exit(1)

@@ -183,12 +183,12 @@ extension APIError {
 extension ClosedRange<UInt64> {
     /// Converts a number of seconds from a request's body.
     /// - Throws: if it is outside this range.
-    package func seconds(_ given: Double?, of name: String) throws(APIError) -> UInt64? {
-        guard let given else { return nil }
-        guard given.isFinite, given >= Double(lowerBound), given <= Double(upperBound) else {
+    package func seconds(_ value: Double?, of name: String) throws(APIError) -> UInt64? {
+        guard let value else { return nil }
+        guard value.isFinite, value >= Double(lowerBound), value <= Double(upperBound) else {
             throw .invalidParameter(name, "\(name) takes \(lowerBound) to \(upperBound)")
         }
-        return UInt64(given)
+        return UInt64(value)
     }
 }
 

@@ -104,9 +104,9 @@ package final class EventBuffer: Sendable {
     /// Returns the events after `id` in order, or something to wait on if there are none yet.
     package func read(after id: UInt64, _ reader: UInt64) -> Step {
         state.withLock { state in
-            let news = Self.after(id, state.changes) + Self.after(id, state.requests)
-            guard news.isEmpty else {
-                return .events(Array(news.sorted { $0.id < $1.id }.prefix(limits.batch)))
+            let unread = Self.after(id, state.changes) + Self.after(id, state.requests)
+            guard unread.isEmpty else {
+                return .events(Array(unread.sorted { $0.id < $1.id }.prefix(limits.batch)))
             }
             let waiter = OneShotWaiter()
             state.readers[reader] = waiter

@@ -63,7 +63,7 @@ package struct Registry: Sendable {
 /// A store of personal data that can be purged by user.
 package protocol PersonalStore: Sendable {
     /// The store's name in the response to a purge, such as `receipts`.
-    var holds: String { get }
+    var storeName: String { get }
 
     /// Deletes all of a user's data.
     ///

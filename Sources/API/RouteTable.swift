@@ -78,11 +78,11 @@ package final class Route: Sendable {
         guard parameter == nil ? bytes.count == fixedCount : bytes.count > fixedCount, let start = bytes.baseAddress else {
             return false
         }
-        func stands(_ text: String, at offset: Int) -> Bool {
+        func hasText(_ text: String, at offset: Int) -> Bool {
             var text = text
             return text.withUTF8 { text in text.baseAddress.map { memcmp(start + offset, $0, text.count) == 0 } ?? true }
         }
-        return stands(path, at: 0) && (parameter == nil || stands(tail, at: bytes.count - tail.utf8.count))
+        return hasText(path, at: 0) && (parameter == nil || hasText(tail, at: bytes.count - tail.utf8.count))
     }
 }
 

@@ -64,7 +64,7 @@ extension AccessCapability {
                     item.field("site", witness.site)
                     item.field("node", witness.node)
                     describe(witness.head, &item)
-                    item.field("heardAt", Timestamp.text(seconds: witness.heardAt / 1000))
+                    item.field("heardAt", Timestamp.text(seconds: witness.lastContactAt / 1000))
                 }
             })
     }

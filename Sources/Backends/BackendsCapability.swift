@@ -32,7 +32,7 @@ package final class BackendsCapability: Capability {
     package let node: NodeContext
     private let globus: GlobusSite?
     private let served: Snapshot<[String: LocalModel]>
-    private let inForce: Locked<ActiveConfiguration>
+    private let activeConfiguration: Locked<ActiveConfiguration>
     private let starts: ModelStartStore
     private let startsForOthers: RemoteStartLimiter
     private let callbacks: CallbackRoutes
@@ -46,7 +46,7 @@ package final class BackendsCapability: Capability {
     {
         let configuration = node.environment.configuration
         (self.node, globus, served, self.onNodeTime) = (node, local.globus, local.served, onNodeTime)
-        inForce = Locked(ActiveConfiguration(configuration: configuration, backends: local.backends))
+        activeConfiguration = Locked(ActiveConfiguration(configuration: configuration, backends: local.backends))
         starts = ModelStartStore(directory: configuration.stateDirectory, log: node.environment.log)
         startsForOthers = RemoteStartLimiter(limit: configuration.limits.startsForOthers)
         unprobed = Locked(Set(0..<local.backends.servers.count + local.backends.endpoints.count))
@@ -81,7 +81,7 @@ package final class BackendsCapability: Capability {
     /// Whether every server and endpoint has been polled once.
     package var knowsOwnModels: Bool { unprobed.withLock { $0.isEmpty } }
 
-    package func start() { watch(inForce.withLock { $0.backends }) }
+    package func start() { watch(activeConfiguration.withLock { $0.backends }) }
 
     /// False while a server of this node runs a request, so that the node does not exit during other nodes' requests.
     package var isIdle: Bool {
@@ -95,7 +95,7 @@ package final class BackendsCapability: Capability {
     // MARK: Reloading
 
     package func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void {
-        let old = inForce.withLock { $0 }
+        let old = activeConfiguration.withLock { $0 }
         let backends = try ModelBackends(next, site: globus, proxy: node.links.proxy, log: log, keeping: old)
         let authorities = try backends.renewedAuthorities(next)
         return {
@@ -127,12 +127,12 @@ package final class BackendsCapability: Capability {
         let (mesh, models) = (mesh, backends.models)
         Task { await mesh.serve(models) }
         for poller in old.pollers where !pollers.contains(where: { $0 === poller }) { poller.stop() }
-        inForce.withLock { $0 = ActiveConfiguration(configuration: next, backends: backends, pollers: pollers) }
+        activeConfiguration.withLock { $0 = ActiveConfiguration(configuration: next, backends: backends, pollers: pollers) }
     }
 
     // MARK: Polling
 
-    private func heard(_ server: Int) { unprobed.withLock { _ = $0.remove(server) } }
+    private func markProbed(_ server: Int) { unprobed.withLock { _ = $0.remove(server) } }
 
     /// Starts monitoring the backends, and publishes changes.
     private func watch(_ backends: ModelBackends) {
@@ -140,10 +140,10 @@ package final class BackendsCapability: Capability {
         installHooks(to: backends.models)
         let pollers = backends.servers.enumerated().map { index, server in
             poll(server, backends.models.filter { $0.runs(on: server) }, on: workers[index % workers.count]) {
-                self.heard(index)
+                self.markProbed(index)
             }
         }
-        inForce.withLock { $0.pollers = pollers }
+        activeConfiguration.withLock { $0.pollers = pollers }
         for (index, entry) in backends.endpoints.enumerated() {
             let log = log
             let watch = EndpointMonitor(
@@ -152,9 +152,9 @@ package final class BackendsCapability: Capability {
                 changed: {
                     Task {
                         await mesh.publishCatalog()
-                        self.heard(backends.servers.count + index)
+                        self.markProbed(backends.servers.count + index)
                     }
-                }, took: onNodeTime, log: { log.warnThrottled("endpoint \($0.prefix(60))", $0) })
+                }, onJobs: onNodeTime, log: { log.warnThrottled("endpoint \($0.prefix(60))", $0) })
             watch.start(on: workers[index % workers.count])
         }
         globus?.registerFunctions(
@@ -177,9 +177,9 @@ package final class BackendsCapability: Capability {
 
     /// Starts polling one server.
     ///
-    /// - Parameter heard: called after the first probe, and after each probe that changes the catalog.
+    /// - Parameter onProbed: called after the first probe, and after each probe that changes the catalog.
     private func poll(
-        _ server: InferenceServer, _ models: [LocalModel], on worker: Worker, heard: @escaping @Sendable () -> Void
+        _ server: InferenceServer, _ models: [LocalModel], on worker: Worker, onProbed: @escaping @Sendable () -> Void
     ) -> HealthPoller {
         let mesh = mesh
         let poller = HealthPoller(
@@ -189,7 +189,7 @@ package final class BackendsCapability: Capability {
             Task {
                 await mesh.publishCatalog()
                 // Only after publishing: clients send requests as soon as this node reports ready.
-                heard()
+                onProbed()
             }
         }
         poller.start(on: worker)
@@ -205,7 +205,8 @@ package struct ActiveConfiguration: Sendable {
 
     /// Returns the running model that can be reused for `model`, or nil if a new one must be created.
     func model(like model: ModelConfiguration) -> LocalModel? {
-        guard let before = configuration.models.first(where: { $0.id == model.id }), before.runs(like: model) else {
+        guard let before = configuration.models.first(where: { $0.id == model.id }), before.hasSameBackend(like: model)
+        else {
             return nil
         }
         return backends.models.first { $0.id == model.id }
@@ -214,7 +215,7 @@ package struct ActiveConfiguration: Sendable {
 
 extension ModelConfiguration {
     /// Whether both run in the same way. A model's other settings can change while it serves requests.
-    package func runs(like other: ModelConfiguration) -> Bool {
+    package func hasSameBackend(like other: ModelConfiguration) -> Bool {
         backend == other.backend && admission == other.admission && start == other.start
     }
 }

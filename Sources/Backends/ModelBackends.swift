@@ -162,13 +162,14 @@ package struct ModelBackends: Sendable {
         let tls = address.scheme == "https" ? try TLSContext.client(caFile: caFile) : nil
         var settings = Upstream.Settings()
         settings.connectTimeout = nanoseconds(configuration.timeouts.connectSeconds)
-        let way = proxy?.way(to: address.host) ?? .direct
+        let dialPath = proxy?.dialPath(to: address.host) ?? .direct
         // Proxies drop idle connections, and a silent drop would be noticed only by the next request.
-        if case .proxy = way {
-            settings.idleLife = min(settings.idleLife, 2 * nanoseconds(configuration.timeouts.linkKeepAliveSeconds))
+        if case .proxy = dialPath {
+            settings.idleLifetime = min(settings.idleLifetime, 2 * nanoseconds(configuration.timeouts.linkKeepAliveSeconds))
         }
         let upstream = Upstream(
-            target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings, way: way)
+            target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings,
+            dialPath: dialPath)
         // Request paths include their own /v1.
         var path = address.path.withoutTrailingSlashes
         let place = gateway.map {

@@ -10,9 +10,9 @@ public func editDistance<Letter: Equatable>(_ a: [Letter], _ b: [Letter]) -> Int
         swap(&last, &row)
         row[0] = i + 1
         for j in b.indices {
-            var least = min(last[j + 1] + 1, row[j] + 1, last[j] + (a[i] == b[j] ? 0 : 1))
-            if i > 0, j > 0, a[i] == b[j - 1], a[i - 1] == b[j] { least = min(least, beforeLast[j - 1] + 1) }
-            row[j + 1] = least
+            var minimum = min(last[j + 1] + 1, row[j] + 1, last[j] + (a[i] == b[j] ? 0 : 1))
+            if i > 0, j > 0, a[i] == b[j - 1], a[i - 1] == b[j] { minimum = min(minimum, beforeLast[j - 1] + 1) }
+            row[j + 1] = minimum
         }
     }
     return row[b.count]

@@ -270,7 +270,7 @@ extension Schema {
 
     fileprivate static let batch: Schema = [
         "id": .text, "object": .text, "endpoint": .text, "model": .maybe(.text), "input_file_id": .text,
-        "completion_window": .text, "status": .words(BatchStatus.self), "output_file_id": .maybe(.text),
+        "completion_window": .text, "status": .enumeration(BatchStatus.self), "output_file_id": .maybe(.text),
         "error_file_id": .maybe(.text), "created_at": .integer, "expires_at": .integer,
         "request_counts": ["total": .integer, "completed": .integer, "failed": .integer],
         "usage": ["input_tokens": .integer, "output_tokens": .integer, "total_tokens": .integer],

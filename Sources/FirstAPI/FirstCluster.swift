@@ -42,10 +42,12 @@ extension FirstCluster {
         writer.field("base_url", FirstPath.prefix + name)
         writer.object("frameworks") { frameworks in
             for (framework, models) in Dictionary(grouping: models, by: \.framework).sorted(by: { $0.key < $1.key }) {
-                let able = models.reduce(into: Capabilities()) { $0.formUnion($1.able) }
+                let usableCapabilities = models.reduce(into: Capabilities()) { $0.formUnion($1.usableCapabilities) }
                 frameworks.object(framework) {
                     $0.field("models", models.map(\.id))
-                    $0.field("endpoints", Self.routes.filter { able.contains($0.capability) }.map(\.path.description))
+                    $0.field(
+                        "endpoints",
+                        Self.routes.filter { usableCapabilities.contains($0.capability) }.map(\.path.description))
                 }
             }
         }
@@ -127,10 +129,10 @@ extension FirstModel {
             (.chat, ["chat_completions", "responses", "messages"]), (.completions, ["completions"]),
             (.embeddings, ["embeddings"]),
         ]
-        writer.field("api_protocols", protocols.flatMap { able.contains($0) ? $1 : [] })
+        writer.field("api_protocols", protocols.flatMap { usableCapabilities.contains($0) ? $1 : [] })
         if let contextTokens { writer.field("context_window_tokens", contextTokens) }
         writer.field("input_modalities", ["text"] + (known.contains(.images) ? ["image"] : []))
-        writer.object("tool_calling") { $0.field("supported", able.contains([.chat, .tools])) }
+        writer.object("tool_calling") { $0.field("supported", usableCapabilities.contains([.chat, .tools])) }
         writer.object("reasoning") { $0.field("supported", known.contains(.reasoning)) }
     }
 }
@@ -146,7 +148,7 @@ struct FirstModel: Equatable {
     var etaSeconds: Double?
     var contextTokens: Int?
     /// The capabilities that requests may ask for.
-    var able: Capabilities
+    var usableCapabilities: Capabilities
     /// The capabilities that the model is known to have.
     var known: Capabilities = []
 
@@ -179,7 +181,7 @@ extension FirstModel {
             id: id, framework: Self.framework(of: best.variant), state: state, reason: best.variant.stateReason,
             etaSeconds: best.variant.etaSeconds,
             contextTokens: candidates.compactMap { $0.variant.contextTokens.value }.min(),
-            able: candidates.reduce(into: []) { $0.formUnion($1.able) },
+            usableCapabilities: candidates.reduce(into: []) { $0.formUnion($1.usableCapabilities) },
             known: candidates.reduce(into: []) { $0.formUnion($1.capabilities ?? []) })
     }
 }

@@ -137,9 +137,9 @@ extension FirstCapability {
             if error.code != "model_not_found" { throw error }
         }
         let here = found.filter { $0.node.siteName == site }
-        func isAble(_ candidate: Candidate) -> Bool { candidate.able.contains(route.capability) }
-        if here.contains(where: isAble) { return }
-        guard firstCandidates(at: site).contains(where: isAble) else {
+        func supportsRoute(_ candidate: Candidate) -> Bool { candidate.usableCapabilities.contains(route.capability) }
+        if here.contains(where: supportsRoute) { return }
+        guard firstCandidates(at: site).contains(where: supportsRoute) else {
             throw APIError(unsupported: String(route.path.description.dropFirst("/v1/".count)), at: place.cluster)
         }
         // If only this model lacks the capability, routing gives a better error.

@@ -18,11 +18,11 @@ package enum StateDirectory {
         if access(path, F_OK) != 0 {
             try orFail { try SecretFile.makeDirectory(path) }
         }
-        let hold = try FileLock.take(
+        let directoryLock = try FileLock.take(
             "\(path)/\(lockName)", seconds: lockSeconds,
             held: "a node is running with the state in \(path): stop it first, or name another stateDirectory")
         try StateSwap(directory: path).undo()
-        return hold
+        return directoryLock
     }
 
     /// Whether a node or a command is using the directory.

@@ -118,18 +118,19 @@ extension OperationsCapability {
                 400, code: "invalid_parameter", parameter: "user",
                 "user must be the name of the user to purge, 1 to \(Block.subjectBytes) bytes")
         }
-        var removed: [(holds: String, count: Int)] = []
+        var removed: [(storeName: String, count: Int)] = []
         var failed: [String] = []
         for store in api.registry.current.personalData {
             do {
-                removed.append((store.holds, try await store.purge(user: user)))
+                removed.append((store.storeName, try await store.purge(user: user)))
             } catch {
-                log.error("\(store.holds) could not be purged: \(error)")
+                log.error("\(store.storeName) could not be purged: \(error)")
                 let mustWait = (error as? StorageError)?.code == .busy
-                failed.append(store.holds + (mustWait ? " (the purge must wait for a program that reads the database)" : ""))
+                failed.append(
+                    store.storeName + (mustWait ? " (the purge must wait for a program that reads the database)" : ""))
             }
         }
-        let counts = removed.map { "\($0.count) \($0.holds)" }.joined(separator: ", ")
+        let counts = removed.map { "\($0.count) \($0.storeName)" }.joined(separator: ", ")
         // The audit log records who purged whom; the node's own log does not name the user again.
         audit.record(
             .operator, actor: call.actor, subject: "user \(user)",
@@ -144,7 +145,7 @@ extension OperationsCapability {
         await call.json(
             JSONWriter.object { root in
                 root.field("user", user)
-                root.object("removed") { for entry in removed { $0.field(entry.holds, entry.count) } }
+                root.object("removed") { for entry in removed { $0.field(entry.storeName, entry.count) } }
             })
     }
 }

@@ -111,8 +111,8 @@ package actor QuotaService {
 
     /// Saves changes off the event loop: at most once a second, and less often if writing is slow.
     private func saveIfChanged() {
-        let began = mesh_monotonic_ns()
-        guard began >= writesAt else { return }
+        let startedAt = mesh_monotonic_ns()
+        guard startedAt >= writesAt else { return }
         let memory = ledger.memory()
         if let written, !memory.differs(from: written), memory.at <= written.at + Self.maximumAgeMilliseconds { return }
         written = memory
@@ -120,13 +120,13 @@ package actor QuotaService {
         let file = file
         Task(executorPreference: loop) {
             await Task.detached { file.save(memory) }.value
-            await self.hasWritten(since: began)
+            await self.hasWritten(since: startedAt)
         }
     }
 
-    private func hasWritten(since began: UInt64) {
+    private func hasWritten(since startedAt: UInt64) {
         let now = mesh_monotonic_ns()
-        writesAt = now + (now - began) * Self.writePauseFactor
+        writesAt = now + (now - startedAt) * Self.writePauseFactor
     }
 }
 

@@ -57,12 +57,12 @@ package struct QuotasCapability: Capability {
         writer.field("subject", count.quota.key.subject)
         writer.field("unit", count.quota.key.unit.rawValue)
         writer.field("window", count.quota.key.window.rawValue)
-        writer.field("limit", report.stand.limit)
-        writer.field("remaining", report.stand.remaining)
+        writer.field("limit", report.status.limit)
+        writer.field("remaining", report.status.remaining)
         writer.field("taken", count.taken)
         writer.field("borrowed", count.borrowed)
         writer.field("lent", count.lent)
-        writer.field("resetSeconds", report.stand.resetSeconds)
+        writer.field("resetSeconds", report.status.resetSeconds)
         writer.field("shared", count.quota.isShared)
     }
 }
@@ -95,7 +95,7 @@ extension Schema {
         "quotas": [
             [
                 "rule": .text, "subject": .text, "unit": .word(["requests", "tokens"]),
-                "window": .words(QuotaKey.Window.self), "limit": .integer, "remaining": .integer, "taken": .integer,
+                "window": .enumeration(QuotaKey.Window.self), "limit": .integer, "remaining": .integer, "taken": .integer,
                 "borrowed": .integer, "lent": .integer,
                 "resetSeconds": .number, "shared": .boolean,
             ]

@@ -54,8 +54,8 @@ public struct Failure: Sendable, Equatable {
         case timeStands
     }
 
-    /// How the check failed. A different manner implies a different cause.
-    public enum Manner: Sendable, Hashable {
+    /// How the check failed. A different mode implies a different cause.
+    public enum Mode: Sendable, Hashable {
         /// An invariant was violated, or a measurement was out of bounds.
         case beyond
         /// The expectation was met too late.
@@ -69,7 +69,7 @@ public struct Failure: Sendable, Equatable {
     }
 
     public var kind: Kind
-    public var manner = Manner.beyond
+    public var mode = Mode.beyond
     public var text: String
     /// The index of the last step performed, counting those added by chaos; nil if none was.
     public var step: Int?
@@ -90,7 +90,7 @@ public struct Measure: Sendable, Equatable {
     public var text: String
     /// The measured value; nil if the expectation was never met.
     public var measured: Double?
-    public var aim: Double
+    public var target: Double
     public var unit: String
     public var isHeld: Bool
 }
@@ -150,7 +150,7 @@ public struct TraceLine: Sendable {
         case .change(let node, let change):
             add("event", "change")
             add("node", node.description)
-            add("change", "\(change.words)")
+            add("change", "\(change.phrase)")
         case .notice(let node, let notice):
             add("event", "notice")
             add("node", node.description)
@@ -162,7 +162,7 @@ public struct TraceLine: Sendable {
 }
 
 extension Change {
-    fileprivate var words: String {
+    fileprivate var phrase: String {
         switch self {
         case .nodeState(let id, let from, let to): "\(id) \(from?.rawValue ?? "new") -> \(to.rawValue)"
         case .record(let id, let kind): "\(id) \(kind)"

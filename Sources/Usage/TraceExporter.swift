@@ -217,7 +217,7 @@ struct TraceDocument {
         if span.parent != 0 { out.field("parentSpanId", TraceContext.digits(span.parent)) }
         out.field("name", span.name)
         out.field("kind", span.kind.rawValue)
-        out.field("startTimeUnixNano", String(span.began &+ trace.epoch))
+        out.field("startTimeUnixNano", String(span.startedAt &+ trace.epoch))
         out.field("endTimeUnixNano", String(span.ended &+ trace.epoch))
         write(span.attributes, &out)
         if span.firstTokenAt != 0 {

@@ -90,9 +90,9 @@ func anAnswerThatIsTooLongGoesOnInAWindow(_ ownBytes: Int, _ totalBytes: Int) th
     #expect(read(answer, reader).bytes.count == 10)
     #expect(answer.join() == nil, "its beginning is gone")
     #expect(!answer.settle { _, _ in true })
-    #expect(!answer.isLeft(for: 10 * second, now: 100 * second))
+    #expect(!answer.isAbandoned(for: 10 * second, now: 100 * second))
     answer.leave(reader, now: 100 * second)
-    #expect(answer.isLeft(for: 10 * second, now: 100 * second), "nobody could come back to it")
+    #expect(answer.isAbandoned(for: 10 * second, now: 100 * second), "nobody could come back to it")
 }
 
 @Test func whatIsHeldIsPaidForUntilItIsGone() throws {
@@ -112,10 +112,10 @@ func anAnswerThatIsTooLongGoesOnInAWindow(_ ownBytes: Int, _ totalBytes: Int) th
     let answer = answer()
     let readers = [try #require(answer.join()), try #require(answer.join())]
     answer.leave(readers[0], now: 100 * second)
-    #expect(!answer.isLeft(for: 10 * second, now: 200 * second))
+    #expect(!answer.isAbandoned(for: 10 * second, now: 200 * second))
     answer.leave(readers[1], now: 200 * second)
-    #expect(!answer.isLeft(for: 10 * second, now: 210 * second))
-    #expect(answer.isLeft(for: 10 * second, now: 211 * second))
+    #expect(!answer.isAbandoned(for: 10 * second, now: 210 * second))
+    #expect(answer.isAbandoned(for: 10 * second, now: 211 * second))
 }
 
 @Test(arguments: [

@@ -63,7 +63,7 @@ private final class Shop: Sendable {
     // What was seen of the owner later counts from the next use on.
     var left = alice
     left.groups = []
-    shop.store.saw(left, nowSeconds: now + 1)
+    shop.store.recordIdentity(left, nowSeconds: now + 1)
     guard case .caller(let later) = shop.identify(made.text, at: now + 1) else { throw CancellationError() }
     #expect(later.user.identity.groups == [])
 }
@@ -118,7 +118,7 @@ func aLoginOfTheFutureIsOneOfNow(_ login: UInt64) async throws {
     let made = try await shop.store.make(CreateKeyRequest(name: "laptop"), for: alice, nowSeconds: now)
     #expect(shop.code(made.text, at: now + 7 * day - 1) == nil)
     #expect(shop.code(made.text, at: now + 7 * day) == "key_sleeps")
-    shop.store.saw(alice, nowSeconds: now + 8 * day)
+    shop.store.recordIdentity(alice, nowSeconds: now + 8 * day)
     #expect(shop.code(made.text, at: now + 8 * day) == nil)
 }
 
@@ -130,7 +130,7 @@ func aLoginOfTheFutureIsOneOfNow(_ login: UInt64) async throws {
     #expect(shop.code(made.text) == nil)
     // Out of the group: the key is of no use, and no other is made, at the login page neither.
     user.groups = []
-    shop.store.saw(user, nowSeconds: now + 1)
+    shop.store.recordIdentity(user, nowSeconds: now + 1)
     guard case .refused(let refusal) = shop.identify(made.text, at: now + 1) else { throw CancellationError() }
     #expect(refusal.status == 403 && refusal.code == "access_denied")
     let error = await #expect(throws: APIError.self) {
@@ -139,7 +139,7 @@ func aLoginOfTheFutureIsOneOfNow(_ login: UInt64) async throws {
     #expect(error?.status == 403 && error?.code == "access_denied")
     // A higher role will do, and a static token has its role by itself.
     user.groups = ["ops"]
-    shop.store.saw(user, nowSeconds: now + 2)
+    shop.store.recordIdentity(user, nowSeconds: now + 2)
     #expect(shop.code(made.text, at: now + 2) == nil)
     let job = try await shop.store.make(CreateKeyRequest(name: "job"), for: robot, token: robotToken, nowSeconds: now)
     #expect(shop.code(job.text) == nil)

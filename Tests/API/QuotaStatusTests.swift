@@ -16,15 +16,15 @@ import Testing
     }
 
     @Test func aLateAnswerTellsWhatIsLeftOfTheTime() {
-        let stand = QuotaStatus(limit: 1, remaining: 1, resetSeconds: 12.5)
-        #expect(stand.later(from: 1000, to: 3500).resetSeconds == 10)
-        #expect(stand.later(from: 1000, to: 60_000).resetSeconds == 0)
+        let status = QuotaStatus(limit: 1, remaining: 1, resetSeconds: 12.5)
+        #expect(status.later(from: 1000, to: 3500).resetSeconds == 10)
+        #expect(status.later(from: 1000, to: 60_000).resetSeconds == 0)
         // A clock that was set back.
-        #expect(stand.later(from: 1000, to: 0) == stand)
+        #expect(status.later(from: 1000, to: 0) == status)
     }
 
     @Test func timesAsAnthropicWritesThem() {
-        let stand = QuotaStatus(limit: 1, remaining: 1, resetSeconds: 12.5)
-        #expect(stand.resetTime(now: 2_000_000_000_900) == "2033-05-18T03:33:33Z")
+        let status = QuotaStatus(limit: 1, remaining: 1, resetSeconds: 12.5)
+        #expect(status.resetTime(now: 2_000_000_000_900) == "2033-05-18T03:33:33Z")
     }
 }

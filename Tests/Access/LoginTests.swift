@@ -14,27 +14,27 @@ private let alice = UserIdentity(
     private let b2 = SiteScope(site: "b", scope: "B", apis: ["https://b2"])
 
     @Test func nodesOfOneSiteStandTogether() {
-        let credible = SiteScope.credible([a, b, b2, b], site: "a", scope: "A", isShared: false)
+        let credible = SiteScope.credibleClaims([a, b, b2, b], site: "a", scope: "A", isShared: false)
         #expect(credible == [a, SiteScope(site: "b", scope: "B", apis: ["https://b1", "https://b2"])])
     }
 
     @Test func aScopeThatTwoSitesClaimIsNobodys() {
         let thief = SiteScope(site: "t", scope: "B", apis: ["https://t1"])
-        #expect(SiteScope.credible([a, b, thief], site: "a", scope: "A", isShared: false) == [a])
-        #expect(SiteScope.credible([a, thief, b], site: "a", scope: "A", isShared: true) == [a])
-        #expect(SiteScope.credible([b, thief], site: "a", scope: nil, isShared: true) == [])
+        #expect(SiteScope.credibleClaims([a, b, thief], site: "a", scope: "A", isShared: false) == [a])
+        #expect(SiteScope.credibleClaims([a, thief, b], site: "a", scope: "A", isShared: true) == [a])
+        #expect(SiteScope.credibleClaims([b, thief], site: "a", scope: nil, isShared: true) == [])
         // Not even while the site that it belongs to is away.
         let away = SiteScope(site: "b", scope: "B", apis: [])
-        #expect(SiteScope.credible([a, away, thief], site: "a", scope: "A", isShared: false) == [a])
-        #expect(SiteScope.credible([a, away, b2], site: "a", scope: "A", isShared: false) == [a, b2])
+        #expect(SiteScope.credibleClaims([a, away, thief], site: "a", scope: "A", isShared: false) == [a])
+        #expect(SiteScope.credibleClaims([a, away, b2], site: "a", scope: "A", isShared: false) == [a, b2])
     }
 
     @Test func theOwnScopeIsTheOwnSitesUnlessItIsShared() {
         let other = SiteScope(site: "b", scope: "A", apis: ["https://b1"])
         let sibling = SiteScope(site: "a", scope: "A", apis: ["https://a2"])
         let own = SiteScope(site: "a", scope: "A", apis: ["https://a1", "https://a2"])
-        #expect(SiteScope.credible([a, other, sibling], site: "a", scope: "A", isShared: false) == [own])
-        #expect(SiteScope.credible([a, other, sibling], site: "a", scope: "A", isShared: true) == [own, other])
+        #expect(SiteScope.credibleClaims([a, other, sibling], site: "a", scope: "A", isShared: false) == [own])
+        #expect(SiteScope.credibleClaims([a, other, sibling], site: "a", scope: "A", isShared: true) == [own, other])
     }
 }
 

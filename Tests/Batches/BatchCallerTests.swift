@@ -71,7 +71,7 @@ private let token = SHA256Digest.of("the token ci")
         let job = BatchJob(try manifest(of: alice), BatchState(), keys)
         #expect(code(job, keys) == nil && !job.refreshCreator())
         alice.groups = []
-        keys.saw(alice, nowSeconds: now + 5)
+        keys.recordIdentity(alice, nowSeconds: now + 5)
         #expect(code(job, keys) == "access_denied")
         // A restart does not bring the group back.
         #expect(job.refreshCreator() && !job.refreshCreator())
@@ -88,7 +88,7 @@ private let token = SHA256Digest.of("the token ci")
         // The role wants a newer login.
         #expect(code(job, keys, at: now + 21 * day) == LineVerdict.waitingForCreatorCode)
         alice.authenticatedAt = now + 21 * day
-        keys.saw(alice, nowSeconds: now + 21 * day)
+        keys.recordIdentity(alice, nowSeconds: now + 21 * day)
         #expect(code(job, keys, at: now + 51 * day - 1) == nil)
         #expect(code(job, keys, at: now + 51 * day) == LineVerdict.waitingForCreatorCode)
         #expect(

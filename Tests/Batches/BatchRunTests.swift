@@ -57,7 +57,7 @@ private let second: UInt64 = 1_000_000_000
             }
             now += second / 100
         }
-        #expect(now >= LaneLimiter.patience && now < LaneLimiter.patience + second)
+        #expect(now >= LaneLimiter.queueAfterNanoseconds && now < LaneLimiter.queueAfterNanoseconds + second)
         #expect(tries < 30)
         let another = pace.enterQueue(now: now)
         pace.leaveQueue()

@@ -201,7 +201,7 @@ private func invocation(_ line: String) throws -> Invocation {
             #expect(Set(command.options.map(\.name)).count == command.options.count)
             for option in command.options {
                 #expect(option.name.hasPrefix("--") && (option.value == .flag) == option.placeholder.isEmpty)
-                if let fallback = option.fallback { #expect(option.value.judge(fallback).fits) }
+                if let fallback = option.fallback { #expect(option.value.validate(fallback).fits) }
             }
         }
     }

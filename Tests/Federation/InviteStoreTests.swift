@@ -36,7 +36,7 @@ import Trust
     private func admit(_ candidate: InviteStore.Candidate) async throws -> Result<InviteStore.Grant, JoinRefusal> {
         try await store.admit(
             candidate,
-            judge: { invite, holder in
+            findRefusal: { invite, holder in
                 holder.map { $0.key == candidate.key ? nil : .nameTaken(site: invite.site, node: candidate.node) } ?? nil
             },
             make: { invite, isFirst in
@@ -86,7 +86,8 @@ import Trust
 
     @Test func aRefusalOfTheMakerCostsNothing() async throws {
         try await store.add(invite("a"))
-        let failed = try await store.admit(candidate("a"), judge: { _, _ in nil }, make: { _, _ in .failure(.failed("x")) })
+        let failed = try await store.admit(
+            candidate("a"), findRefusal: { _, _ in nil }, make: { _, _ in .failure(.failed("x")) })
         #expect(failed == .failure(.failed("x")))
         _ = try (try await admit(candidate("a", key: "k2"))).get()
     }

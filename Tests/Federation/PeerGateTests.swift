@@ -54,7 +54,7 @@ import Trust
     @Test func bothCertificatesOfANodeAreKnown() throws {
         let (old, new) = (try leaf(), try leaf())
         #expect(gate.certificate(of: node, keyID: Digest.hex(old.thumbprint)) == nil)
-        #expect(try gate.admit(shown(old), isDialled: false) == node)
+        #expect(try gate.admit(shown(old), isDialed: false) == node)
         _ = try gate.certificate(identity(new).certificate, issuers: identity(new).issuers ?? [], of: node)
         for certificate in [old, new] {
             let keyID = Digest.hex(certificate.thumbprint)
@@ -79,13 +79,13 @@ import Trust
 
     @Test func aRevokedNodeIsRefusedAndItsWordWithIt() throws {
         let certificate = try leaf()
-        _ = try gate.admit(shown(certificate), isDialled: false)
+        _ = try gate.admit(shown(certificate), isDialed: false)
         #expect(gate.isWithdrawn(node, identity(certificate)) == false)
         try revoke()
         #expect(gate.certificate(of: node, keyID: Digest.hex(certificate.thumbprint)) == nil)
         #expect(gate.isWithdrawn(node, identity(certificate)))
         #expect {
-            try self.gate.admit(self.shown(certificate), isDialled: true)
+            try self.gate.admit(self.shown(certificate), isDialed: true)
         } throws: { ($0 as? TransportError)?.code == .revoked }
         #expect(throws: RecordRefusal.revoked) {
             try self.gate.certificate(
@@ -98,24 +98,24 @@ import Trust
         let certificate = try leaf()
         try revoke()
         gate.beginRevocationNotice(to: [node])
-        #expect(try gate.admit(shown(certificate), isDialled: true) == node)
-        #expect(throws: TransportError.self) { try self.gate.admit(self.shown(certificate), isDialled: false) }
+        #expect(try gate.admit(shown(certificate), isDialed: true) == node)
+        #expect(throws: TransportError.self) { try self.gate.admit(self.shown(certificate), isDialed: false) }
         gate.endRevocationNotice(to: [node])
-        #expect(throws: TransportError.self) { try self.gate.admit(self.shown(certificate), isDialled: true) }
+        #expect(throws: TransportError.self) { try self.gate.admit(self.shown(certificate), isDialed: true) }
     }
 
     /// A connection that was made while the ledger changed is not forgotten with those that are judged.
     @Test func whatIsProvenMeanwhileStays() throws {
-        let proven = VerifiedCertificates()
+        let verifiedCertificates = VerifiedCertificates()
         let (old, new) = (try leaf(), try leaf("beta"))
         let other = NodeID(site: "beta", node: "a1")
-        proven.add(old, intermediates: [], of: node)
-        proven.retain { _, _ in
-            proven.add(new, intermediates: [], of: other)
+        verifiedCertificates.add(old, intermediates: [], of: node)
+        verifiedCertificates.retain { _, _ in
+            verifiedCertificates.add(new, intermediates: [], of: other)
             return false
         }
-        #expect(proven.entry(of: node, keyID: Digest.hex(old.thumbprint)) == nil)
-        #expect(proven.entry(of: other, keyID: Digest.hex(new.thumbprint)) != nil)
+        #expect(verifiedCertificates.entry(of: node, keyID: Digest.hex(old.thumbprint)) == nil)
+        #expect(verifiedCertificates.entry(of: other, keyID: Digest.hex(new.thumbprint)) != nil)
     }
 
     /// What a site's own authority put into a certificate is not repeated by the federation's.
@@ -132,11 +132,11 @@ import Trust
             id: try SPIFFEID(federation: "demo", site: "alpha", node: "a1"),
             publicKey: try PrivateKey.generate().publicKey(), dnsNames: ["api.beta.example"])
         let chain = PeerCertificates(leaf: theirs.der, intermediates: own.issuer.chain.map(\.der))
-        #expect(try gate.admit(chain, isDialled: false) == node)
+        #expect(try gate.admit(chain, isDialed: false) == node)
         #expect(!gate.chainsToFederationRoot(theirs, of: node))
         let ours = try leaf()
         #expect(!gate.chainsToFederationRoot(ours, of: node), "never shown")
-        _ = try gate.admit(shown(ours), isDialled: false)
+        _ = try gate.admit(shown(ours), isDialed: false)
         #expect(gate.chainsToFederationRoot(ours, of: node))
     }
 

@@ -93,7 +93,7 @@ import Trust
         func take(_ message: StatementExchange, _ ledger: TrustLedger) throws {
             for token in message.tokenData { _ = try ledger.take(token, now: now) }
         }
-        let question = try #require(StatementExchange.decode(StatementExchange(of: one.held, news: []).encode()))
+        let question = try #require(StatementExchange.decode(StatementExchange(of: one.held, newStatements: []).encode()))
         #expect(question.tokens.isEmpty)
         let reply = StatementExchange(of: other.held, lackedBy: question.have)
         #expect(reply.tokens.count == 2 || reply.tokens.count == 1)
@@ -125,7 +125,7 @@ import Trust
 
 extension StatementExchange {
     init(have: [String], tokens: [String]) {
-        self.init(of: [], news: tokens.map { Array($0.utf8) })
+        self.init(of: [], newStatements: tokens.map { Array($0.utf8) })
         self.have = have
     }
 }

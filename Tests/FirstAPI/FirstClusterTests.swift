@@ -12,9 +12,11 @@ import Testing
 
     private static func model(
         _ id: String = llama, _ state: ModelState = .running, framework: String = "vllm", reason: String? = nil,
-        etaSeconds: Double? = nil, able: Capabilities = [.chat, .completions, .embeddings]
+        etaSeconds: Double? = nil, usableCapabilities: Capabilities = [.chat, .completions, .embeddings]
     ) -> FirstModel {
-        FirstModel(id: id, framework: framework, state: state, reason: reason, etaSeconds: etaSeconds, able: able)
+        FirstModel(
+            id: id, framework: framework, state: state, reason: reason, etaSeconds: etaSeconds,
+            usableCapabilities: usableCapabilities)
     }
 
     private func same(_ ours: String, _ theirs: String) throws {
@@ -39,7 +41,9 @@ import Testing
     }
 
     @Test func endpointsAreThoseThatTheModelsHave() throws {
-        let models = [Self.model("e", framework: "api", able: .embeddings), Self.model("c", able: .chat)]
+        let models = [
+            Self.model("e", framework: "api", usableCapabilities: .embeddings), Self.model("c", usableCapabilities: .chat),
+        ]
         let frameworks = try WireJSON.parse([FirstCluster(name: "s", models: models)].endpoints)["clusters"]?["s"]?[
             "frameworks"]
         #expect(frameworks?["api"]?["endpoints"]?.items?.map(\.text) == ["/v1/embeddings"])
@@ -77,9 +81,9 @@ import Testing
     @Test func detailsInTheNamesOfItsClient() throws {
         var seeing = Self.model("b")
         seeing.contextTokens = 8192
-        seeing.able.insert(.tools)
+        seeing.usableCapabilities.insert(.tools)
         seeing.known = [.chat, .images, .reasoning]
-        let cluster = FirstCluster(name: "sophia", models: [Self.model("a", able: .embeddings), seeing])
+        let cluster = FirstCluster(name: "sophia", models: [Self.model("a", usableCapabilities: .embeddings), seeing])
         #expect(try WireJSON.parse(cluster.details(of: nil)).items?.map { $0["id"]?.text } == ["a", "b"])
         try same(
             cluster.details(of: "b"),

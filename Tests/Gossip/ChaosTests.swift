@@ -69,7 +69,7 @@ import Testing
         templates.append(Message(.announce(bench.machine.digest(mask: .max))))
         templates.append(
             Message(
-                .delta(Delta(items: [bench.item("z", .identity(identity(of: node("z"))))], isNews: true)),
+                .delta(Delta(items: [bench.item("z", .identity(identity(of: node("z"))))], isAnnounced: true)),
                 claims: [
                     Claim(node: node("x"), version: Version(generation: 7, sequence: 1), state: .dead),
                     Claim(node: bench.me, version: Version(generation: 100, sequence: 1), state: .suspect),

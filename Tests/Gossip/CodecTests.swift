@@ -18,7 +18,7 @@ import Testing
         Message(.summary(Summary(hash: 0x0102_0304_0506_0708, nodes: 9)), claims: claims),
         Message(.buckets((0..<64).map { UInt64($0) &* 0x9e37_79b9_7f4a_7c15 })),
         Message(.digest(mask: .max, [entry, DigestEntry(origin: 0)])),
-        Message(.delta(Delta(items: [item, item], wants: [entry], isNews: true, hasMore: true)), claims: claims),
+        Message(.delta(Delta(items: [item, item], wants: [entry], isAnnounced: true, hasMore: true)), claims: claims),
         Message(.delta(Delta())), Message(.announce([entry])), Message(.ping), Message(.probe(node("target"))),
         Message(.probeResult(node("target"), reachable: true)), Message(.ack, claims: claims),
     ]

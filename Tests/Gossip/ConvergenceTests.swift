@@ -51,9 +51,9 @@ import Testing
         let network = TestNetwork(["a", "b"])
         network.script(.start("a", seeds: ["a"]), .run(3))
         #expect(network.notices.filter { $0.notice == .seedIsSelf(address: "a:8200") }.count == 1)
-        let begun = network.machines[node("a")]?.counters.exchangesBegun
+        let begun = network.machines[node("a")]?.counters.exchangesStarted
         network.script(.run(10))
-        #expect(network.machines[node("a")]?.counters.exchangesBegun == begun)
+        #expect(network.machines[node("a")]?.counters.exchangesStarted == begun)
     }
 
     @Test func aSeedThatComesLateIsFound() throws {

@@ -58,7 +58,7 @@ private let testCases: [PolicyCase] = [
 
 @Test(arguments: testCases) func dataGoesWhereItsClassesAllow(_ testCase: PolicyCase) throws {
     let model = variant(testCase.accepts, testCase.path)
-    let demands = try policy.demands(of: user(), asked: testCase.classes, nowSeconds: 1)
+    let demands = try policy.demands(of: user(), requested: testCase.classes, nowSeconds: 1)
     #expect(demands.refusal(by: model, at: "gamma", isAway: testCase.isAway) == testCase.expected)
     // The serving site comes to the same by what it is told.
     #expect(
@@ -68,10 +68,10 @@ private let testCases: [PolicyCase] = [
 
 @Test func aClassThatIsNotKnownIsAnError() {
     #expect(throws: UnknownDataClass(name: "secret", known: all)) {
-        try policy.demands(of: user(), asked: ["phi", "secret"], nowSeconds: 1)
+        try policy.demands(of: user(), requested: ["phi", "secret"], nowSeconds: 1)
     }
     #expect(throws: UnknownDataClass(name: "phi", known: [])) {
-        try DataPolicy.none.demands(of: user(), asked: ["phi"], nowSeconds: 1)
+        try DataPolicy.none.demands(of: user(), requested: ["phi"], nowSeconds: 1)
     }
 }
 
@@ -84,7 +84,7 @@ private let testCases: [PolicyCase] = [
 
 @Test func usersDataStaysWhereTheirSiteLetsItGo() throws {
     func refusal(_ user: UserIdentity?, at site: String) throws -> DataRefusal? {
-        try policy.demands(of: user, asked: [], nowSeconds: 1).refusal(by: variant([], .onSite), at: site, isAway: true)
+        try policy.demands(of: user, requested: [], nowSeconds: 1).refusal(by: variant([], .onSite), at: site, isAway: true)
     }
     #expect(try refusal(user(), at: "gamma") == nil)
     #expect(try refusal(user("anl.gov"), at: "beta") == nil)
@@ -96,9 +96,9 @@ private let testCases: [PolicyCase] = [
 }
 
 @Test func someUsersDataHasAClassWhateverTheySay() throws {
-    let demands = try policy.demands(of: user(groups: ["clinic"]), asked: ["cloud"], nowSeconds: 1)
+    let demands = try policy.demands(of: user(groups: ["clinic"]), requested: ["cloud"], nowSeconds: 1)
     #expect(demands.classes == ["cloud", "phi"])
     #expect(demands.paths == [.onSite])
-    #expect(try policy.demands(of: user(groups: ["clinic"]), asked: ["phi"], nowSeconds: 1).classes == ["phi"])
-    #expect(try policy.demands(of: user(), asked: [], nowSeconds: 1).isEmpty)
+    #expect(try policy.demands(of: user(groups: ["clinic"]), requested: ["phi"], nowSeconds: 1).classes == ["phi"])
+    #expect(try policy.demands(of: user(), requested: [], nowSeconds: 1).isEmpty)
 }

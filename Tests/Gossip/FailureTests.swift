@@ -166,7 +166,7 @@ import Testing
             origin: hash(of: "s3", in: network), kind: .identity, version: ghost.record.version, token: ghost.token)
         network.act(node("s0")) {
             $0.onExchange(
-                Message(.delta(Delta(items: [item], isNews: true))), from: node("s1"), now: network.now,
+                Message(.delta(Delta(items: [item], isAnnounced: true))), from: node("s1"), now: network.now,
                 wallSeconds: network.wallSeconds, authority: FakeAuthority(signer: node("s0"))
             ).directives
         }

@@ -106,9 +106,9 @@ import Testing
             bench.receive(.announce([DigestEntry(origin: 1, generation: 9, identity: 9)]), from: "stranger").reply?.body
                 == .ack)
         _ = bench.receive(.ping, claims: [claim], from: "stranger")
-        #expect(bench.machine.doubts.isEmpty)
+        #expect(bench.machine.unconfirmedSuspicions.isEmpty)
         _ = bench.receive(.ping, claims: [claim], from: "peer")
-        #expect(bench.machine.doubts[node("other").digestHash]?.accusers == [node("peer")])
+        #expect(bench.machine.unconfirmedSuspicions[node("other").digestHash]?.accusers == [node("peer")])
     }
 }
 
@@ -166,11 +166,11 @@ import Testing
             _ = bench.receive(
                 .delta(Delta(items: [bench.item(name, .identity(identity(of: node(name))))])), from: "other\(index % 9)")
             claims.append(
-                Claim(node: node(name), version: Version(generation: 7, sequence: 1), state: .unreachable, isHearsay: true))
+                Claim(node: node(name), version: Version(generation: 7, sequence: 1), state: .unreachable, isRumor: true))
         }
         bench.now = bench.now.adding(seconds: 4)
         for start in stride(from: 0, to: 300, by: 60) { _ = bench.receive(.ping, claims: Array(claims[start..<start + 60])) }
-        #expect(bench.machine.hearsayInRound <= 64)
+        #expect(bench.machine.rumorsInRound <= 64)
         #expect(bench.machine.view.nodes.allSatisfy { $0.state == .alive })
     }
 

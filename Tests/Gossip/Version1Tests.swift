@@ -45,7 +45,7 @@ import Testing
 
     // MARK: - What was written
 
-    private static let doubts = [
+    private static let unconfirmedSuspicions = [
         Claim(
             node: NodeID(site: "argonne", node: "n1"), version: Version(generation: 1_700_000_000, sequence: 2),
             state: .suspect),
@@ -73,13 +73,13 @@ import Testing
 
     static let vectors = [
         Vector(
-            .summary(Summary(hash: 0x0102_0304_0506_0708, nodes: .max)), claims: doubts,
+            .summary(Summary(hash: 0x0102_0304_0506_0708, nodes: .max)), claims: unconfirmedSuspicions,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040101020304\
             05060708ffffffff
             """),
         Vector(
-            .buckets((0..<64).map { UInt64($0) &* 0x9e37_79b9_7f4a_7c15 }), claims: doubts,
+            .buckets((0..<64).map { UInt64($0) &* 0x9e37_79b9_7f4a_7c15 }), claims: unconfirmedSuspicions,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040200000000\
             000000009e3779b97f4a7c153c6ef372fe94f82adaa66d2c7ddf743f78dde6e5fd29f0541715609f7c746c69b54cda58\
@@ -95,14 +95,14 @@ import Testing
             d57514ecb338013354bf9101516f7aecd40a0d16efa6f4a65354892b
             """),
         Vector(
-            .digest(mask: 0x8000_0000_0000_0001, [typical, largest]), claims: doubts,
+            .digest(mask: 0x8000_0000_0000_0001, [typical, largest]), claims: unconfirmedSuspicions,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040380000000\
             0000000100020123456789abcdef006553f1000000030000010200010001ffffffffffffffffffffffffffffffffffff\
             ffffffffffff
             """),
         Vector(
-            .delta(Delta(items: items, wants: [typical, largest], isNews: true)), claims: doubts,
+            .delta(Delta(items: items, wants: [typical, largest], isAnnounced: true)), claims: unconfirmedSuspicions,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040401000003\
             0123456789abcdef01006553f100000000030000000d6f6e652e74776f2e746872656500000000000000070200000000\
@@ -111,22 +111,22 @@ import Testing
             """),
         Vector(.delta(Delta(hasMore: true)), "01000004000100000000"),
         Vector(
-            .announce([largest, typical]), claims: doubts,
+            .announce([largest, typical]), claims: unconfirmedSuspicions,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff04050002ffff\
             ffffffffffffffffffffffffffffffffffffffffffff0123456789abcdef006553f1000000030000010200010001
             """),
         Vector(
-            .ping, claims: doubts,
+            .ping, claims: unconfirmedSuspicions,
             "010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff0406"),
         Vector(
-            .probe(target), claims: doubts,
+            .probe(target), claims: unconfirmedSuspicions,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040706746172\
             676574026e31
             """),
         Vector(
-            .probeResult(target, reachable: true), claims: doubts,
+            .probeResult(target, reachable: true), claims: unconfirmedSuspicions,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040806746172\
             676574026e3101

@@ -8,7 +8,7 @@ private func outcome(_ seed: UInt64, seconds: Double?, failure: Failure? = nil) 
     Outcome(
         seed: seed, events: 12, virtualSeconds: 60, failure: failure,
         figures: [Figure(name: "bytes", value: 1234.5, unit: "B/s")],
-        measures: [Measure(text: "all \"equal\"", measured: seconds, aim: 2, unit: "s", isHeld: failure == nil)],
+        measures: [Measure(text: "all \"equal\"", measured: seconds, target: 2, unit: "s", isHeld: failure == nil)],
         fingerprint: 255)
 }
 

@@ -6,10 +6,11 @@ import Testing
 @testable import NodeCore
 
 private func node(
-    _ name: String, _ state: String = "alive", heardAt: Int64 = 1000, address: String? = nil
+    _ name: String, _ state: String = "alive", lastContactAt: Int64 = 1000, address: String? = nil
 ) -> KnownPeerStore.Node {
     KnownPeerStore.Node(
-        site: name, node: "n1", address: address ?? "\(name).example.org:8201", generation: 7, state: state, heardAt: heardAt
+        site: name, node: "n1", address: address ?? "\(name).example.org:8201", generation: 7, state: state,
+        lastContactAt: lastContactAt
     )
 }
 
@@ -27,10 +28,10 @@ private func started() throws -> StorageThread {
         let first = try KnownPeerStore.open(path, thread: thread, now: 1000)
         #expect(first.nodes.isEmpty && first.damagedFile == nil)
         try await first.memory.save([node("beta"), node("alpha")], now: 1000)
-        try await first.memory.save([node("beta", "unreachable", heardAt: 1030, address: "10.0.0.9:1")], now: 1030)
+        try await first.memory.save([node("beta", "unreachable", lastContactAt: 1030, address: "10.0.0.9:1")], now: 1030)
         let second = try KnownPeerStore.open(path, thread: thread, now: 1100)
         // Those alive come first, however long ago they were heard of.
-        #expect(second.nodes == [node("alpha"), node("beta", "unreachable", heardAt: 1030, address: "10.0.0.9:1")])
+        #expect(second.nodes == [node("alpha"), node("beta", "unreachable", lastContactAt: 1030, address: "10.0.0.9:1")])
         #expect(folder.mode(path) == 0o600)
     }
 
@@ -38,14 +39,14 @@ private func started() throws -> StorageThread {
         let folder = try Folder()
         let path = folder.path + "/mesh.db"
         let opened = try KnownPeerStore.open(path, thread: try started(), now: 0)
-        let many = (0..<(KnownPeerStore.maxNodes + 100)).map { node("site-\($0)", heardAt: Int64($0)) }
+        let many = (0..<(KnownPeerStore.maxNodes + 100)).map { node("site-\($0)", lastContactAt: Int64($0)) }
         try await opened.memory.save(many, now: 2000)
-        let kept = try KnownPeerStore.look(at: path, now: 2000)
+        let kept = try KnownPeerStore.readOnly(at: path, now: 2000)
         #expect(kept.count == KnownPeerStore.maxNodes)
         #expect(kept.first == many.last)
         try await opened.memory.save([], now: 1200 + KnownPeerStore.keptSeconds)
         // At the earlier time the nodes would still be listed, had they not been deleted.
-        #expect(try KnownPeerStore.look(at: path, now: 2000).isEmpty)
+        #expect(try KnownPeerStore.readOnly(at: path, now: 2000).isEmpty)
     }
 
     @Test func aDamagedFileIsSetAsideAndNamed() async throws {
@@ -57,7 +58,7 @@ private func started() throws -> StorageThread {
         #expect(opened.damagedFile == path + ".damaged-77")
         #expect(opened.nodes.isEmpty)
         try await opened.memory.save([node("alpha")], now: 78)
-        #expect(try KnownPeerStore.look(at: path, now: 78).count == 1)
+        #expect(try KnownPeerStore.readOnly(at: path, now: 78).count == 1)
     }
 
     @Test func aDirectoryInItsPlaceIsSetAside() throws {

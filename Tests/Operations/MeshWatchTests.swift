@@ -14,7 +14,7 @@ import Testing
         let instant = Instant(nanoseconds: 0)
         var nodes: [NodeView] = []
         if let state {
-            var entry = NodeView(id: node, state: state, generation: 1, heardAt: instant, stateSince: instant)
+            var entry = NodeView(id: node, state: state, generation: 1, lastContactAt: instant, stateSince: instant)
             let identity = Identity(
                 api: "", mesh: "", certificate: "", certificateExpires: expires, software: "1", draining: draining)
             let version = Version(generation: 1, sequence: 1)

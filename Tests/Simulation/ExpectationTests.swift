@@ -49,11 +49,11 @@ import Testing
         var world = World(scenario, seed: 1)
         world.run(progress: nil)
         let known = world.observations[0, 1]
-        world.judgeVerdict(0, 1, from: .alive, to: .unreachable, known)
-        world.judgeVerdict(1, 1, from: .alive, to: .unreachable, known)
+        world.checkVerdict(0, 1, from: .alive, to: .unreachable, known)
+        world.checkVerdict(1, 1, from: .alive, to: .unreachable, known)
         #expect(world.tracker.falseDeaths[0].count == 1)
         world.stop(1, isSilent: false)
-        world.judgeVerdict(0, 1, from: .alive, to: .unreachable, known)
+        world.checkVerdict(0, 1, from: .alive, to: .unreachable, known)
         #expect(world.tracker.falseDeaths[0].count == 1)
     }
 

@@ -72,7 +72,7 @@ import Testing
 
     @Test func recordsThatWereNeverSignedAreSeen() throws {
         let world = world()
-        let held = try #require(world.nodes[0].life?.machine.heldRecord(.catalog, of: world.nodes[1].id))
+        let held = try #require(world.nodes[0].process?.machine.heldRecord(.catalog, of: world.nodes[1].id))
         #expect(world.checkRecord(held, of: 1, at: 0) == nil)
         #expect(world.checkRecord(held, of: 2, at: 0) != nil)
         var token = held.token

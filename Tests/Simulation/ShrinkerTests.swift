@@ -12,7 +12,8 @@ import Testing
         let failure = try #require(scenario.run(seed: 3).failure)
         var shrinker = Shrinker(scenario, seed: 3, failure: failure)
         let shrunk = shrinker.shrink()
-        #expect(shrunk.scenario.steps.filter { $0.action.makes != nil } == [Step(at: 60, .crash("n5", isSilent: false))])
+        #expect(
+            shrunk.scenario.steps.filter { $0.action.injectedFault != nil } == [Step(at: 60, .crash("n5", isSilent: false))])
         #expect(shrunk.scenario.nodes == 2)
         #expect(shrunk.failure.kind == failure.kind)
         #expect(shrunk.runs <= 500)
@@ -46,10 +47,10 @@ import Testing
             .detected(group: "n5", states: [.unreachable], share: 1, after: "gone", withinSeconds: 0.5),
             .falseDeaths(atMost: 0, outside: nil, from: nil, to: nil))
         let failure = try #require(scenario.run().failure)
-        #expect(failure.kind == .expectation(1) && failure.manner == .late)
+        #expect(failure.kind == .expectation(1) && failure.mode == .late)
         var shrinker = Shrinker(scenario, seed: 1, failure: failure)
         let shrunk = shrinker.shrink()
-        #expect(shrunk.failure.manner == .late)
+        #expect(shrunk.failure.mode == .late)
         #expect(shrunk.scenario.expectations == [scenario.expectations[1]])
         #expect(shrunk.scenario.steps == Array(scenario.steps[..<2]))
         #expect(shrunk.scenario.nodes == 2)
@@ -65,7 +66,7 @@ import Testing
             Step(at: 70, .clog("n2", true)), Step(at: 71, .publish("n0", .catalog, mark: nil))
         ).expecting(.converged(after: "news", withinSeconds: 5))
         let failure = try #require(scenario.run().failure)
-        #expect(failure.manner == .late)
+        #expect(failure.mode == .late)
         var shrinker = Shrinker(scenario, seed: 1, failure: failure)
         #expect(shrinker.shrink().scenario.steps == Array(scenario.steps[..<4]))
     }
@@ -91,23 +92,23 @@ import Testing
         let shrunk = shrinker.shrink()
         let isNamed = expected.marks == ["then"]
         #expect(shrunk.scenario.steps.map(\.action) == [action] + (isNamed ? [.mark("then")] : []))
-        #expect(shrunk.failure.manner == failure.manner)
+        #expect(shrunk.failure.mode == failure.mode)
         for group in shrunk.scenario.groups { #expect(group.members != .nodes([])) }
     }
 
     @Test(arguments: [
-        (Simulation.Expectation.Kind.converged(after: nil, withinSeconds: 0.01), Failure.Manner.late),
+        (Simulation.Expectation.Kind.converged(after: nil, withinSeconds: 0.01), Failure.Mode.late),
         (.converged(after: nil, withinSeconds: 10), .passing), (.converged(after: "split", withinSeconds: 10), .never),
         (.atEnd(group: "n1", states: [.dead]), .beyond),
         (.detected(group: "others", states: [.left], share: 1, after: "split", withinSeconds: 10), .unasked),
     ])
-    func mannersOfFailing(expected: Simulation.Expectation.Kind, manner: Failure.Manner) throws {
+    func mannersOfFailing(expected: Simulation.Expectation.Kind, mode: Failure.Mode) throws {
         var scenario = Scenario.calm(3, seconds: 60).naming(0, 1)
         scenario.groups.append(NodeGroup(name: "others", members: .nodes([0, 1, 2])))
         scenario = scenario.doing(
             Step(at: 30, .clog("n1", true)), Step(at: 31, .publish("n0", .catalog, mark: nil)), Step(at: 40, .mark("split"))
         ).expecting(expected)
-        #expect(scenario.run().failure?.manner == manner)
+        #expect(scenario.run().failure?.mode == mode)
     }
 
     /// What is expected does not matter where an invariant breaks, and the moments that it names may come after.

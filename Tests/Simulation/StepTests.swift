@@ -52,7 +52,7 @@ import Testing
             Step(at: 20, .start("n1", disk: .kept)))
         let full = world(scenario)
         #expect(full.nodes[1].disk.contents.generation == WallClock.beginning)
-        #expect(full.nodes[1].life?.generation ?? 0 > WallClock.beginning)
+        #expect(full.nodes[1].process?.generation ?? 0 > WallClock.beginning)
         #expect(state(full, of: 1, at: 0) == .alive)
     }
 
@@ -65,7 +65,7 @@ import Testing
     @Test func slowNodesAnswerLate() {
         let slow = Scenario.calm(4, seconds: 60).naming(1).doing(Step(at: 10, .slow("n1", seconds: 0.1...0.15)))
         let running = world(slow)
-        let roundTrip = running.nodes[0].life?.machine.node(running.nodes[1].id)?.roundTripSeconds ?? 0
+        let roundTrip = running.nodes[0].process?.machine.node(running.nodes[1].id)?.roundTripSeconds ?? 0
         #expect(roundTrip > 0.1)
         #expect(running.observations[0, 1].isAlive)
     }

@@ -163,7 +163,7 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     let folder = try Folder()
     var settings = AuditSettings()
     settings.entriesInFile = 10
-    settings.filesKept = 3
+    settings.retainedFiles = 3
     let listener = Listener()
     let log = try open(folder, settings: settings, listener)
     log.witness(site: "beta", node: "b1", head: ChainHead(sequence: 3, hash: SHA256Digest.zero))

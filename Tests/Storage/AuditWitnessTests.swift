@@ -6,7 +6,7 @@ import Trust
 
 private func witness(_ sequence: UInt64, _ mark: Character = "0", at: UInt64 = 0) -> AuditWitness {
     let hash = SHA256Digest(hex: String(repeating: mark, count: 64)) ?? .zero
-    return AuditWitness(site: "beta", node: "b1", head: ChainHead(sequence: sequence, hash: hash), heardAt: at)
+    return AuditWitness(site: "beta", node: "b1", head: ChainHead(sequence: sequence, hash: hash), lastContactAt: at)
 }
 
 @Test(

@@ -166,7 +166,7 @@ import Testing
     @Test func theRootIsOpenedByItsPassphraseAlone() throws {
         let passphrase = Array("correct horse".utf8)
         _ = try FederationAuthority.create(
-            federation: "demo", directory: scratch.path + "/f", root: .made(passphrase: passphrase), now: now)
+            federation: "demo", directory: scratch.path + "/f", root: .generated(passphrase: passphrase), now: now)
         let path = scratch.path + "/f/root.key"
         let text = String(decoding: try SecretFile.read(path), as: UTF8.self)
         #expect(text.hasPrefix("-----BEGIN ENCRYPTED PRIVATE KEY-----"))
@@ -185,7 +185,7 @@ import Testing
         let error = #expect(throws: TrustError.self) {
             try FederationAuthority.create(
                 federation: "demo", directory: scratch.path + "/f",
-                root: .made(passphrase: [UInt8](repeating: 65, count: count)))
+                root: .generated(passphrase: [UInt8](repeating: 65, count: count)))
         }
         #expect(error?.code == .limitExceeded)
     }

@@ -97,7 +97,7 @@ extension AccountStore {
         let books = try Books()
         let peers = AccountGroups.latestLimit + 1
         for round in 0..<2 {
-            try await books.store.keep((0..<peers).map { row(round * peers + $0, server: "s\($0)/n") }, now: noon)
+            try await books.store.save((0..<peers).map { row(round * peers + $0, server: "s\($0)/n") }, now: noon)
             #expect(await books.store.latestGroupCount <= AccountGroups.latestLimit)
         }
         #expect(try await books.requests == 2 * peers)
@@ -121,18 +121,18 @@ extension AccountStore {
     /// Few accounts share a group with earlier ones, until it is full or an hour is over.
     @Test func groupsFill() async throws {
         let books = try Books()
-        for id in 0..<20 { try await books.store.keep([row(id, at: noon + UInt64(id))], now: noon) }
+        for id in 0..<20 { try await books.store.save([row(id, at: noon + UInt64(id))], now: noon) }
         #expect(try await books.store.count("accountGroups") == 1)
-        try await books.store.keep([row(20, at: noon + hour)], now: noon)
+        try await books.store.save([row(20, at: noon + hour)], now: noon)
         #expect(try await books.store.count("accountGroups") == 2)
-        try await books.store.keep((21..<321).map { row($0, at: noon + hour) }, now: noon)
+        try await books.store.save((21..<321).map { row($0, at: noon + hour) }, now: noon)
         #expect(try await books.store.count("accountGroups") ?? 0 > 3)
         #expect(try await books.store.count("accounts") == 0)
         #expect(try await books.requests == 321)
         let found = try await books.reader.rows(of: row(7, at: noon + 7).requestID)
         #expect(found == [row(7, at: noon + 7)])
         let again = try Books(folder: books.folder)
-        try await again.store.keep([row(321, at: noon + hour)], now: noon)
+        try await again.store.save([row(321, at: noon + hour)], now: noon)
         #expect(try await again.requests == 322)
     }
 
@@ -159,7 +159,7 @@ extension AccountStore {
                     if books.folder.path == single.folder.path { row.requestID = "other_\(row.requestID)" }
                     return row
                 }
-                try await books.store.keep(some, now: noon)
+                try await books.store.save(some, now: noon)
             }
             try await books.store.note(jobs, now: noon + hour)
         }
@@ -185,7 +185,7 @@ extension AccountStore {
     @Test func sumsOutliveGroups() async throws {
         let books = try Books(AccountStore.Limits(rows: 500, rowDays: 30))
         for part in 0..<10 {
-            try await books.store.keep((0..<200).map { row(part * 200 + $0, at: noon + UInt64(part)) }, now: noon)
+            try await books.store.save((0..<200).map { row(part * 200 + $0, at: noon + UInt64(part)) }, now: noon)
         }
         let groups = try await books.store.count("accountGroups") ?? 0
         #expect((3...10).contains(groups))
@@ -194,18 +194,18 @@ extension AccountStore {
         #expect(try await books.store.count("accountGroups") == 0)
         #expect(try await books.requests == 2000)
         // The group that was the latest is gone: what comes now stands in another.
-        try await books.store.keep([row(2000)], now: noon)
+        try await books.store.save([row(2000)], now: noon)
         #expect(try await books.requests == 2001)
     }
 
     /// Of who is purged the sums stay, and not even the file remembers the name.
     @Test func whoIsPurgedIsNobody() async throws {
         let books = try Books()
-        try await books.store.keep(
+        try await books.store.save(
             (0..<200).map { row($0, user: $0 % 2 == 0 ? "alice@anl.gov" : "bob-7291@anl.gov") }, now: noon)
         #expect(try await books.store.purge(user: "bob-7291@anl.gov") == 100)
         #expect(try await books.store.purge(user: "bob-7291@anl.gov") == 0)
-        try await books.store.keep([row(200)], now: noon)
+        try await books.store.save([row(200)], now: noon)
         let sums = try await books.reader.sums(UsageQuery(by: [.user]))
         #expect(sums.map(\.names) == [["alice@anl.gov"], [nil]])
         #expect(sums.map(\.requests) == [101, 100])
@@ -218,10 +218,10 @@ extension AccountStore {
     /// A peer tells of a try at its site that broke: whose request it was, our own account of it says.
     @Test func anotherTryIsKnownByItsGroup() async throws {
         let books = try Books()
-        try await books.store.keep([row(1)], now: noon)
+        try await books.store.save([row(1)], now: noon)
         var reported = row(1, user: "mallory@anl.gov", server: "b/b1")
         reported.milliseconds = 10
-        _ = try await books.store.answer([reported], now: noon + hour, patience: 60_000)
+        _ = try await books.store.answer([reported], now: noon + hour, disputeMilliseconds: 60_000)
         let found = try await books.reader.rows(of: reported.requestID)
         #expect(found.map(\.user) == ["alice@anl.gov", "alice@anl.gov"])
         #expect(found.map(\.requests) == [1, 0])

@@ -31,9 +31,9 @@ private struct Pair {
         _ from: AccountStore, _ name: String, _ to: AccountStore, now: UInt64, losesAnswer: Bool = false
     ) async throws -> (sender: AccountTally, receiver: AccountTally) {
         let open = try await from.rowsToReport(name, served: now, entered: now, after: 0, limit: 100)
-        let found = try await to.answer(open.rows, now: now, patience: minute)
+        let found = try await to.answer(open.rows, now: now, disputeMilliseconds: minute)
         if losesAnswer { return (AccountTally(), found.tally) }
-        return (try await from.settle(open.rows, by: found.answers, now: now, patience: minute), found.tally)
+        return (try await from.settle(open.rows, by: found.answers, now: now, disputeMilliseconds: minute), found.tally)
     }
 }
 
@@ -80,8 +80,8 @@ extension AccountStore {
         // The entry saw 12 pieces and guessed the prompt; the server's own count is 20 tokens.
         var cut = row("cut", input: 14, output: 12, estimated: true)
         cut.outcome = "clientGone"
-        try await pair.a.keep([cut, row("whole")], now: noon + 2000)
-        try await pair.b.keep([row("cut"), row("whole")], now: noon + 2000)
+        try await pair.a.save([cut, row("whole")], now: noon + 2000)
+        try await pair.b.save([row("cut"), row("whole")], now: noon + 2000)
         let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
         #expect(came.sender == tally(agreed: 2) && came.receiver == tally(agreed: 2))
         let (a, b) = (try await pair.a.all(), try await pair.b.all())
@@ -93,8 +93,8 @@ extension AccountStore {
 
     @Test func theSameComesOfItWhenAnAnswerIsLost() async throws {
         let pair = try Pair()
-        try await pair.a.keep([row("x", input: 3, output: 5, estimated: true)], now: noon + 2000)
-        try await pair.b.keep([row("x")], now: noon + 2000)
+        try await pair.a.save([row("x", input: 3, output: 5, estimated: true)], now: noon + 2000)
+        try await pair.b.save([row("x")], now: noon + 2000)
         try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000, losesAnswer: true)
         #expect(try await pair.b.unreconciledPeers() == ["a/a1"])
         let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 9000)
@@ -106,10 +106,10 @@ extension AccountStore {
         let pair = try Pair()
         var later = row("c", input: 0)
         later.isContinuation = true
-        try await pair.a.keep([later], now: noon + 2000)
+        try await pair.a.save([later], now: noon + 2000)
         var served = row("c", input: 300)
         served.isContinuation = true
-        try await pair.b.keep([served], now: noon + 2000)
+        try await pair.b.save([served], now: noon + 2000)
         try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
         #expect(try await pair.a.all() == pair.b.all())
         #expect(try await found("c", in: pair.b)?.inputTokens == 0)
@@ -120,8 +120,8 @@ extension AccountStore {
         let pair = try Pair()
         var claimed = row("c", input: 0)
         claimed.isContinuation = true
-        try await pair.a.keep([claimed], now: noon + 2000)
-        try await pair.b.keep([row("c", input: 300)], now: noon + 2000)
+        try await pair.a.save([claimed], now: noon + 2000)
+        try await pair.b.save([row("c", input: 300)], now: noon + 2000)
         #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).sender == tally(disputed: 1))
         #expect(try await found("c", in: pair.b)?.inputTokens == 300)
     }
@@ -131,17 +131,19 @@ extension AccountStore {
     @Test func whatAFileTookIsTakenOverOnce() async throws {
         let pair = try Pair()
         let id = "sitebatch_b_b1_1"
-        try await pair.a.keep([row(id, input: 0, output: 0, estimated: true)], now: noon + 2000)
+        try await pair.a.save([row(id, input: 0, output: 0, estimated: true)], now: noon + 2000)
         let open = try await pair.a.rowsToReport("b/b1", served: noon + 5000, entered: noon + 5000, after: 0, limit: 9)
         // It runs still.
         #expect(
-            try await pair.b.answer(open.rows, now: noon + 5000, patience: minute).answers == [ReconciliationReply(.later)])
-        try await pair.b.keep([row(id, output: 900)], now: noon + 6000)
+            try await pair.b.answer(open.rows, now: noon + 5000, disputeMilliseconds: minute).answers == [
+                ReconciliationReply(.later)
+            ])
+        try await pair.b.save([row(id, output: 900)], now: noon + 6000)
         let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 7000)
         #expect(came.receiver.files.map(\.outputTokens) == [900] && came.sender.files.isEmpty)
         // An answer that was on its way meanwhile.
-        let late = try await pair.b.answer(open.rows, now: noon + 7000, patience: minute)
-        let settled = try await pair.a.settle(open.rows, by: late.answers, now: noon + 7000, patience: minute)
+        let late = try await pair.b.answer(open.rows, now: noon + 7000, disputeMilliseconds: minute)
+        let settled = try await pair.a.settle(open.rows, by: late.answers, now: noon + 7000, disputeMilliseconds: minute)
         #expect(settled.files.isEmpty && settled.disputed == 0)
         #expect(try await found(id, in: pair.a)?.outputTokens == 900)
     }
@@ -152,10 +154,10 @@ extension AccountStore {
         let id = "sitebatch_b_b1_1"
         var own = row(id, input: 0, output: 0, estimated: true)
         own.project = "climate"
-        try await pair.a.keep([own], now: noon + 2000)
+        try await pair.a.save([own], now: noon + 2000)
         var reported = row(id, output: 900)
         (reported.user, reported.subject, reported.project, reported.model) = ("bob@anl.gov", "2", "fusion", "other")
-        let came = try await pair.a.answer([reported], now: noon + 7000, patience: minute)
+        let came = try await pair.a.answer([reported], now: noon + 7000, disputeMilliseconds: minute)
         let file = try #require(came.tally.files.first)
         #expect(file.user == "alice@anl.gov" && file.subject == "1" && file.project == "climate" && file.model == "m")
         #expect(file.inputTokens == 10 && file.outputTokens == 900)
@@ -166,11 +168,12 @@ extension AccountStore {
         let pair = try Pair()
         let id = "sitebatch_b_b1_1"
         let open = row(id, input: 0, output: 0, estimated: true)
-        try await pair.a.keep([open], now: noon + 2000)
+        try await pair.a.save([open], now: noon + 2000)
         let reported = row(id, output: 1 << 40)
         func tally(of reported: AccountRow, now: UInt64) async throws -> AccountTally {
-            if isReported { return try await pair.a.answer([reported], now: now, patience: minute).tally }
-            return try await pair.a.settle([open], by: [ReconciliationReply(.known, reported)], now: now, patience: minute)
+            if isReported { return try await pair.a.answer([reported], now: now, disputeMilliseconds: minute).tally }
+            return try await pair.a.settle(
+                [open], by: [ReconciliationReply(.known, reported)], now: now, disputeMilliseconds: minute)
         }
         #expect(try await tally(of: reported, now: noon + 60 * minute) == self.tally(disputed: 1))
         #expect(try await found(id, in: pair.a)?.outputTokens == 0)
@@ -184,7 +187,8 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.extendSpan(now: noon + 1050)
         let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
-        let came = try await back.answer([row("sitebatch_b_b1_1", output: 900)], now: noon + 5 * minute, patience: minute)
+        let came = try await back.answer(
+            [row("sitebatch_b_b1_1", output: 900)], now: noon + 5 * minute, disputeMilliseconds: minute)
         #expect(came.tally == tally(adopted: 1))
     }
 
@@ -193,10 +197,11 @@ extension AccountStore {
         let pair = try Pair()
         var own = row("t", at: "a/a1")
         own.project = "climate"
-        try await pair.a.keep([own], now: noon + 2000)
+        try await pair.a.save([own], now: noon + 2000)
         var reported = row("t", output: 4, time: noon + 500)
         (reported.user, reported.subject, reported.project) = ("bob@anl.gov", "2", "fusion")
-        #expect(try await pair.a.answer([reported], now: noon + 3000, patience: minute).tally == tally(adopted: 1))
+        #expect(
+            try await pair.a.answer([reported], now: noon + 3000, disputeMilliseconds: minute).tally == tally(adopted: 1))
         let rows = try await pair.a.all()
         #expect(rows.map(\.user) == ["alice@anl.gov", "alice@anl.gov"] && rows.map(\.subject) == ["1", "1"])
         #expect(rows.map(\.project) == ["climate", "climate"] && rows.map(\.at) == [own.at, own.at])
@@ -208,7 +213,7 @@ extension AccountStore {
         try await pair.a.extendSpan(now: noon + 900)
         let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 120 * minute)
         let reported = row("invented", time: noon + 1000 + minutes * minute)
-        let came = try await back.answer([reported], now: noon + 150 * minute, patience: minute)
+        let came = try await back.answer([reported], now: noon + 150 * minute, disputeMilliseconds: minute)
         #expect(came.tally == (isAdopted ? tally(adopted: 1) : tally(disputed: 1)))
         #expect(try await back.all().count == (isAdopted ? 1 : 0))
     }
@@ -216,21 +221,21 @@ extension AccountStore {
     /// A node that runs but cannot write loses rows all the while.
     @Test func whatCouldNotBeWrittenIsTakenOver() async throws {
         let pair = try Pair()
-        try await pair.a.keep([row("first")], now: noon + 2000)
-        try await pair.a.keep([row("later", time: noon + 120 * minute)], now: noon + 121 * minute, .begin)
+        try await pair.a.save([row("first")], now: noon + 2000)
+        try await pair.a.save([row("later", time: noon + 120 * minute)], now: noon + 121 * minute, .begin)
         let reported = row("lost", time: noon + 60 * minute)
-        let came = try await pair.a.answer([reported], now: noon + 150 * minute, patience: minute)
+        let came = try await pair.a.answer([reported], now: noon + 150 * minute, disputeMilliseconds: minute)
         #expect(came.tally == tally(adopted: 1))
     }
 
     @Test func whatWasAgreedOnStands() async throws {
         let pair = try Pair()
-        try await pair.a.keep([row("x")], now: noon + 2000)
-        try await pair.b.keep([row("x")], now: noon + 2000)
+        try await pair.a.save([row("x")], now: noon + 2000)
+        try await pair.b.save([row("x")], now: noon + 2000)
         try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
         var less = row("x")
         less.requests = 0
-        let came = try await pair.b.answer([less], now: noon + 4000, patience: minute)
+        let came = try await pair.b.answer([less], now: noon + 4000, disputeMilliseconds: minute)
         #expect(came.tally == tally(disputed: 1))
         #expect(try await found("x", in: pair.b)?.requests == 1)
         #expect(try await pair.b.disputes(limit: 9).count == 1)
@@ -240,10 +245,10 @@ extension AccountStore {
     @Test(arguments: [ReconciliationReply.Verdict.later, .forgotten], [true, false])
     func whoPutsOffAnAnswerDeniesTheRequest(verdict: ReconciliationReply.Verdict, isOld: Bool) async throws {
         let pair = try Pair()
-        try await pair.b.keep([row("x")], now: noon + 2000)
+        try await pair.b.save([row("x")], now: noon + 2000)
         let age = verdict == .later ? (isOld ? 3 * minute : minute) : isOld ? 2 * 1440 * minute : minute
         let came = try await pair.b.settle(
-            [row("x")], by: [ReconciliationReply(verdict)], now: noon + 1100 + age, patience: minute)
+            [row("x")], by: [ReconciliationReply(verdict)], now: noon + 1100 + age, disputeMilliseconds: minute)
         #expect(came == tally(disputed: (verdict == .later) == isOld ? 1 : 0))
     }
 
@@ -252,10 +257,11 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.extendSpan(now: noon + 1050, isEnd: isEnded)
         let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
-        let came = try await back.answer([row("invented")], now: noon + 5 * minute, patience: minute)
+        let came = try await back.answer([row("invented")], now: noon + 5 * minute, disputeMilliseconds: minute)
         #expect(came.tally == (isEnded ? tally(disputed: 1) : tally(adopted: 1)))
         let large = row("large", input: 1 << 30)
-        #expect(try await back.answer([large], now: noon + 5 * minute, patience: minute).tally == tally(disputed: 1))
+        #expect(
+            try await back.answer([large], now: noon + 5 * minute, disputeMilliseconds: minute).tally == tally(disputed: 1))
     }
 
     @Test(arguments: [true, false])
@@ -264,20 +270,22 @@ extension AccountStore {
         let (dead, name) = entryDied ? (pair.folders[0], "a/a1") : (pair.folders[1], "b/b1")
         let (whole, wholeName) = entryDied ? (pair.b, "b/b1") : (pair.a, "a/a1")
         try await (entryDied ? pair.a : pair.b).extendSpan(now: noon + 900)
-        try await whole.keep([row("lost")], now: noon + 2000)
+        try await whole.save([row("lost")], now: noon + 2000)
         let back = try Pair.open(dead, name, now: noon + 5000)
         let open = try await whole.rowsToReport(name, served: noon + 9000, entered: noon + 9000, after: 0, limit: 9)
         #expect(open.rows.count == 1)
-        let came = try await back.answer(open.rows, now: noon + 9000, patience: minute)
+        let came = try await back.answer(open.rows, now: noon + 9000, disputeMilliseconds: minute)
         #expect(came.tally == tally(adopted: 1))
-        #expect(try await whole.settle(open.rows, by: came.answers, now: noon + 9000, patience: minute) == tally(agreed: 1))
+        #expect(
+            try await whole.settle(open.rows, by: came.answers, now: noon + 9000, disputeMilliseconds: minute)
+                == tally(agreed: 1))
         #expect(try await back.all() == whole.all())
         #expect(try await back.unreconciledPeers().isEmpty, "nothing is left to be said to \(wholeName)")
     }
 
     @Test func aClaimOfUseThatNeverWasIsDisputedWithPatience() async throws {
         let pair = try Pair()
-        try await pair.b.keep([row("invented")], now: noon + 2000)
+        try await pair.b.save([row("invented")], now: noon + 2000)
         // It may still be on its way into the other's books.
         #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).receiver == tally())
         #expect(try await pair.b.unreconciledPeers() == ["a/a1"])
@@ -289,7 +297,7 @@ extension AccountStore {
         #expect(theirs.theirs == AccountDispute.Tokens(input: 10, output: 20))
         #expect(try await pair.b.disputes(limit: 9).map(\.reason) == [.notInTheirs])
         // It was true after all: a long answer to a slow client.
-        try await pair.a.keep([row("invented")], now: noon + 3 * minute)
+        try await pair.a.save([row("invented")], now: noon + 3 * minute)
         try await pair.sendReport(pair.a, "b/b1", pair.b, now: noon + 4 * minute)
         #expect(try await pair.a.disputes(limit: 9).isEmpty)
         #expect(try await pair.b.disputes(limit: 9).isEmpty)
@@ -298,8 +306,8 @@ extension AccountStore {
     @Test(arguments: [(11, 20), (10, 21), (10, 0)])
     func twoExactCountsThatDifferAreDisputed(input: Int, output: Int) async throws {
         let pair = try Pair()
-        try await pair.a.keep([row("x")], now: noon + 2000)
-        try await pair.b.keep([row("x", input: input, output: output)], now: noon + 2000)
+        try await pair.a.save([row("x")], now: noon + 2000)
+        try await pair.b.save([row("x", input: input, output: output)], now: noon + 2000)
         let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
         #expect(came.sender == tally(disputed: 1) && came.receiver == tally(disputed: 1))
         #expect(try await found("x", in: pair.a)?.outputTokens == 20)
@@ -309,8 +317,8 @@ extension AccountStore {
 
     @Test func anEstimateIsNoLicenceToInvent() async throws {
         let pair = try Pair()
-        try await pair.a.keep([row("x", output: 50, estimated: true)], now: noon + 2000)
-        try await pair.b.keep([row("x", output: 100_000)], now: noon + 2000)
+        try await pair.a.save([row("x", output: 50, estimated: true)], now: noon + 2000)
+        try await pair.b.save([row("x", output: 100_000)], now: noon + 2000)
         #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).receiver == tally(disputed: 1))
         #expect(try await found("x", in: pair.a)?.outputTokens == 50)
     }
@@ -318,8 +326,8 @@ extension AccountStore {
     @Test func aTryWhoseAnswerDidNotArriveIsNoRequestMore() async throws {
         let pair = try Pair()
         // It was answered at home in the end.
-        try await pair.a.keep([row("t", at: "a/a1")], now: noon + 2000)
-        try await pair.b.keep([row("t", output: 4)], now: noon + 2000)
+        try await pair.a.save([row("t", at: "a/a1")], now: noon + 2000)
+        try await pair.b.save([row("t", output: 4)], now: noon + 2000)
         #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).receiver == tally(adopted: 1))
         let theirs = try await found("t", in: pair.b)
         #expect(theirs?.requests == 0 && theirs?.outputTokens == 4)
@@ -328,13 +336,14 @@ extension AccountStore {
 
     @Test func whatIsOlderThanTheRowsIsNotDisputed() async throws {
         let pair = try Pair()
-        let came = try await pair.a.answer([row("old", time: noon - minute)], now: noon + 100 * minute, patience: minute)
+        let came = try await pair.a.answer(
+            [row("old", time: noon - minute)], now: noon + 100 * minute, disputeMilliseconds: minute)
         #expect(came.answers == [ReconciliationReply(.forgotten)] && came.tally == tally())
     }
 
     @Test func aPeerSpeaksOfItselfAndUsAlone() {
         let good = row("r")
-        #expect(good.isSound(between: "b/b1", and: "a/a1") && good.isSound(between: "a/a1", and: "b/b1"))
+        #expect(good.isValid(between: "b/b1", and: "a/a1") && good.isValid(between: "a/a1", and: "b/b1"))
         var others: [AccountRow] = [row("r", from: "c/c1"), row("r", at: "c/c1"), row(""), row("r", output: -1)]
         for change in [
             { (row: inout AccountRow) in row.user = String(repeating: "x", count: 513) }, { $0.key = "k" },
@@ -344,7 +353,7 @@ extension AccountStore {
             change(&row)
             others.append(row)
         }
-        for (index, row) in others.enumerated() { #expect(!row.isSound(between: "b/b1", and: "a/a1"), "\(index)") }
+        for (index, row) in others.enumerated() { #expect(!row.isValid(between: "b/b1", and: "a/a1"), "\(index)") }
     }
 
     @Test func holdersOfStaticTokensHaveTheirNamesOfEachSite() {

@@ -76,7 +76,7 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
             one.milliseconds = milliseconds
             rows.append(one)
         }
-        try await books.store.keep(rows, now: noon + 2_700_000)
+        try await books.store.save(rows, now: noon + 2_700_000)
         let hours = try await books.sums(.peer, scope: .served).map { ($0.names[0], $0.nodeHours) }
         #expect(hours.map(\.0) == ["b/b1", "a/a1", "c/c1"])
         // 45 minutes of two nodes.
@@ -89,7 +89,7 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
         let books = try Books()
         var failed = row(4, user: "bob@ornl.gov", server: nil, model: "n")
         failed.failures = 1
-        try await books.store.keep(
+        try await books.store.save(
             [row(1), row(2, server: "a/a1"), row(3, project: "fusion"), failed, row(5, entry: "c/c2", server: "a/a1")],
             now: noon)
         #expect(
@@ -116,24 +116,24 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
         let books = try Books()
         var begun = row(1)
         begun.requests = 0
-        try await books.store.keep([begun, row(1, server: "c/c1")], now: noon)
+        try await books.store.save([begun, row(1, server: "c/c1")], now: noon)
         #expect(
             try await books.sums(.user) == [
                 UsageSum(
                     names: ["alice@anl.gov"], requests: 1, failures: 0, inputTokens: 20, outputTokens: 40, cachedTokens: 10)
             ])
-        try await books.store.keep([row(1, server: "c/c1")], now: noon)
+        try await books.store.save([row(1, server: "c/c1")], now: noon)
         #expect(try await books.sums(.site).first == sum("c", requests: 2))
     }
 
     /// What goes as a row stays as a sum, and nothing is in both.
     @Test func sumsOutliveRows() async throws {
         let books = try Books(nil, AccountStore.Limits(rows: 10, rowDays: 30))
-        try await books.store.keep((1...25).map { row($0) }, now: noon)
+        try await books.store.save((1...25).map { row($0) }, now: noon)
         #expect(try await books.sums(.user) == [sum("alice@anl.gov", requests: 25)])
         #expect(try await books.store.count("accounts") == 10)
         let later = noon + 31 * day
-        try await books.store.keep([row(26, at: later), row(27, at: noon - day)], now: later)
+        try await books.store.save([row(26, at: later), row(27, at: noon - day)], now: later)
         #expect(try await books.store.count("accounts") == 1)
         #expect(
             try await books.sums(.day) == [
@@ -147,7 +147,7 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
         let books = try Books(nil, AccountStore.Limits(rowDays: 1, totals: 2, totalDays: 10))
         // Two a day, on three days.
         let rows = (0..<6).map { row($0, at: noon + UInt64($0 / 2) * day, model: "m\($0 % 2)") }
-        try await books.store.keep(rows, now: noon)
+        try await books.store.save(rows, now: noon)
         let later = noon + 5 * day
         while try await books.store.expire(now: later) {}
         #expect(try await books.sums(.day) == [sum("2026-12-20", requests: 2)], "two are kept, of whole days")
@@ -159,9 +159,9 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
     @Test(arguments: [-1, 1]) func aClockThatJumpsADayLosesNothing(days: Int) async throws {
         let books = try Books()
         let wrong = days < 0 ? noon - day : noon + day
-        try await books.store.keep([row(1)], now: noon)
-        try await books.store.keep([row(2, at: wrong)], now: wrong)
-        try await books.store.keep([row(3)], now: noon)
+        try await books.store.save([row(1)], now: noon)
+        try await books.store.save([row(2, at: wrong)], now: wrong)
+        try await books.store.save([row(3)], now: noon)
         while try await books.store.expire(now: noon) {}
         #expect(Set(try await books.sums(.day).map(\.requests)) == [2, 1])
         let again = try Books(books.folder, now: wrong)
@@ -171,7 +171,7 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
     /// Of who is purged the sums stay, and not even the file remembers the name.
     @Test func whoIsPurgedIsNobody() async throws {
         let books = try Books(nil, AccountStore.Limits(rows: 100))
-        try await books.store.keep(
+        try await books.store.save(
             (1...200).map { row($0, user: $0 % 2 == 0 ? "alice@anl.gov" : "bob-7291@anl.gov") }, now: noon)
         #expect(try await books.store.purge(user: "bob-7291@anl.gov") == 51, "50 rows and the sum of 50")
         #expect(try await books.store.purge(user: "bob-7291@anl.gov") == 0)
@@ -185,7 +185,7 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
 
     @Test func whoeverHasANameLaterDoesNotSeeWhatWasBefore() async throws {
         let books = try Books()
-        try await books.store.keep([row(1)], now: noon)
+        try await books.store.save([row(1)], now: noon)
         var question = UsageQuery(by: [.model])
         question.owner = ResourceOwner(subject: "id-of-alice@anl.gov", username: "alice@anl.gov")
         #expect(try await books.reader.sums(question).count == 1)
@@ -197,16 +197,16 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
     @Test func namesMayHoldAnything() async throws {
         let books = try Books()
         let project = "O'Neil's \"fusion\"; DROP TABLE accounts;\n--"
-        try await books.store.keep([row(1, project: project)], now: noon)
+        try await books.store.save([row(1, project: project)], now: noon)
         #expect(try await books.sums(.project) == [sum(project, requests: 1)])
     }
 
     /// The books tell by themselves when they may lack something.
     @Test func spansTellWhatMayBeMissing() async throws {
         let books = try Books()
-        try await books.store.keep([row(1)], now: noon + 10)
+        try await books.store.save([row(1)], now: noon + 10)
         let after = try Books(books.folder, now: noon + 50)
-        try await after.store.keep([row(2)], now: noon + 60, .begin)
+        try await after.store.save([row(2)], now: noon + 60, .begin)
         try await after.store.extendSpan(now: noon + 90, isEnd: true)
         #expect(
             try await after.store.spans() == [
@@ -224,7 +224,7 @@ extension AccountStore {
 }
 
 extension AccountStore {
-    func keep(_ rows: [AccountRow], now: UInt64, _ change: AccountSpan.Change = .extend) throws(StorageError) {
-        try keep(entries: rows.map { AccountEntry($0) }, now: now, change)
+    func save(_ rows: [AccountRow], now: UInt64, _ change: AccountSpan.Change = .extend) throws(StorageError) {
+        try save(entries: rows.map { AccountEntry($0) }, now: now, change)
     }
 }

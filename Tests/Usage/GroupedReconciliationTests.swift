@@ -44,11 +44,12 @@ private struct Node {
             let due = try await store.rowsToReport(other.name, served: now, entered: now, after: last, limit: 200)
             guard !due.rows.isEmpty else { return counts }
             last = due.last
-            let (answers, theirs) = try await other.store.answer(due.rows, now: now, patience: minute)
+            let (answers, theirs) = try await other.store.answer(due.rows, now: now, disputeMilliseconds: minute)
             #expect(due.rows.count <= 200)
-            #expect((due.rows + answers.compactMap(\.row)).allSatisfy { $0.isSound(between: other.name, and: name) })
+            #expect((due.rows + answers.compactMap(\.row)).allSatisfy { $0.isValid(between: other.name, and: name) })
             let ours =
-                losesAnswers ? AccountTally() : try await store.settle(due.rows, by: answers, now: now, patience: minute)
+                losesAnswers
+                ? AccountTally() : try await store.settle(due.rows, by: answers, now: now, disputeMilliseconds: minute)
             counts = zip(counts, [ours, theirs].flatMap { [$0.agreed, $0.adopted, $0.disputed] }).map(+)
         }
     }
@@ -76,7 +77,7 @@ extension AccountStore {
     init() throws { (a, b) = (try Node("a/a1"), try Node("b/b1")) }
 
     @Test func equalRecordsStayInTheirGroups() async throws {
-        for node in [a, b] { try await node.store.keep((0..<700).map { row($0) }, now: noon + 2000) }
+        for node in [a, b] { try await node.store.save((0..<700).map { row($0) }, now: noon + 2000) }
         #expect(try await b.report(to: a, now: noon + 3000) == [700, 0, 0, 700, 0, 0])
         for node in [a, b] {
             #expect(try await node.store.unreconciledPeers().isEmpty)
@@ -87,46 +88,46 @@ extension AccountStore {
 
     @Test func aReconciledGroupTakesMoreRecords() async throws {
         for id in 0..<5 {
-            for node in [a, b] { try await node.store.keep([row(id)], now: noon + 2000) }
+            for node in [a, b] { try await node.store.save([row(id)], now: noon + 2000) }
             #expect(try await b.report(to: a, now: noon + 3000) == [1, 0, 0, 1, 0, 0])
         }
         #expect(try await a.store.number("SELECT count(*) FROM accountGroups") == 1)
     }
 
     @Test func onlyFinishedRequestsAreDue() async throws {
-        try await b.store.keep([row(1), row(2, at: noon + 5000)], now: noon + 6000)
+        try await b.store.save([row(1), row(2, at: noon + 5000)], now: noon + 6000)
         let due = try await b.store.rowsToReport("a/a1", served: noon + 5050, entered: .max, after: 0, limit: 9)
         #expect(due.rows == [row(1).withoutKey])
     }
 
     @Test func aGroupedAgreementIsFinal() async throws {
-        for node in [a, b] { try await node.store.keep([row(1)], now: noon + 2000) }
+        for node in [a, b] { try await node.store.save([row(1)], now: noon + 2000) }
         try await b.report(to: a, now: noon + 3000)
         var less = row(1).withoutKey
         less.requests = 0
-        #expect(try await b.store.answer([less], now: noon + 4000, patience: minute).tally.disputed == 1)
+        #expect(try await b.store.answer([less], now: noon + 4000, disputeMilliseconds: minute).tally.disputed == 1)
         #expect(try await b.reader.rows(of: less.requestID).map(\.requests) == [1])
     }
 
     /// A peer chooses the IDs of the requests that it sends, and could reuse one of ours.
     @Test func aServedRequestIsNotOurOwn() async throws {
-        try await b.store.keep([row(1)], now: noon + 2000)
+        try await b.store.save([row(1)], now: noon + 2000)
         var claimed = row(1).withoutKey
         (claimed.entry, claimed.server) = ("b/b1", "a/a1")
-        #expect(try await b.store.answer([claimed], now: noon + 5 * minute, patience: minute).tally.disputed == 1)
+        #expect(try await b.store.answer([claimed], now: noon + 5 * minute, disputeMilliseconds: minute).tally.disputed == 1)
     }
 
     @Test func aPurgeAlsoErasesMovedRecords() async throws {
         var cut = row(1, user: "bob-7291@anl.gov")
-        try await b.store.keep([cut, row(2)], now: noon + 2000)
+        try await b.store.save([cut, row(2)], now: noon + 2000)
         cut.outcome = "clientGone"
-        try await a.store.keep([cut], now: noon + 2000)
+        try await a.store.save([cut], now: noon + 2000)
         try await b.report(to: a, now: noon + 3000)
         #expect(try await b.store.number("SELECT count(*) FROM accounts") == 1)
         #expect(try await b.store.purge(user: "bob-7291@anl.gov") == 1)
         #expect(
             try Data(contentsOf: URL(filePath: b.folder.path + "/usage.db")).firstRange(of: Data("bob-7291".utf8)) == nil)
-        try await a.store.keep([row(2)], now: noon + 4000)
+        try await a.store.save([row(2)], now: noon + 4000)
         #expect(try await b.report(to: a, now: noon + 5000) == [1, 0, 0, 1, 0, 0])
     }
 
@@ -144,10 +145,10 @@ extension AccountStore {
                 for side in 0..<2 { written[side] += Self.copies(of: record, &random) }
             }
             for side in 0..<2 {
-                try await grouped[side].store.keep(written[side], now: now)
+                try await grouped[side].store.save(written[side], now: now)
                 var renamed = written[side]
                 for index in renamed.indices { renamed[index].requestID = "other_" + renamed[index].requestID }
-                try await single[side].store.keep(renamed, now: now)
+                try await single[side].store.save(renamed, now: now)
             }
             let (from, losesAnswers) = (Int.random(in: 0..<2, using: &random), Int.random(in: 0..<4, using: &random) == 0)
             let found = try await grouped[from].report(to: grouped[1 - from], now: now, losesAnswers: losesAnswers)

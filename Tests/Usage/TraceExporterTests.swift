@@ -8,7 +8,7 @@ import Testing
 @Suite("Traces on their way")
 struct TraceExporterTests {
     private func trace(spans count: Int) -> RecordedTrace {
-        let spans = (1...count).map { TraceSpan("try", id: UInt64($0), parent: 0, began: 1, ended: 2) }
+        let spans = (1...count).map { TraceSpan("try", id: UInt64($0), parent: 0, startedAt: 1, ended: 2) }
         return RecordedTrace(traceID: "0af7651916cd43dd8448eb211c80319c", spans: spans, epoch: 0)
     }
 

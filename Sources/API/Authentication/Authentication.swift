@@ -209,10 +209,10 @@ package struct RoleRules: Sendable, Equatable {
 
     package func role(of identity: UserIdentity, nowSeconds: UInt64) throws(AccessRefusal) -> Role {
         // An OpenID provider controls its usernames and must not be able to create an operator by choosing one.
-        var proven = identity
-        if identity.isOpenID { proven.username = identity.subject }
+        var authenticated = identity
+        if identity.isOpenID { authenticated.username = identity.subject }
         func admits(_ rule: AccessRule) -> Bool {
-            !rule.isEmpty && rule.refusal(of: proven, rule: "", nowSeconds: nowSeconds) == nil
+            !rule.isEmpty && rule.refusal(of: authenticated, rule: "", nowSeconds: nowSeconds) == nil
         }
         if let operate, admits(operate) { return .operate }
         if let viewer, admits(viewer) { return .viewer }
@@ -239,7 +239,7 @@ package final class LoggedInUsers: Sendable {
     ) async -> Authentication {
         switch await introspect(token, client) {
         case .active(let identity):
-            keys?.saw(identity, nowSeconds: nowSeconds)
+            keys?.recordIdentity(identity, nowSeconds: nowSeconds)
             do throws(AccessRefusal) {
                 let role = try roles.role(of: identity, nowSeconds: nowSeconds)
                 return .caller(Caller(user: RequestUser(identity), role: role))

@@ -235,9 +235,9 @@ extension NodeAPI {
     /// The requirements that a request's data places on the site that runs it.
     ///
     /// - Throws: 400 for an unknown class, listing the known ones: its requirements could not be enforced.
-    package func demands(of user: UserIdentity?, _ asked: [String]) throws(APIError) -> DataRestrictions {
+    package func demands(of user: UserIdentity?, _ requested: [String]) throws(APIError) -> DataRestrictions {
         do throws(UnknownDataClass) {
-            return try settings.data.demands(of: user, asked: asked, nowSeconds: wallSeconds())
+            return try settings.data.demands(of: user, requested: requested, nowSeconds: wallSeconds())
         } catch {
             throw APIError(400, code: "unknown_data_class", parameter: "Mesh-Data-Class", "\(error)")
         }

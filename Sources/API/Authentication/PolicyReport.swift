@@ -108,7 +108,7 @@ package struct DescribedUser {
 
 extension NodeAPI {
     /// The data classes from the repeatable `data_class` or `class` parameters, or else from the request header.
-    package func dataClasses(asked exchange: HTTPExchange) throws(APIError) -> [String] {
+    package func dataClasses(requestedBy exchange: HTTPExchange) throws(APIError) -> [String] {
         let limit = DataClass.perRequest + 1
         let given = exchange.queries("data_class", atMost: limit) + exchange.queries("class", atMost: limit)
         guard !given.isEmpty else { return try dataClasses(exchange.request) }

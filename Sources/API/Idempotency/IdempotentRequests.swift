@@ -72,10 +72,10 @@ package final class IdempotentRequests: Sendable {
     /// The memory currently used by all responses.
     package var heldBytes: Int { answers.inUse }
 
-    private var keptNanoseconds: UInt64 { UInt64(settings.keptSeconds) * 1_000_000_000 }
+    private var retentionNanoseconds: UInt64 { UInt64(settings.keptSeconds) * 1_000_000_000 }
 
     private func isExpired(_ entry: Entry, _ now: UInt64) -> Bool {
-        entry.endedAt.map { now > $0 && now - $0 > keptNanoseconds } ?? false
+        entry.endedAt.map { now > $0 && now - $0 > retentionNanoseconds } ?? false
     }
 
     /// - Parameters:
@@ -171,7 +171,7 @@ package final class IdempotentRequests: Sendable {
 }
 
 extension IdempotentRequests: PersonalStore {
-    package var holds: String { "answersForRetries" }
+    package var storeName: String { "answersForRetries" }
 
     package func purge(user: String) async throws -> Int {
         remove {
@@ -202,7 +202,7 @@ extension IdempotentRequests {
         let text = Held(text)
         workers[worker].spawn { context in
             await self.execute(run, text, context, answer)
-            self.bodies.give(size)
+            self.bodies.release(size)
         }
         return true
     }
@@ -229,7 +229,7 @@ extension IdempotentRequests {
         let sink = SharedSink(self, run, cancellation)
         let graceNanoseconds = UInt64(settings.patienceSeconds) * 1_000_000_000
         let ticker = Ticker(loop: context.loop, every: Self.pollNanoseconds) {
-            guard answer.isLeft(for: graceNanoseconds, now: context.loop.now) else { return true }
+            guard answer.isAbandoned(for: graceNanoseconds, now: context.loop.now) else { return true }
             cancellation.receiverLeft()
             return false
         }

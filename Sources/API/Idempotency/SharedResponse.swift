@@ -47,7 +47,7 @@ package final class SharedResponse: Sendable {
         var charged = 0
         /// Each reader's offset in the body.
         var readers: [Int: Int] = [:]
-        var readersEver = 0
+        var totalReaders = 0
         /// When the last reader left, in monotonic nanoseconds.
         var leftAt: UInt64 = 0
         /// Readers waiting for more data.
@@ -84,20 +84,20 @@ package final class SharedResponse: Sendable {
         self.total = total
     }
 
-    deinit { give(state.withLock { $0.charged }) }
+    deinit { release(state.withLock { $0.charged }) }
 
     private func take(_ count: Int) -> Bool {
         guard own.take(count) else { return false }
         guard total.take(count) else {
-            own.give(count)
+            own.release(count)
             return false
         }
         return true
     }
 
-    private func give(_ count: Int) {
-        own.give(count)
-        total.give(count)
+    private func release(_ count: Int) {
+        own.release(count)
+        total.release(count)
     }
 
     // MARK: Writing
@@ -106,7 +106,7 @@ package final class SharedResponse: Sendable {
         change { state in
             state.head = head
             state.baseBytes += head.size
-            hold(&state, 0)
+            charge(&state, 0)
         }
     }
 
@@ -118,20 +118,20 @@ package final class SharedResponse: Sendable {
     /// - Returns: false if the writer must await `room` before continuing.
     func offer(_ piece: UnsafeRawBufferPointer) -> Bool {
         change { state in
-            hold(&state, piece.count)
+            charge(&state, piece.count)
             state.bytes.append(contentsOf: piece)
             drop(&state)
             return !state.isTooLong || state.bytes.count < Self.windowBytes
         }
     }
 
-    private func hold(_ state: inout State, _ count: Int) {
+    private func charge(_ state: inout State, _ count: Int) {
         let wanted = state.wanted(for: count)
         guard wanted > 0 else { return }
         if take(wanted) {
             state.charged += wanted
         } else {
-            give(state.charged)
+            release(state.charged)
             state.charged = 0
             state.isTooLong = true
         }
@@ -178,10 +178,10 @@ package final class SharedResponse: Sendable {
     /// Whether the response is too long to cache, so that no new client can join.
     var isTooLong: Bool { state.withLock { $0.isTooLong } }
 
-    /// Whether it has had no reader for `patience` nanoseconds, or has none and can no longer be joined.
-    package func isLeft(for patience: UInt64, now: UInt64) -> Bool {
+    /// Whether it has had no reader for `graceNanoseconds`, or has none and can no longer be joined.
+    package func isAbandoned(for graceNanoseconds: UInt64, now: UInt64) -> Bool {
         state.withLock { state in
-            state.readers.isEmpty && (state.isTooLong || now > state.leftAt && now - state.leftAt > patience)
+            state.readers.isEmpty && (state.isTooLong || now > state.leftAt && now - state.leftAt > graceNanoseconds)
         }
     }
 
@@ -192,7 +192,7 @@ package final class SharedResponse: Sendable {
             // A grown array may have twice the capacity it needs.
             state.bytes = state.bytes.withUnsafeBytes { Array($0) }
             let size = state.baseBytes + state.bytes.count
-            give(state.charged - size)
+            release(state.charged - size)
             state.charged = size
             return true
         }
@@ -204,9 +204,9 @@ package final class SharedResponse: Sendable {
     func join() -> Int? {
         state.withLock { state in
             guard state.dropped == 0 else { return nil }
-            state.readersEver += 1
-            state.readers[state.readersEver] = 0
-            return state.readersEver
+            state.totalReaders += 1
+            state.readers[state.totalReaders] = 0
+            return state.totalReaders
         }
     }
 

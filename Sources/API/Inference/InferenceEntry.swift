@@ -89,12 +89,12 @@ extension NodeAPI {
         let client = call.client
         let now = call.worker.loop.now
         let deadline = try deadline(client, now: now)
-        let patience = client.head.first(.meshDeadline) == nil ? min(deadline, now &+ router.timeouts.start) : deadline
+        let startDeadline = client.head.first(.meshDeadline) == nil ? min(deadline, now &+ router.timeouts.start) : deadline
         let resumes = try resumes(client)
         var needs = try siteFields(client)
         try admit(call.caller, &needs, dataClasses: try dataClasses(client))
         return InferenceDraft(
-            needs: needs, deadline: deadline, patience: patience, resumes: resumes, project: try project(of: call))
+            needs: needs, deadline: deadline, startDeadline: startDeadline, resumes: resumes, project: try project(of: call))
     }
 
     @inline(never)
@@ -129,7 +129,7 @@ extension NodeAPI {
         if needs.sites != nil { try rejectIfCatalogsPending(routes, needs.sites) }
         needs.model = routes.id
         needs.capabilities = route.capability.union(capabilities(scan))
-        if scan.hasImages, !routes.candidates.contains(where: { $0.able.contains(.images) }) {
+        if scan.hasImages, !routes.candidates.contains(where: { $0.usableCapabilities.contains(.images) }) {
             guard route.hasToolImagesOnly(bytes) else {
                 throw APIError(
                     400, code: "unsupported_by_model", parameter: route == .responses ? "input" : "messages",
@@ -142,7 +142,7 @@ extension NodeAPI {
             prompt: promptTokens(scan, bytes, route), answer: scan.maxTokens ?? 0, for: needs, router.choice)
         needs.promptTokens = scan.estimatedPromptTokens
         let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
-        let typicalTokens = router.lengths.most(of: lengths)
+        let typicalTokens = router.lengths.upperEstimate(of: lengths)
         needs.answerTokens = min(
             scan.maxTokens ?? Self.longAnswerTokens, typicalTokens ?? scan.maxTokens ?? Self.defaultAnswerTokens,
             Self.longAnswerTokens)
@@ -156,7 +156,7 @@ extension NodeAPI {
             call.inFlight, route: route, body: body, modelRange: modelRange, needs: needs, id: call.id,
             user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: draft.deadline)
         request.isStream = scan.stream
-        request.patience = draft.patience
+        request.startDeadline = draft.startDeadline
         request.maxOutputTokens = min(scan.maxTokens ?? Self.longAnswerTokens, Self.longAnswerTokens)
         if router.isTracing { request.trace = call.trace }
         if generated != nil || !draft.rewriters.isEmpty { request.replace(body: generated, rewriters: draft.rewriters) }
@@ -267,9 +267,9 @@ extension NodeAPI {
         if let at = name.lastIndex(of: "@") {
             let (model, site) = (String(name[..<at]), String(name[name.index(after: at)...]))
             let routes = view.routes[model]
-            let isThere = routes?.candidates.contains { $0.node.siteName == site } == true
-            let following = isThere ? nil : try successor(of: model, at: site)
-            if let found = isThere ? routes : following?.routes {
+            let isAtSite = routes?.candidates.contains { $0.node.siteName == site } == true
+            let following = isAtSite ? nil : try successor(of: model, at: site)
+            if let found = isAtSite ? routes : following?.routes {
                 if let allowed = needs.sites, !allowed.contains(site) {
                     throw APIError(
                         400, code: "contradictory_sites", parameter: "model",
@@ -358,9 +358,9 @@ extension NodeAPI {
 /// A request under preparation, which special routes may modify before normal routing.
 package struct InferenceDraft {
     package var needs: RequestNeeds
-    /// When the client stops waiting for the response, in monotonic nanoseconds. `patience` is the same for a model start.
+    /// When the client stops waiting for the response, in monotonic nanoseconds. `startDeadline` is the same for a model start.
     fileprivate(set) var deadline: UInt64
-    fileprivate(set) var patience: UInt64
+    fileprivate(set) var startDeadline: UInt64
     fileprivate(set) var resumes: Bool
     fileprivate(set) var project: String?
     /// A replacement for the client's body; nil forwards the original.

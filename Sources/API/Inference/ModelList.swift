@@ -67,7 +67,8 @@ extension NodeAPI {
         settings.data.classes.map(\.name).sorted().filter { name in
             var labelled = needs
             guard
-                let data = try? settings.data.demands(of: needs.user?.identity, asked: [name], nowSeconds: needs.nowSeconds)
+                let data = try? settings.data.demands(
+                    of: needs.user?.identity, requested: [name], nowSeconds: needs.nowSeconds)
             else { return false }
             labelled.data = data
             return places.contains { router.choice.policyExclusion(of: $0, for: labelled) == nil }

@@ -9,7 +9,7 @@ extension NodeAPI {
         try await infer(call, route) { (draft, body) throws(APIError) in
             do throws(JSONSyntaxError) {
                 if route.isForm {
-                    draft.body = try NamedModel.inForm(body, model, contentTypes: call.client.texts(.contentType))
+                    draft.body = try NamedModel.findInForm(body, model, contentTypes: call.client.texts(.contentType))
                 } else {
                     draft.body = try NamedModel.inObject(body, model)
                 }
@@ -43,7 +43,7 @@ enum NamedModel {
     }
 
     /// - Throws: if the body is not a multipart form.
-    static func inForm(
+    static func findInForm(
         _ body: UnsafeRawBufferPointer, _ model: String, contentTypes: [String]
     ) throws(JSONSyntaxError) -> [UInt8] {
         let scan = try InferenceRoute.transcriptions.scan(body, contentTypes: contentTypes)

@@ -25,13 +25,13 @@ extension NodeAPI {
             user: call.caller?.user, key: call.caller?.key?.id, keyTokensPerDay: call.caller?.key?.limits.tokensPerDay,
             project: project, model: model)
         do throws(QuotaRefusal) {
-            let hold = try await quotas.take(
+            let reservation = try await quotas.take(
                 request, tokens, leavesHeadroom: call.batch != nil, now: mesh_realtime_ns() / 1_000_000,
                 deadline: call.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
-            call.quotas = hold?.met
-            return hold
+            call.quotas = reservation?.appliedQuotas
+            return reservation
         } catch {
-            call.quotas = error.met
+            call.quotas = error.appliedQuotas
             throw APIError(error)
         }
     }
@@ -39,7 +39,7 @@ extension NodeAPI {
 
 extension TokenEstimate {
     /// The estimate for a request of unknown size, which needs at least one token.
-    package static let any = TokenEstimate(expected: 1, least: 1)
+    package static let any = TokenEstimate(expected: 1, minimum: 1)
 
     /// Estimates prompt plus output tokens. Routes that generate no text count only the prompt.
     ///
@@ -50,7 +50,7 @@ extension TokenEstimate {
         self.init(
             expected: route.generatesText
                 ? whole(scan.maxTokens ?? max(NodeAPI.assumedAnswerTokens, typicalAnswerTokens ?? 0)) : prompt,
-            least: route.generatesText ? whole(scan.maxTokens ?? 0) : prompt)
+            minimum: route.generatesText ? whole(scan.maxTokens ?? 0) : prompt)
     }
 }
 
@@ -121,9 +121,9 @@ extension QuotaStatus {
     /// The status with its reset time advanced from `then` to `now`, since a response may come long after its request. Both are Unix time in
     /// milliseconds.
     func later(from then: UInt64, to now: UInt64) -> QuotaStatus {
-        var stand = self
-        if now > then { stand.resetSeconds = max(0, resetSeconds - Double(now - then) / 1000) }
-        return stand
+        var status = self
+        if now > then { status.resetSeconds = max(0, resetSeconds - Double(now - then) / 1000) }
+        return status
     }
 
     private var wholeSeconds: Int { Int(min(max(resetSeconds, 0), 86_400).rounded(.up)) }

@@ -34,7 +34,7 @@ package indirect enum Schema: Sendable {
         .amount(Double(allowed.lowerBound)...Double(allowed.upperBound))
     }
 
-    package static func words<Words: CaseIterable & RawRepresentable<String>>(_ type: Words.Type) -> Schema {
+    package static func enumeration<Cases: CaseIterable & RawRepresentable<String>>(_ type: Cases.Type) -> Schema {
         .word(type.allCases.map(\.rawValue))
     }
 }
@@ -112,8 +112,8 @@ extension Schema {
 
 /// Response schemas. Unknown values are null, with the key present.
 extension Schema {
-    package static let modelState = Schema.words(ModelState.self)
-    package static let nodeState = Schema.words(NodeState.self)
+    package static let modelState = Schema.enumeration(ModelState.self)
+    package static let nodeState = Schema.enumeration(NodeState.self)
 
     package static let model: Schema = [
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
@@ -134,7 +134,7 @@ extension Schema {
     package static let receipt: Schema = [
         "id": .integer, "requestId": .text, "at": .time, "model": .text, "user": .text, "entry": .text,
         "site": .maybe(.text),
-        "reason": .maybe(.words(RouteReason.self)), "tries": .integer, "bounces": .integer, "outcome": .text,
+        "reason": .maybe(.enumeration(RouteReason.self)), "tries": .integer, "bounces": .integer, "outcome": .text,
         "candidates": [seen], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
     ]
 

@@ -167,7 +167,7 @@ enum OwnershipProof {
 
     /// The proof for nodes of this site, which know the tokens' digests anyway.
     private static func of(_ token: [UInt8], for id: StoredObjectID) -> [UInt8] {
-        Digest.hmac(Array("kept \(id.proven)".utf8), key: token)
+        Digest.hmac(Array("kept \(id.proofSubject)".utf8), key: token)
     }
 
     /// The proof for other sites. A recipient could brute-force the token offline, so the proof of a possibly human-chosen token reveals nothing

@@ -60,7 +60,7 @@ package struct StoredObjectID: Sendable, Equatable, CustomStringConvertible {
     private let digits: String
 
     /// What an ownership proof covers: this object or, for site batches, all of them on the node, so that they can be listed.
-    var proven: String { kind == .siteBatch ? "batches at \(storingNode)" : description }
+    var proofSubject: String { kind == .siteBatch ? "batches at \(storingNode)" : description }
 
     /// The ID as a version 4 UUID (RFC 9562 §5.4), for functions that require one.
     package var uuid: String {

@@ -186,7 +186,7 @@ extension AccessCapability {
 
 extension Schema {
     fileprivate static let block: Schema = [
-        "id": .text, "kind": .words(BlockKind.self), "subject": .text, "reason": .text, "by": .text, "at": .time,
+        "id": .text, "kind": .enumeration(BlockKind.self), "subject": .text, "reason": .text, "by": .text, "at": .time,
         "until": .maybe(.time),
     ]
 

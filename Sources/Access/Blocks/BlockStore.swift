@@ -21,7 +21,7 @@ package final class BlockStore: Sendable {
         path: String, thread: StorageThread, nowSeconds: UInt64, log: @escaping @Sendable (LogLevel, String) -> Void
     ) throws(StorageError) {
         let database = try DatabaseFile.open(path, migrations: BlockDatabase.migrations, nowSeconds: nowSeconds)
-        var found = try BlockDatabase.load(database).filter { $0.isInForce(nowSeconds: nowSeconds) }
+        var found = try BlockDatabase.load(database).filter { $0.isActive(nowSeconds: nowSeconds) }
         if let damaged = database.damagedFile {
             let reason = "\(path) was damaged and is now \(damaged); the blocks in it are lost"
             log(.error, "\(reason): this node is isolated until its operator lifts that (meshnode isolate --off)")
@@ -45,7 +45,7 @@ package final class BlockStore: Sendable {
 
     /// The active blocks, oldest first.
     func list(nowSeconds: UInt64) -> [Block] {
-        state.withLock { $0 }.filter { $0.isInForce(nowSeconds: nowSeconds) }
+        state.withLock { $0 }.filter { $0.isActive(nowSeconds: nowSeconds) }
     }
 
     /// Adds a block, replacing any with the same kind and subject.
@@ -71,13 +71,13 @@ package final class BlockStore: Sendable {
         guard !gone.isEmpty else { return [] }
         try await persist(nil, insteadOf: gone.map(\.id), "the block is still active: it was to be lifted")
         take(gone)
-        return gone.filter { $0.isInForce(nowSeconds: nowSeconds) }
+        return gone.filter { $0.isActive(nowSeconds: nowSeconds) }
     }
 
     private func put(_ block: Block, _ nowSeconds: UInt64) -> [String]? {
         state.withLock { held in
             let gone = held.filter {
-                !$0.isInForce(nowSeconds: nowSeconds) || $0.kind == block.kind && $0.subject == block.subject
+                !$0.isActive(nowSeconds: nowSeconds) || $0.kind == block.kind && $0.subject == block.subject
             }
             guard held.count - gone.count < Block.allowed else { return nil }
             held.removeAll { gone.contains($0) }
@@ -247,11 +247,11 @@ extension BlockRequest {
         return body
     }
 
-    private static func reason(_ given: String?) throws(APIError) -> String {
-        guard let given, given.isLine(maximumBytes: Block.reasonBytes) else {
+    private static func reason(_ value: String?) throws(APIError) -> String {
+        guard let value, value.isLine(maximumBytes: Block.reasonBytes) else {
             throw .invalidParameter(
                 "reason", "reason must be an explanation for other operators, 1 to \(Block.reasonBytes) bytes")
         }
-        return given
+        return value
     }
 }

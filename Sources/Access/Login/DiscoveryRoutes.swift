@@ -99,7 +99,7 @@ extension AccessCapability {
             let isAway = node.state == .dead || node.state == .left
             claims.append(SiteScope(site: node.id.site, scope: scope, apis: isAway ? [] : [identity.api]))
         }
-        return SiteScope.credible(
+        return SiteScope.credibleClaims(
             claims, site: router.me.site, scope: api.login?.scope, isShared: api.login?.isShared ?? false)
     }
 
@@ -133,7 +133,7 @@ struct SiteScope: Equatable {
     ///   - claims: one per node, this node's first. An offline node's claim has no API URL.
     ///   - site: this node's site.
     ///   - scope: this node's scope, if it has one.
-    static func credible(_ claims: [SiteScope], site: String, scope: String?, isShared: Bool) -> [SiteScope] {
+    static func credibleClaims(_ claims: [SiteScope], site: String, scope: String?, isShared: Bool) -> [SiteScope] {
         var sites: [String: Set<String>] = [:]
         for claim in claims { sites[claim.scope, default: []].insert(claim.site) }
         var found: [SiteScope] = []

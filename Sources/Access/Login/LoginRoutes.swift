@@ -92,7 +92,7 @@ extension AccessCapability {
         case .unavailable(_, let message): await show(call, 503, LoginPage.failed(message))
         case .active(let identity):
             let nowSeconds = wallSeconds()
-            api.keys?.saw(identity, nowSeconds: nowSeconds)
+            api.keys?.recordIdentity(identity, nowSeconds: nowSeconds)
             let ticket = logins.admit(identity, browser: browser, nowSeconds: nowSeconds)
             await show(
                 call, 200,

@@ -81,11 +81,11 @@ package struct CallbackCheck: Sendable {
 
 /// Why a step failed, and what to do.
 package struct CheckFailure: Error, Equatable {
-    package var says: String
+    package var message: String
     package var advice: String?
 
-    package init(_ says: String, advice: String? = nil) {
-        self.says = says
+    package init(_ message: String, advice: String? = nil) {
+        self.message = message
         self.advice = advice
     }
 }

@@ -67,7 +67,7 @@ package actor FileStore {
     }
 
     /// Indexes files that were transferred from another node.
-    func takeNews() {
+    func indexTransferredFiles() {
         for name in DirectoryNames.all(in: directory) where entries[name] == nil && !name.hasSuffix(Self.partialSuffix) {
             guard let entry = Self.entry("\(directory)/\(name)", name) else { continue }
             entries[name] = entry
@@ -108,7 +108,7 @@ package actor FileStore {
         guard let entry = entries.removeValue(forKey: id) else { return false }
         for part in entry.parts { unlink(part.path) }
         if let folder = entry.folder { removeTree(folder) }
-        give(entry.file.bytes, to: entry.file.owner)
+        release(entry.file.bytes, to: entry.file.owner)
         return true
     }
 
@@ -121,7 +121,7 @@ package actor FileStore {
 
     /// Deletes all files of the user with the given subject or name.
     package func purge(user: String) -> Int {
-        let ids = entries.values.map(\.file).filter { $0.owner.isOf(user) }.map(\.id)
+        let ids = entries.values.map(\.file).filter { $0.owner.matches(user) }.map(\.id)
         for id in ids { delete(id) }
         return ids.count
     }
@@ -135,7 +135,7 @@ package actor FileStore {
         usedBytes[file.owner.subject, default: 0] += file.bytes
     }
 
-    func give(_ bytes: Int, to owner: ResourceOwner) {
+    func release(_ bytes: Int, to owner: ResourceOwner) {
         let left = (usedBytes[owner.subject] ?? 0) - bytes
         usedBytes[owner.subject] = left > 0 ? left : nil
     }
@@ -143,7 +143,7 @@ package actor FileStore {
 
 extension ResourceOwner {
     /// Whether `user` is this owner's subject or user name.
-    func isOf(_ user: String) -> Bool { subject == user || username == user }
+    func matches(_ user: String) -> Bool { subject == user || username == user }
 }
 
 /// The upload life cycle: begin, append, then finish or abort.
@@ -202,7 +202,7 @@ extension FileStore {
     /// Aborts the upload and deletes its data.
     func giveUp(_ id: String, of owner: ResourceOwner) {
         guard let upload = uploads.removeValue(forKey: id)?.file else { return }
-        give(upload.bytes, to: owner)
+        release(upload.bytes, to: owner)
         removeTree(partial(id))
     }
 

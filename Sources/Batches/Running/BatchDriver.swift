@@ -30,7 +30,7 @@ struct BatchDriver: Sendable {
             job.set(taken.tally)
             try await live(taken.done, context)
         } catch {
-            if !job.isLeft {
+            if !job.isDetached {
                 if error.code == .taken { manager.handOver(job) }
                 let what = error.code == .taken ? "is no longer owned by this node" : "is suspended until the node restarts"
                 api.log.error("\(job.id) \(what): \(error.message)")
@@ -49,7 +49,7 @@ struct BatchDriver: Sendable {
             await send(run, context)
             job.set(nil)
             if run.isTaken { throw StorageError(.taken, "another node has taken it over") }
-            if job.isLeft { return }
+            if job.isDetached { return }
             places.removeAll { run.isDone($0) }
             let unanswered = places.count
             job.change { state in
@@ -67,7 +67,7 @@ struct BatchDriver: Sendable {
             try await report(places, "batch_cancelled", "This request was not executed: the batch was cancelled.", context)
         default: break
         }
-        guard !job.isLeft, !job.state.status.isFinal else { return }
+        guard !job.isDetached, !job.state.status.isFinal else { return }
         // Nobody else changes it from here on.
         var state = job.state
         state.last = try await manager.store.segment(job.id)
@@ -99,7 +99,7 @@ struct BatchDriver: Sendable {
         }
         var at = 0
         while at < length {
-            guard !job.isLeft, known != nil || job.state.status != .cancelling else { return [] }
+            guard !job.isDetached, known != nil || job.state.status != .cancelling else { return [] }
             let range = at..<min(at + Self.pieceBytes, length)
             let piece = try await retrying(context) { () async throws(StorageError) in
                 try await manager.store.input(job.id, range)
@@ -163,7 +163,7 @@ struct BatchDriver: Sendable {
         _ places: [BatchInput.Place], _ code: String, _ message: String, _ context: WorkerContext
     ) async throws(StorageError) {
         var rest = places[...]
-        while !rest.isEmpty, !job.isLeft {
+        while !rest.isEmpty, !job.isDetached {
             var bytes = 0
             let chunk = Array(
                 rest.prefix(Self.reportChunkLines).prefix {
@@ -211,7 +211,7 @@ struct BatchDriver: Sendable {
         var hasLogged = false
         while true {
             do throws(StorageError) { return try await body() } catch {
-                guard error.isTransient, !job.isLeft else { throw error }
+                guard error.isTransient, !job.isDetached else { throw error }
                 if !hasLogged { api.log.warning("\(job.id) waits: \(error.message)") }
                 hasLogged = true
                 await alarm.sleep(nanoseconds: 1_000_000_000)

@@ -22,7 +22,7 @@ package final class BatchJob: Sendable {
         var tally = BatchTally()
         var speed = BatchSpeed()
         var written: BatchStatus
-        var isLeft = false
+        var isDetached = false
     }
 
     private let content: Locked<Content>
@@ -84,7 +84,7 @@ package final class BatchJob: Sendable {
             if run == nil, let ended = $0.run { $0.tally = ended.tally }
             $0.run = run
             $0.speed = BatchSpeed()
-            if $0.isLeft || $0.state.status == .cancelling { run?.stop() }
+            if $0.isDetached || $0.state.status == .cancelling { run?.stop() }
         }
     }
 
@@ -103,12 +103,12 @@ package final class BatchJob: Sendable {
     /// Stops all work on the batch, because it is being removed or the node is shutting down.
     func leave() {
         content.withLock {
-            $0.isLeft = true
+            $0.isDetached = true
             $0.run?.stop()
         }
     }
 
-    var isLeft: Bool { content.withLock { $0.isLeft } }
+    var isDetached: Bool { content.withLock { $0.isDetached } }
 
     /// Samples the progress for the throughput estimate.
     func note(now: UInt64) {

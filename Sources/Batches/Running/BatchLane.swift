@@ -91,7 +91,7 @@ struct BatchLane: Sendable {
                     break
                 } catch {
                     // The batch is no longer ours, or the lines will run again after the next start.
-                    guard error.code != .taken, !job.isLeft else {
+                    guard error.code != .taken, !job.isDetached else {
                         run.stop(isTaken: true)
                         break
                     }

@@ -56,7 +56,7 @@ package final class BatchManager: Sendable {
             let alarm = Alarm(loop: context.loop)
             await self.store.clean()
             while !self.isEnding.load(ordering: .relaxed) {
-                await self.takeNews(api)
+                await self.loadNewBatches(api)
                 self.hasLoaded.store(true, ordering: .relaxed)
                 await self.expire(now: wallSeconds())
                 await alarm.sleep(nanoseconds: Self.tickNanoseconds)
@@ -65,9 +65,9 @@ package final class BatchManager: Sendable {
     }
 
     /// Loads new batches from the directory: all at startup, later those that another node hands over.
-    private func takeNews(_ api: NodeAPI) async {
-        await files.takeNews()
-        let (found, unreadable) = await store.news()
+    private func loadNewBatches(_ api: NodeAPI) async {
+        await files.indexTransferredFiles()
+        let (found, unreadable) = await store.findNewBatches()
         for message in unreadable { api.log.error("skipping a batch that cannot be read: \(message)") }
         for batch in found {
             let job = BatchJob(batch.manifest, batch.state, api.keys)
@@ -180,17 +180,17 @@ package final class BatchManager: Sendable {
 }
 
 extension BatchManager: PersonalStore {
-    package var holds: String { "batches" }
+    package var storeName: String { "batches" }
 
     package func purge(user: String) async -> Int {
-        let theirs = all.filter { $0.manifest.owner.isOf(user) }
+        let theirs = all.filter { $0.manifest.owner.matches(user) }
         for job in theirs { await remove(job) }
         return theirs.count
     }
 }
 
 extension FileStore: PersonalStore {
-    package nonisolated var holds: String { "files" }
+    package nonisolated var storeName: String { "files" }
 }
 
 extension BatchConfiguration {

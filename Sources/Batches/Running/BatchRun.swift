@@ -193,9 +193,9 @@ final class BatchRun: Sendable {
                 state.inFlight[line]?.lanes -= 1
                 if result == nil, slow.lanes > 1 { return false }
                 if result != nil {
-                    let took = now > slow.since ? now - slow.since : 0
+                    let elapsed = now > slow.since ? now - slow.since : 0
                     state.averageNanoseconds =
-                        state.averageNanoseconds == 0 ? took : (state.averageNanoseconds * 7 + took) / 8
+                        state.averageNanoseconds == 0 ? elapsed : (state.averageNanoseconds * 7 + elapsed) / 8
                 }
                 state.inFlight[line] = nil
             }
@@ -291,10 +291,10 @@ struct LaneLimiter {
     static let first = 64.0
     /// The increase per response in steady state.
     static let minGain = 0.1
-    static let firstRest: UInt64 = 20_000_000
-    static let longestRest: UInt64 = 1_000_000_000
+    static let firstBackoff: UInt64 = 20_000_000
+    static let maxBackoff: UInt64 = 1_000_000_000
     /// Nanoseconds without a response before a line may queue for a slot.
-    static let patience: UInt64 = 5_000_000_000
+    static let queueAfterNanoseconds: UInt64 = 5_000_000_000
 
     private(set) var limit = first
     private(set) var running = 0
@@ -303,7 +303,7 @@ struct LaneLimiter {
     private var answers = 0
     private var changedAt: UInt64
     private var answeredAt: UInt64
-    private var backoff = firstRest
+    private var backoff = firstBackoff
     private var pausedUntil: UInt64 = 0
     private(set) var hasQueuedLine = false
     /// A concurrency known to be safe until the first rejection.
@@ -323,7 +323,7 @@ struct LaneLimiter {
     /// Admits one more lane if the limit and the backoff allow it.
     mutating func begin(now: UInt64) -> Bool {
         // Responses may take minutes, so a second without a rejection counts as a full round of them.
-        if Double(running + 1) > limit, now &- changedAt >= Self.longestRest {
+        if Double(running + 1) > limit, now &- changedAt >= Self.maxBackoff {
             limit = min(limit + max(limit * gain, 1), Self.maximum)
             grow(now: now)
         }
@@ -342,7 +342,7 @@ struct LaneLimiter {
 
     /// Whether the next line may queue for a slot. At most one line is queued at a time.
     mutating func enterQueue(now: UInt64) -> Bool {
-        guard !hasQueuedLine, now &- answeredAt >= Self.patience else { return false }
+        guard !hasQueuedLine, now &- answeredAt >= Self.queueAfterNanoseconds else { return false }
         hasQueuedLine = true
         return true
     }
@@ -352,7 +352,7 @@ struct LaneLimiter {
     /// Records that a site accepted a line, whatever the outcome.
     mutating func answered(now: UInt64) {
         answeredAt = now
-        backoff = Self.firstRest
+        backoff = Self.firstBackoff
         let before = limit
         limit = min(limit + gain, Self.maximum)
         answers += 1
@@ -381,7 +381,7 @@ struct LaneLimiter {
         changedAt = now
         guard running <= 1 else { return }
         pausedUntil = now &+ backoff
-        backoff = min(backoff * 2, Self.longestRest)
+        backoff = min(backoff * 2, Self.maxBackoff)
     }
 
     /// Pauses sending because a quota is exhausted.

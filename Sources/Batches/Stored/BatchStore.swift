@@ -20,7 +20,7 @@ actor BatchStore {
     }
 
     /// The progress of a batch at the time of takeover.
-    struct Taken: Sendable {
+    struct TakeoverProgress: Sendable {
         let state: BatchState
         /// Lines that already have a result.
         let done: LineSet
@@ -43,7 +43,7 @@ actor BatchStore {
     private static func isUnfinished(_ name: String) -> Bool { name.hasSuffix(".new") || name.hasSuffix(".old") }
 
     /// The batches that appeared since the last call. Unreadable ones are left in place and reported.
-    func news() -> (found: [Found], unreadable: [String]) {
+    func findNewBatches() -> (found: [Found], unreadable: [String]) {
         var found: [Found] = []
         var unreadable: [String] = []
         for name in DirectoryNames.all(in: directory) where !Self.isUnfinished(name) {
@@ -64,10 +64,10 @@ actor BatchStore {
     }
 
     /// Takes over a batch. Results that earlier owners write from now on do not count.
-    func take(_ id: String) throws(StorageError) -> Taken {
+    func take(_ id: String) throws(StorageError) -> TakeoverProgress {
         let (ownership, found) = try BatchOwnership.take(BatchDirectory(path: path(id)))
         owned[id] = ownership
-        return Taken(state: found.state, done: found.done, tally: found.tally)
+        return TakeoverProgress(state: found.state, done: found.done, tally: found.tally)
     }
 
     /// Reads a range of a batch's input, whose total length is `inputBytes`.

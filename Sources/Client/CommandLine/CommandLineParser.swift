@@ -178,7 +178,7 @@ extension CommandLineParser {
         }
 
         private func check(_ value: String, for option: OptionSpecification) throws(UsageError) -> String {
-            let (fits, allowed) = option.value.judge(value)
+            let (fits, allowed) = option.value.validate(value)
             guard fits else { throw failure("\(option.name): found \(Quoting.excerpt(value)); allowed: \(allowed)") }
             return value
         }
@@ -198,7 +198,7 @@ extension CommandLineParser {
 
 extension OptionSpecification.Value {
     /// Returns whether `text` is a valid value of this kind, and a description of the allowed values.
-    package func judge(_ text: String) -> (fits: Bool, allowed: String) {
+    package func validate(_ text: String) -> (fits: Bool, allowed: String) {
         switch self {
         case .flag:
             return (false, "nothing")

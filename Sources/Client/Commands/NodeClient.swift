@@ -20,7 +20,8 @@ package struct NodeClient {
     ///   - timeoutSeconds: the time limit per request.
     package init(node: String, token: String?, timeoutSeconds: Double = 10) throws(CommandFailure) {
         try self.init(
-            node: node, credential: token.map { CallerCredential(token: $0, source: .given) }, timeoutSeconds: timeoutSeconds
+            node: node, credential: token.map { CallerCredential(token: $0, source: .explicit) },
+            timeoutSeconds: timeoutSeconds
         )
     }
 

@@ -17,7 +17,7 @@ package enum ProvenanceCommand {
 /// `meshnode verify`: checks offline that a request's record is as its node signed it, and that the node belonged to the federation.
 package enum VerifyCommand {
     private struct Result: Encodable {
-        struct Proven: Encodable {
+        struct ProvenRecord: Encodable {
             var requestId: String
             var at: String
             var model: String
@@ -28,7 +28,7 @@ package enum VerifyCommand {
         }
         var ok: Bool
         var reason: String?
-        var proven: [Proven]?
+        var proven: [ProvenRecord]?
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
@@ -59,8 +59,8 @@ package enum VerifyCommand {
             + "federation \(record.signer.federation) at \(record.signedAt)"
     }
 
-    private static func described(_ record: VerifiedRecord) -> Result.Proven {
-        Result.Proven(
+    private static func described(_ record: VerifiedRecord) -> Result.ProvenRecord {
+        Result.ProvenRecord(
             requestId: record.requestID, at: record.at, model: record.model, variant: record.variant,
             site: record.endpointSite ?? record.signer.site, signer: record.signer.uri, signedAt: record.signedAt)
     }

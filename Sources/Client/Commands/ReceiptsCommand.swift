@@ -85,7 +85,7 @@ package enum ReceiptsCommand {
     /// Repeats the routing decision locally, using only the receipt.
     private static func replay(_ body: [UInt8], _ invocation: Invocation) throws(CommandFailure) {
         let receipt = try receipt(body)
-        guard let decision = receipt.decision, decision.isSound else {
+        guard let decision = receipt.decision, decision.isInRange else {
             throw CommandFailure(
                 exitCode: 1, message: "receipt \(receipt.id) holds no choices that this version can replay")
         }
@@ -181,7 +181,7 @@ extension Decision {
         var table = Table([
             "", "SITE", "CHANCE", "SLOTS", "RUNNING", "WAITING", "SENT SINCE", "LOAD HEARD", "ROUND TRIP", "EXCLUDED",
         ])
-        let scores = isSound ? scores(step) : []
+        let scores = isInRange ? scores(step) : []
         for (index, place) in places.enumerated() where step.loads.indices.contains(index) {
             let load = step.loads[index]
             let heard: String

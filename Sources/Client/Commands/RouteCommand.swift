@@ -36,7 +36,8 @@ extension RouteAnswer {
         for candidate in candidates {
             table.add(
                 [
-                    candidate.site, candidate.state, hundredths(candidate.score), candidate.heard, candidate.excluded ?? "",
+                    candidate.site, candidate.state, hundredths(candidate.score), candidate.loadAgeText,
+                    candidate.excluded ?? "",
                 ], [1: TextStyle(state: candidate.state)])
         }
         return table
@@ -79,7 +80,7 @@ extension RouteAnswer {
         for candidate in candidates {
             table.add([
                 candidate.site, candidate.node ?? "-", candidate.state, hundredths(candidate.score), short(candidate.slots),
-                short(candidate.running), short(candidate.waiting), short(candidate.sentSince), candidate.heard,
+                short(candidate.running), short(candidate.waiting), short(candidate.sentSince), candidate.loadAgeText,
                 candidate.local == true ? "here" : short(candidate.roundTripSeconds.map { $0 * 1000 }, unit: " ms"),
                 short(candidate.failedSecondsAgo, unit: " s ago"), candidate.excluded ?? "",
             ])
@@ -95,7 +96,7 @@ extension RouteAnswer {
 }
 
 extension RouteAnswer.Candidate {
-    fileprivate var heard: String { local == true ? "now" : short(ageSeconds, unit: " s ago") }
+    fileprivate var loadAgeText: String { local == true ? "now" : short(ageSeconds, unit: " s ago") }
 }
 
 /// Formats a number with two decimal places, or as a dash if it is unknown.

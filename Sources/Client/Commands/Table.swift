@@ -4,23 +4,23 @@ import Base
 package struct Table {
     private var rows: [[String]]
     /// Cell styles for each row, by column index.
-    private var inks: [[Int: TextStyle]] = [[:]]
+    private var cellStyles: [[Int: TextStyle]] = [[:]]
 
     /// Whether columns that do not fit are left out. Otherwise they follow below their row.
     var mayOmitColumns = false
 
     package init(_ header: [String]) { rows = [header] }
 
-    package mutating func add(_ row: [String], _ inks: [Int: TextStyle?] = [:]) {
+    package mutating func add(_ row: [String], _ cellStyles: [Int: TextStyle?] = [:]) {
         rows.append(row)
-        self.inks.append(inks.compactMapValues { $0 })
+        self.cellStyles.append(cellStyles.compactMapValues { $0 })
     }
 
     /// Moves these columns to the end, so that they are the first to be omitted.
     mutating func moveToEnd(_ columns: ClosedRange<Int>) {
         let order = Array(rows[0].indices).leading { !columns.contains($0) }
         rows = rows.map { row in order.map { row[$0] } }
-        inks = inks.map { row in order.enumerated().reduce(into: [:]) { $0[$1.offset] = row[$1.element] } }
+        cellStyles = cellStyles.map { row in order.enumerated().reduce(into: [:]) { $0[$1.offset] = row[$1.element] } }
     }
 
     package var isEmpty: Bool { rows.count == 1 }
@@ -41,7 +41,7 @@ package struct Table {
                 // No trailing whitespace.
                 let last = parts.lastIndex { !$0.isEmpty } ?? 0
                 for (column, cell) in parts.prefix(last + 1).enumerated() {
-                    out += palette.paint(cell, number == 0 ? .faint : inks[number][column])
+                    out += palette.paint(cell, number == 0 ? .faint : cellStyles[number][column])
                     if column < last { out += "".padded(to: widths[column] - cell.count + 2) }
                 }
                 out += "\n"

@@ -10,14 +10,15 @@ package enum ConnectCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let files = try ConnectFiles()
         try files.prepare()
-        let given = try CallerCredential.given(invocation)
+        let explicitToken = try CallerCredential.explicitToken(invocation)
         try checkAuthorities()
         if invocation.flag(.background) {
             Signals.unblock()
             if files.isLocked {
                 try reportRunning(invocation, files)
             } else {
-                try ConnectService(files: files).start(node: federation(invocation, given, files).homeURL, token: given)
+                try ConnectService(files: files).start(
+                    node: federation(invocation, explicitToken, files).homeURL, token: explicitToken)
             }
             let (address, status) = try ask(files)
             return try announce(address, status, invocation, files)
@@ -27,12 +28,12 @@ package enum ConnectCommand {
         let lock = try FileLock.take(
             files.perMachinePath("lock"), seconds: 1,
             held: "meshnode connect is already running; see: meshnode connect status")
-        let federation = try federation(invocation, given, files)
+        let federation = try federation(invocation, explicitToken, files)
         let (address, socket) = try files.listen()
         guard let worker = try? Worker(index: 0), worker.start() else {
             throw CommandFailure(exitCode: 1, message: "cannot start an event loop: check ulimit -u and -n")
         }
-        let tokens = ConnectTokens(given: given, store: try TokenStore.own(), federation: federation.name)
+        let tokens = ConnectTokens(explicitToken: explicitToken, store: try TokenStore.own(), federation: federation.name)
         let connector = Connector(address, federation, tokens, files, on: worker)
         let status = Blocking.run {
             await worker.serve(socket, HTTPService(handler: connector))
@@ -76,18 +77,19 @@ package enum ConnectCommand {
     }
 
     /// Returns the cached federation, or discovers it. The first node must be reachable and accept the user only on first use.
-    private static func federation(_ invocation: Invocation, _ given: String?, _ files: ConnectFiles) throws(CommandFailure)
+    private static func federation(_ invocation: Invocation, _ explicitToken: String?, _ files: ConnectFiles)
+        throws(CommandFailure)
         -> KnownFederation
     {
         let known = files.federation
-        let login = given == nil ? try? TokenStore.own().read().choose(node: nil, federation: nil) : nil
+        let login = explicitToken == nil ? try? TokenStore.own().read().choose(node: nil, federation: nil) : nil
         guard let named = invocation.text(.node) ?? login?.login.node ?? known?.homeURL else {
             throw CommandFailure(exitCode: 2, message: "connect: name a first node with --node URL, or run meshnode login")
         }
-        let url = try NodeClient(node: named, token: given).node
+        let url = try NodeClient(node: named, token: explicitToken).node
         if let known, known.homeURL == url { return known }
         let found = try NodeDiscovery.fetch(url)
-        var token = given
+        var token = explicitToken
         if token == nil { token = try LoginTokenProvider(store: .own()).token(node: url, federation: nil).token.accessToken }
         let client = try NodeClient(node: url, token: token)
         let answer = try client.fetch("/v1/models")
@@ -212,9 +214,9 @@ struct ConnectService {
                     "\n", with: "\\n") + "\""
         }
         let environment = Self.variables.compactMap { name -> String? in
-            guard let given = Environment.value(name) else { return nil }
+            guard let explicitToken = Environment.value(name) else { return nil }
             // The service starts in the home directory.
-            let value = name == "MESHNODE_CA" ? ConfigurationFile.absolute(given) : given
+            let value = name == "MESHNODE_CA" ? ConfigurationFile.absolute(explicitToken) : explicitToken
             return quoted("\(name)=\(value)")
         }
         let text = """

@@ -12,22 +12,22 @@ final class ConnectTokens: Sendable {
         var mayRenewAt: UInt64 = 0
     }
 
-    let given: String?
+    let explicitToken: String?
     private let store: TokenStore
     private let federation: String
     private let entries = Locked<[String: Entry]>([:])
     /// The stored refresh token and its replacement, which may not have been saved if the disk is full.
     private let rotation = Locked<(stored: String, current: String)?>(nil)
 
-    init(given: String?, store: TokenStore, federation: String) {
-        self.given = given
+    init(explicitToken: String?, store: TokenStore, federation: String) {
+        self.explicitToken = explicitToken
         self.store = store
         self.federation = federation
     }
 
     /// Returns the token for a node. Waits only if no valid token is cached.
     func token(for node: String) async throws(CommandFailure) -> String {
-        if let given { return given }
+        if let explicitToken { return explicitToken }
         let (known, isDue) = entries.withLock { entries in
             let isDue = entries[node]?.readAgainAt ?? 0 <= mesh_monotonic_ns()
             if isDue { entries[node]?.readAgainAt = .max }
@@ -46,7 +46,7 @@ final class ConnectTokens: Sendable {
     ///
     /// - Returns: whether a retry with another token is possible.
     func replace(_ refused: String, for node: String) async -> Bool {
-        guard given == nil, let entry = entries.withLock({ $0[node] }) else { return false }
+        guard explicitToken == nil, let entry = entries.withLock({ $0[node] }) else { return false }
         guard (try? entry.result.get().accessToken) == refused else { return true }
         guard entry.mayRenewAt <= mesh_monotonic_ns() else { return false }
         _ = await read(node, renewing: true)
@@ -54,7 +54,7 @@ final class ConnectTokens: Sendable {
     }
 
     func summary(for node: String) async -> String {
-        guard given == nil else { return "a user-supplied token" }
+        guard explicitToken == nil else { return "a user-supplied token" }
         switch await read(node, renewing: false) {
         case .success(let token): return "logged in; the token is renewed before \(Timestamp.text(seconds: token.expires))"
         case .failure(let failure): return failure.message

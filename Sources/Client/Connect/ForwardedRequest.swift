@@ -119,7 +119,7 @@ final class ForwardedRequest {
                     if error.status == 401, !isSecondTry, await tokens.replace(token, for: node.url) { continue }
                     if error.status == 401 {
                         error.message +=
-                            tokens.given == nil
+                            tokens.explicitToken == nil
                             ? "; run: meshnode login --force --node \(chooser.federation.homeURL)"
                             : "; start meshnode connect with another token"
                     }
@@ -134,7 +134,7 @@ final class ForwardedRequest {
                 loss = APIError(
                     502, type: "server_error", code: "node_lost", "the connection to \(node.name) broke: \(error.message)")
                 let canContinue =
-                    !exchange.isHeadCommitted || exchange.respondsWithEvents && (relay.events == 0 || relay.canGoOn)
+                    !exchange.isHeadCommitted || exchange.respondsWithEvents && (relay.events == 0 || relay.canResume)
                 guard canContinue, isRepeatable || !wasSent else { return loss }
             }
         }
@@ -197,7 +197,7 @@ final class ForwardedRequest {
         relay.begin()
         var held: [UInt8] = []
         while let part = try await connection.nextBodyPart(deadline: .max) {
-            node.running[id]?.heardAt = pool.loop.now
+            node.running[id]?.lastContactAt = pool.loop.now
             if isStream { held = try relay.take(part) } else { held += part }
             guard held.count > (isStream ? 0 : Self.bufferedResponseBytes) else { continue }
             try await send(held, isStream ? .streamed : length.map { .length($0) } ?? .streamed)

@@ -66,7 +66,7 @@ final class NodeChooser {
     func exclusion(of node: EntryNode) -> String? {
         if node.problem != nil || isHome(node) { return node.problem }
         if federation.hasDataRules { return "the data rules of \(federation.homeSite) may not apply there" }
-        return connector.tokens.given == nil || node.knowsToken == true ? nil : "it does not know this token"
+        return connector.tokens.explicitToken == nil || node.knowsToken == true ? nil : "it does not know this token"
     }
 
     func answered(_ node: EntryNode) {
@@ -118,7 +118,8 @@ final class NodeChooser {
         guard let node = nodes.first(where: { $0.url == url }) else { return }
         defer { node.isBeingChecked = false }
         let challenge =
-            node.knowsToken != nil || isHome(node) ? nil : connector.tokens.given.map { TokenChallenge(token: $0, api: url) }
+            node.knowsToken != nil || isHome(node)
+            ? nil : connector.tokens.explicitToken.map { TokenChallenge(token: $0, api: url) }
         var mayRetry = node.problem == nil
         while true {
             do throws(TransportError) {
@@ -174,14 +175,15 @@ final class NodeChooser {
             else { return nil }
             if let known = nodes.first(where: { $0.url == listed.api }) { return known }
             guard address.scheme == "http" || tls != nil else { return nil }
-            return EntryNode(listed, address, tls: address.scheme == "https" ? tls : nil, way: Self.way(to: address))
+            return EntryNode(
+                listed, address, tls: address.scheme == "https" ? tls : nil, dialPath: Self.dialPath(to: address))
         }
         nodes = adopted.sorted { $0.url < $1.url }
         federation.nodes = nodes.map(\.listed)
     }
 
     /// Chooses a direct or proxied connection from `HTTPS_PROXY` and `NO_PROXY`, like the other commands.
-    private static func way(to address: WebAddress) -> DialPath {
+    private static func dialPath(to address: WebAddress) -> DialPath {
         func variable(_ name: String) -> String? { Environment.value(name) ?? Environment.value(name.lowercased()) }
         guard address.scheme == "https", variable("NO_PROXY") != "*",
             let text = variable("HTTPS_PROXY") ?? variable("ALL_PROXY"),
@@ -194,7 +196,7 @@ final class NodeChooser {
             address: HostPort(host: proxy.host, port: UInt16(proxy.port)),
             credentials: login.count == 2 ? HTTPProxy.Credentials(user: login[0], password: login[1]) : nil,
             bypass: HTTPProxy.Bypass.loopback + bypass.compactMap(HTTPProxy.Bypass.init)
-        ).way(to: address.host)
+        ).dialPath(to: address.host)
     }
 }
 
@@ -219,11 +221,11 @@ final class EntryNode {
     /// Whether the node has proved that it knows the given token, or nil if it has not been challenged.
     var knowsToken: Bool?
     /// The connections of in-flight requests, and when each last received data.
-    var running: [ObjectIdentifier: (stream: Stream, heardAt: UInt64)] = [:]
+    var running: [ObjectIdentifier: (stream: Stream, lastContactAt: UInt64)] = [:]
 
     static let checkNanoseconds: UInt64 = 3_000_000_000
 
-    init(_ listed: NodeDiscovery.Node, _ address: WebAddress, tls: TLSContext?, way: DialPath) {
+    init(_ listed: NodeDiscovery.Node, _ address: WebAddress, tls: TLSContext?, dialPath: DialPath) {
         self.listed = listed
         self.address = address
         url = listed.api
@@ -231,7 +233,8 @@ final class EntryNode {
         settings.connectTimeout = Self.checkNanoseconds
         settings.idleConnections = 16
         upstream = Upstream(
-            target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings, way: way)
+            target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings,
+            dialPath: dialPath)
     }
 
     var name: String { "\(listed.site)/\(listed.node)" }
@@ -240,7 +243,7 @@ final class EntryNode {
     /// Discards pooled connections, which may belong to a network that this machine has left.
     func discardConnections() {
         upstream = Upstream(
-            target: upstream.target, securedBy: upstream.secured, settings: upstream.settings, way: upstream.way)
+            target: upstream.target, securedBy: upstream.secured, settings: upstream.settings, dialPath: upstream.dialPath)
     }
 
     /// Fetches the node's identity and measures the round-trip time. No token is sent.
@@ -254,9 +257,9 @@ final class EntryNode {
         }
         var (shortest, isReady) = (UInt64.max, false)
         for _ in 0..<2 {
-            let began = pool.loop.now
+            let startedAt = pool.loop.now
             isReady = try await get("/readyz", by: pool).status != 503
-            shortest = min(shortest, pool.loop.now - began)
+            shortest = min(shortest, pool.loop.now - startedAt)
         }
         roundTripSeconds = Double(shortest) / 1e9
         return (found, isReady)
@@ -277,7 +280,8 @@ final class EntryNode {
 
     /// Fails in-flight requests that have stopped receiving data. TCP would take minutes to time out.
     func failSilentRequests(_ reason: String, where isLost: (Stream) -> Bool = { _ in true }) {
-        for (stream, heardAt) in running.values where stream.now - heardAt > Self.checkNanoseconds && isLost(stream) {
+        for (stream, lastContactAt) in running.values
+        where stream.now - lastContactAt > Self.checkNanoseconds && isLost(stream) {
             stream.fail(TransportError(.connectionLost, reason))
         }
     }

@@ -47,7 +47,7 @@ package struct MeshFindings {
         let site: TopologyAnswer.Site
         let node: TopologyAnswer.Node
         var name: String { "\(site.site)/\(node.node)" }
-        var isThere: Bool { node.state == "alive" || node.state == "suspect" }
+        var isReachable: Bool { node.state == "alive" || node.state == "suspect" }
     }
 
     var places: [Place] { mesh.sites.flatMap { site in site.nodes.map { Place(site: site, node: $0) } } }
@@ -92,7 +92,7 @@ package struct MeshFindings {
 
     private var links: [Finding] {
         // A down link to a node that is itself down is not worth reporting.
-        let there = Set(places.filter(\.isThere).map(\.name))
+        let there = Set(places.filter(\.isReachable).map(\.name))
         let down = mesh.links.filter { there.contains($0.to) && $0.state != "up" }.map(\.to)
         var found: [Finding] = []
         if !down.isEmpty {
@@ -120,7 +120,7 @@ package struct MeshFindings {
     }
 
     private var certificates: [Finding] {
-        places.filter(\.isThere).compactMap { place in
+        places.filter(\.isReachable).compactMap { place in
             guard let text = place.node.certificateExpires, let end = Timestamp.seconds(text),
                 end - now < Self.certificateSeconds.few
             else { return nil }
@@ -203,7 +203,7 @@ package struct MeshFindings {
     }
 
     private var versions: [Finding] {
-        let known = places.filter { $0.isThere && $0.node.version != nil }
+        let known = places.filter { $0.isReachable && $0.node.version != nil }
         let byVersion = Dictionary(grouping: known) { $0.node.version ?? "" }
         guard byVersion.count > 1 else { return [] }
         let parts = byVersion.sorted { $0.key < $1.key }.map { "\($0.key) at \($0.value.map(\.name).listed)" }
@@ -219,7 +219,7 @@ extension MeshFindings {
 
     package var models: [Finding] {
         let counts = Dictionary(grouping: health.outcomes ?? [], by: \.model)
-        let there = Set(places.filter(\.isThere).map(\.name))
+        let there = Set(places.filter(\.isReachable).map(\.name))
         let draining = Set(places.filter(\.node.draining).map(\.name))
         let loads = Dictionary(grouping: mesh.sites.flatMap(\.models), by: \.id)
         var failing: [RequestCounts] = []
@@ -301,7 +301,7 @@ extension MeshFindings {
             what: "\(total.failures) of \(counted(all, "request")) for \(total.model) failed in the last 15 minutes, "
                 + "with \(counted(slots, "slot")): \(total.reason ?? "no reason is known")",
             advice: "add slots if it is full; else: meshnode receipts --outcome failed"
-        ).about(model: total.model, since: total.began, alert: isSerious ? .requestsFail : nil).affecting(total)
+        ).about(model: total.model, since: total.sinceText, alert: isSerious ? .requestsFail : nil).affecting(total)
     }
 
     /// The sites of one model that fail at least 10% of their attempts, and three times as often as the others.
@@ -323,7 +323,7 @@ extension MeshFindings {
             "\(site) failed \(sum.failedAttempts) of \(sum.attempts) attempts for \(models.map(\.model).listed) "
                 + "in the last 15 minutes, \(impact): \(sum.reason ?? "no reason is known")",
             "check its server; until it is fixed, run meshnode drain there"
-        ).about(site: site, model: models.count == 1 ? models[0].model : nil, since: sum.began, alert: .siteFails)
+        ).about(site: site, model: models.count == 1 ? models[0].model : nil, since: sum.sinceText, alert: .siteFails)
             .affecting(sum)
     }
 }
@@ -336,7 +336,7 @@ extension CatalogAnswer.Site {
 
 extension RequestCounts {
     fileprivate var attempts: Int { answered + failedAttempts }
-    fileprivate var began: String? { since.map { Timestamp.text(seconds: $0) } }
+    fileprivate var sinceText: String? { since.map { Timestamp.text(seconds: $0) } }
 }
 
 extension Finding {

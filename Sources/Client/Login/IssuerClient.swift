@@ -97,11 +97,11 @@ struct IssuerClient {
     }
 
     private func stored(_ token: GlobusToken, now: Int64) -> [String: StoredToken] {
-        let (isOpaque, life) = (WebToken(Array(token.accessToken.utf8)) == nil, Int64(clamping: token.expiresInSeconds))
+        let (isOpaque, lifetime) = (WebToken(Array(token.accessToken.utf8)) == nil, Int64(clamping: token.expiresInSeconds))
         return [
             Self.scope: StoredToken(
                 accessToken: (isOpaque ? tag : "") + token.accessToken, refreshToken: token.refreshToken, scope: Self.scope,
-                expires: now + life, lifeSeconds: life)
+                expires: now + lifetime, lifeSeconds: lifetime)
         ]
     }
 }

@@ -17,8 +17,8 @@ package struct JoinFolder {
     package var issuerFile: String { path + "/issuer.pem" }
     package var issuerKeyFile: String { path + "/issuer.key" }
 
-    package init(_ given: String) {
-        var path = given.hasPrefix("/") ? given : Self.workingDirectory + "/" + given
+    package init(_ argument: String) {
+        var path = argument.hasPrefix("/") ? argument : Self.workingDirectory + "/" + argument
         while path.count > 1, path.hasSuffix("/") { path.removeLast() }
         self.path = path
     }

@@ -161,7 +161,7 @@ extension NodeDiscovery {
 package struct CallerCredential: Sendable {
     enum Source: Equatable, Sendable {
         /// From a token file or the environment.
-        case given
+        case explicit
         /// From `meshnode login` at this federation.
         case login(String)
     }
@@ -178,7 +178,9 @@ package struct CallerCredential: Sendable {
     /// Returns the node to query and its token, taken from `--token-file`, MESHNODE_TOKEN, or the stored login.
     static func find(_ invocation: Invocation) throws(CommandFailure) -> (node: String, CallerCredential) {
         let node = invocation.text(.node)
-        if let token = try given(invocation) { return (node ?? ownNode, CallerCredential(token: token, source: .given)) }
+        if let token = try explicitToken(invocation) {
+            return (node ?? ownNode, CallerCredential(token: token, source: .explicit))
+        }
         let store = try TokenStore.own()
         guard !(try store.read()).federations.isEmpty else {
             if let own = localOperatorCredential(for: node) { return own }
@@ -193,7 +195,7 @@ package struct CallerCredential: Sendable {
     }
 
     /// The token of `--token-file` or MESHNODE_TOKEN.
-    static func given(_ invocation: Invocation) throws(CommandFailure) -> String? {
+    static func explicitToken(_ invocation: Invocation) throws(CommandFailure) -> String? {
         guard let file = invocation.text(.tokenFile) else {
             return Environment.value("MESHNODE_TOKEN").map { SecretText.token(in: Array($0.utf8)) }
         }
@@ -212,7 +214,7 @@ package struct CallerCredential: Sendable {
                 let bytes = try? SecretFile.read(folder.operatorTokenFile)
             else { continue }
             Output.note("using \(folder.operatorTokenFile) for \(url)")
-            return (url, CallerCredential(token: SecretText.token(in: bytes), source: .given))
+            return (url, CallerCredential(token: SecretText.token(in: bytes), source: .explicit))
         }
         return nil
     }

@@ -85,7 +85,7 @@ package struct SettingField: Sendable {
     }
 
     /// All gossip settings, in the order of `Settings`.
-    package static let all: [SettingField] = rounds + budget + news + load + failure + limits
+    package static let all: [SettingField] = rounds + budget + announcements + load + failure + limits
 
     private static let rounds = [
         number("periodSeconds", \.periodSeconds, \.$periodSeconds),
@@ -113,7 +113,7 @@ package struct SettingField: Sendable {
         integer("highestVersion", \.highestVersion, \.$highestVersion),
     ]
 
-    private static let news = [
+    private static let announcements = [
         integer("announceFanout", \.announceFanout, \.$announceFanout),
         integer("widerAbove", \.widerAbove, \.$widerAbove),
         number("announceIntervalSeconds", \.announceIntervalSeconds, \.$announceIntervalSeconds),

@@ -17,7 +17,7 @@ final class Generation {
     let text: SyntheticText
     private let alarm: Alarm
     /// When the slot was acquired, in monotonic nanoseconds.
-    private let beganAt: UInt64
+    private let startedAt: UInt64
     private let timeToFirstToken: UInt64
 
     init(_ request: InferenceRequest, _ exchange: HTTPExchange, _ server: InferenceServer) {
@@ -26,7 +26,7 @@ final class Generation {
         self.server = server
         text = SyntheticText(promptHash: request.promptHash)
         alarm = Alarm(loop: exchange.worker.loop)
-        beganAt = exchange.stream.now
+        startedAt = exchange.stream.now
         timeToFirstToken = UInt64(server.settings.timeToFirstTokenSeconds * 1e9)
     }
 
@@ -34,7 +34,7 @@ final class Generation {
     ///
     /// - Throws: as soon as the client disconnects.
     func waitForToken(_ index: Int) async throws(TransportError) {
-        let due = beganAt &+ timeToFirstToken &+ UInt64(Double(index) / server.settings.tokensPerSecond * 1e9)
+        let due = startedAt &+ timeToFirstToken &+ UInt64(Double(index) / server.settings.tokensPerSecond * 1e9)
         try checkClient()
         while exchange.stream.now &+ Self.tolerance < due {
             let alarm = alarm
@@ -52,7 +52,7 @@ final class Generation {
     /// Tokens that should have been sent by now; called when one is due, so at least `sent` + 1.
     func tokensDue(sent: Int, of count: Int) -> Int {
         let since =
-            Double(exchange.stream.now &+ Self.tolerance &- beganAt &- timeToFirstToken) / 1e9
+            Double(exchange.stream.now &+ Self.tolerance &- startedAt &- timeToFirstToken) / 1e9
             * server.settings.tokensPerSecond
         let due = Int(min(since, Double(count))) + 1
         return min(max(due, sent + 1), count, sent + Self.maximumTokensPerWrite)

@@ -118,7 +118,7 @@ extension InferenceHandler {
             server.metrics.end("abort")
             return exchange.stream.close()
         }
-        defer { server.slots.give() }
+        defer { server.slots.release() }
         let failure = server.drawFailure(streams: request.streams)
         guard failure != .atOnce else {
             server.metrics.end("error")

@@ -77,7 +77,7 @@ final class SlotQueue {
         return false
     }
 
-    func give() {
+    func release() {
         precondition(running > 0, "released a slot that was not acquired")
         while !queue.isEmpty {
             if queue.removeFirst().grant() { return }

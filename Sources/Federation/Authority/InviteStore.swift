@@ -151,21 +151,21 @@ actor InviteStore {
     /// Admits a node, or returns the reason for rejecting it.
     ///
     /// - Parameters:
-    ///   - judge: applies further checks. It gets the current owner of the name, if any.
+    ///   - findRefusal: applies further checks. It gets the current owner of the name, if any.
     ///   - make: creates the certificates and the admission while the invitation is locked. Its last argument is true for the first node to join
     ///     with this invitation.
     func admit(
-        _ candidate: Candidate, judge: @Sendable (Invite, _ holder: Holder?) -> JoinRefusal?,
+        _ candidate: Candidate, findRefusal: @Sendable (Invite, _ holder: Holder?) -> JoinRefusal?,
         make: @Sendable (Invite, Bool) -> Result<(grant: Grant, validity: Range<Int64>), JoinRefusal>
     ) throws(StorageError) -> Result<Grant, JoinRefusal> {
         try database.transaction { (database) throws(StorageError) in
             guard let invite = try Self.invite(database, candidate.digest) else { return .failure(.unknownInvite) }
-            if let given = try Self.given(database, candidate, invite) { return .success(given) }
+            if let given = try Self.existingGrant(database, candidate, invite) { return .success(given) }
             guard candidate.now < invite.expiresAt else { return .failure(.expiredInvite(at: invite.expiresAt)) }
             let uses = try Self.uses(database, candidate.digest)
             guard uses < invite.nodes else { return .failure(.usedInvite(nodes: invite.nodes)) }
             let holder = try Self.holder(database, invite.site, candidate.node)
-            if let refusal = judge(invite, holder) { return .failure(refusal) }
+            if let refusal = findRefusal(invite, holder) { return .failure(refusal) }
             for name in candidate.names where !SharedNames.contains(name) {
                 if let owner = try Self.owner(database, name), owner != invite.site { return .failure(.addressTaken(name)) }
             }
@@ -192,7 +192,7 @@ extension InviteStore {
     }
 
     /// The unexpired grant that this key already got with this invitation, so that an interrupted join can be retried.
-    static func given(
+    static func existingGrant(
         _ database: borrowing Database, _ candidate: Candidate, _ invite: Invite
     ) throws(StorageError) -> Grant? {
         var row = try database.prepare(

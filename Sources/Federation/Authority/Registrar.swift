@@ -186,7 +186,7 @@ final class Registrar: Enrolment {
         let result: Result<InviteStore.Grant, JoinRefusal>
         do throws(StorageError) {
             result = try await store.admit(
-                candidate, judge: { self.judge(candidate, $0, holder: $1) },
+                candidate, findRefusal: { self.findRefusal(candidate, $0, holder: $1) },
                 make: { invite, isFirst in
                     Result { () throws(JoinRefusal) in try self.make(candidate, key, invite, isFirst: isFirst) }
                 })
@@ -214,7 +214,7 @@ extension Registrar {
     /// Checks a join for problems other than the invitation's own validity.
     ///
     /// - Parameter holder: the owner of the name in this authority's own database.
-    func judge(
+    func findRefusal(
         _ candidate: InviteStore.Candidate, _ invite: InviteStore.Invite, holder: InviteStore.Holder?
     ) -> JoinRefusal? {
         // An invitation must not outlive a revocation, so the operator has to invite the site again. This includes the revocation of a node,

@@ -34,11 +34,13 @@ package struct Recovery: Sendable {
 
     /// Mesh ports to contact: seeds, relays, and the nodes known before this start.
     let addresses: [HostPort]
-    package let way: @Sendable (String) -> DialPath
+    package let dialPath: @Sendable (String) -> DialPath
     let renewalDays: Int
     package let stateDirectory: String
 
-    package init(_ configuration: NodeConfiguration, remembered: [String], way: @escaping @Sendable (String) -> DialPath) {
+    package init(
+        _ configuration: NodeConfiguration, remembered: [String], dialPath: @escaping @Sendable (String) -> DialPath
+    ) {
         let known =
             configuration.seeds + (configuration.outbound?.carriers ?? [])
             + remembered.compactMap { HostAndPort(meshURL: $0) ?? HostAndPort($0) }
@@ -46,7 +48,7 @@ package struct Recovery: Sendable {
         addresses = known.filter { seen.insert($0.description).inserted }.map {
             HostPort(host: $0.host, port: UInt16(clamping: $0.port))
         }
-        self.way = way
+        self.dialPath = dialPath
         renewalDays = configuration.trust.renewAfterExpiryDays
         stateDirectory = configuration.stateDirectory
     }
@@ -71,7 +73,7 @@ package struct Recovery: Sendable {
                     payload: JoinJSON.encode(message), type: Self.messageType, key: identity.key,
                     keyID: Digest.hex(identity.certificate.thumbprint))
                 let answer = try await context.pool.request(
-                    Upstream(target: address, tls: try .enrolment(), way: way(address.host)), method: "POST",
+                    Upstream(target: address, tls: try .enrolment(), dialPath: dialPath(address.host)), method: "POST",
                     target: EnrolmentRoutes.recoveryPath.description, body: token, limit: EnrolmentRoutes.answerBytes,
                     deadline: context.loop.now &+ 10_000_000_000)
                 if answer.status == 200, let read = JSONCoding.decode(Answer.self, answer.body) { return .success(read) }
@@ -132,7 +134,7 @@ package struct Recovery: Sendable {
             others.isEmpty || trustService.agreesWithPeer,
             "the authority has not learned what \(others.listed) may have revoked: start that node, or revoke it if it is gone"
         )
-        try require(trustService.hasHeardOfRevocations, "the authority has just started")
+        try require(trustService.hasReceivedRevocations, "the authority has just started")
         try MeshTrust.admit(node, trustService.router.blocks)
         // An old key, perhaps from a backup, must not take over the name of a node that has a newer one.
         let newest = trustService.router.view.mesh[node]?.identity.flatMap { PeerGate.decode($0.certificate) }

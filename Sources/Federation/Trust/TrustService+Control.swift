@@ -30,7 +30,7 @@ extension TrustService {
                 400, code: "statement_\(refusal.rawValue)",
                 "\(taken.refusals.count) of \(tokens.count) statements are refused: \(refusal.rawValue)")
         }
-        return taken.news.count
+        return taken.newStatements.count
     }
 
     func revoke(site: String, node: String?, reason: String) async throws(FederationRefusal) {
@@ -197,7 +197,7 @@ extension TrustService {
             "meshnode_certificate_renewal_failures", "Failed renewal attempts since the last renewal.", renewal.failures)
         page.family(
             .gauge, "meshnode_peer_certificate_expires_timestamp_seconds",
-            "Expiry of another node's certificate, seconds since 1970.", beyond: .least
+            "Expiry of another node's certificate, seconds since 1970.", beyond: .minimum
         ) { series in
             for node in router.view.mesh.nodes where node.id != me {
                 guard let identity = node.identity else { continue }

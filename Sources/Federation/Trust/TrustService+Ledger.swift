@@ -10,7 +10,7 @@ import Trust
 
 /// The result of importing statements.
 struct StatementImportResult: Sendable {
-    var news: [Trust.Statement] = []
+    var newStatements: [Trust.Statement] = []
     var refusals: [StatementRefusal] = []
 }
 
@@ -19,7 +19,7 @@ struct StatementImportResult: Sendable {
 extension TrustService {
     /// Maximum number of peers that new statements are pushed to.
     private static let pushFanout = 16
-    private static let exchangesAtOnce = 4
+    private static let maxConcurrentExchanges = 4
     private static let exchangeSeconds = 5.0
     /// Seconds until a peer is queried again: after an exchange that transferred something, and after one that did not.
     private static let pauseSeconds = 1.0
@@ -34,14 +34,14 @@ extension TrustService {
     /// Imports statements from any source, verifying each signature. New ones are stored, applied and forwarded.
     func take(_ tokens: [[UInt8]], from peer: NodeID?) async -> StatementImportResult {
         var taken = StatementImportResult()
-        var news: [[UInt8]] = []
+        var newStatements: [[UInt8]] = []
         let serial = ledger.bundle.serial
         var forgeries = 0
         for token in tokens where peer == nil || forgeries < Self.maxForgeries {
             do throws(StatementRefusal) {
                 guard let statement = try ledger.take(token, now: PeerGate.now) else { continue }
-                taken.news.append(statement)
-                news.append(token)
+                taken.newStatements.append(statement)
+                newStatements.append(token)
             } catch {
                 taken.refusals.append(error)
                 // An honest peer never forwards these.
@@ -52,17 +52,17 @@ extension TrustService {
                 }
             }
         }
-        guard !news.isEmpty else { return taken }
-        for statement in taken.news {
+        guard !newStatements.isEmpty else { return taken }
+        for statement in taken.newStatements {
             log.warning("statement from the federation's operator: \(statement.summary)")
-            writeDown(statement, from: peer)
+            auditStatement(statement, from: peer)
         }
         await changed(bundle: ledger.bundle.serial != serial)
         // Collect the peers first, including the revoked ones: afterwards they can no longer be notified.
-        let revoked = Self.revocations(taken.news)
+        let revoked = Self.revocations(taken.newStatements)
         let addresses = peers()
-        push(news, except: peer, to: addresses.filter { !Self.isRevoked($0.id, by: revoked) })
-        Task(executorPreference: loop) { await self.applyRevocations(revoked, news, addresses) }
+        push(newStatements, except: peer, to: addresses.filter { !Self.isRevoked($0.id, by: revoked) })
+        Task(executorPreference: loop) { await self.applyRevocations(revoked, newStatements, addresses) }
         return taken
     }
 
@@ -89,13 +89,15 @@ extension TrustService {
     }
 
     /// Applies revocations: drops the revoked nodes' records and offers, notifies them, and closes their links.
-    private func applyRevocations(_ revoked: [Revocation], _ news: [[UInt8]], _ peers: [(id: NodeID, mesh: String)]) async {
+    private func applyRevocations(_ revoked: [Revocation], _ newStatements: [[UInt8]], _ peers: [(id: NodeID, mesh: String)])
+        async
+    {
         let gate = trust.gate
         await mesh.forget { gate.isWithdrawn($0, $1) }
         guard !revoked.isEmpty else { return }
         let revokedPeers = peers.filter { Self.isRevoked($0.id, by: revoked) }
         gate.beginRevocationNotice(to: revokedPeers.map(\.id))
-        let body = StatementExchange(of: ledger.held, news: news).encode()
+        let body = StatementExchange(of: ledger.held, newStatements: newStatements).encode()
         await withTaskGroup(of: Void.self) { group in
             for peer in revokedPeers {
                 group.addTask { [mesh] in
@@ -126,8 +128,8 @@ extension TrustService {
         }
     }
 
-    private func push(_ news: [[UInt8]], except source: NodeID?, to peers: [(id: NodeID, mesh: String)]) {
-        let body = StatementExchange(of: ledger.held, news: news).encode()
+    private func push(_ newStatements: [[UInt8]], except source: NodeID?, to peers: [(id: NodeID, mesh: String)]) {
+        let body = StatementExchange(of: ledger.held, newStatements: newStatements).encode()
         for peer in peers.filter({ $0.id != source }).shuffled(using: &random).prefix(Self.pushFanout) {
             Task(executorPreference: loop) { await self.exchangeStatements(with: peer, body) }
         }
@@ -139,13 +141,13 @@ extension TrustService {
         let now = mesh_monotonic_ns()
         if quietUntil.count > 4096 { quietUntil.removeAll() }
         for node in router.view.mesh.nodes.shuffled(using: &random).prefix(64) {
-            guard exchangesInFlight < Self.exchangesAtOnce else { return }
+            guard exchangesInFlight < Self.maxConcurrentExchanges else { return }
             guard node.id != me, node.state == .alive, let identity = node.identity,
                 identity.ledger ?? "" != digest, quietUntil[node.id] ?? 0 <= now
             else { continue }
             quietUntil[node.id] = now + UInt64(Self.exchangeSeconds * 1e9)
             exchangesInFlight += 1
-            let body = StatementExchange(of: ledger.held, news: []).encode()
+            let body = StatementExchange(of: ledger.held, newStatements: []).encode()
             Task(executorPreference: loop) {
                 await self.pull(from: (node.id, identity.mesh), body)
             }
@@ -161,7 +163,7 @@ extension TrustService {
     private func exchangeStatements(with peer: (id: NodeID, mesh: String), _ body: [UInt8]) async {
         var hasNewStatements = false
         if let reply = await ask(peer, body) {
-            hasNewStatements = !(await take(reply.tokenData, from: peer.id).news.isEmpty)
+            hasNewStatements = !(await take(reply.tokenData, from: peer.id).newStatements.isEmpty)
             let missing = StatementExchange(of: ledger.held, lackedBy: reply.have)
             if !missing.tokens.isEmpty {
                 hasNewStatements = true
@@ -209,7 +211,7 @@ extension Trust.Statement {
 
 extension TrustService {
     /// Records a statement of the federation's operator in the audit log.
-    nonisolated func writeDown(_ statement: Trust.Statement, from peer: NodeID?) {
+    nonisolated func auditStatement(_ statement: Trust.Statement, from peer: NodeID?) {
         let kind: AuditKind =
             switch statement.body {
             case .bundle: .rollover
@@ -253,9 +255,9 @@ struct StatementExchange: Codable, Sendable, Equatable {
     }
 
     /// A message that pushes new statements.
-    init(of held: [TrustLedger.Held], news: [[UInt8]]) {
+    init(of held: [TrustLedger.Held], newStatements: [[UInt8]]) {
         have = held.map { Self.name(of: $0.token) }
-        tokens = news.map { String(decoding: $0, as: UTF8.self) }
+        tokens = newStatements.map { String(decoding: $0, as: UTF8.self) }
     }
 
     /// 16 bytes of a token's SHA-256, in hexadecimal.

@@ -103,7 +103,7 @@ package actor TrustService {
     func publish() async { await mesh.update { self.describe(&$0) } }
 
     /// Whether peers have had time to deliver the revocations issued while this node was down.
-    nonisolated var hasHeardOfRevocations: Bool {
+    nonisolated var hasReceivedRevocations: Bool {
         recovery.addresses.isEmpty || mesh_monotonic_ns() - startedAt > Readiness.settlingNanoseconds
     }
 

@@ -73,10 +73,10 @@ extension FirstCapability {
             peer: requester.entry.siteName)
         do throws(QuotaRefusal) {
             let now = mesh_realtime_ns() / 1_000_000
-            let hold = try await router.quotas?.take(
+            let reservation = try await router.quotas?.take(
                 request, .any, now: now, deadline: mesh_monotonic_ns() &+ QuotaRules.peerTimeoutNanoseconds)
-            hold?.settle(0)
-            router.quotas?.remember(hold, for: id)
+            reservation?.settle(0)
+            router.quotas?.remember(reservation, for: id)
         } catch { throw APIError(error) }
     }
 
@@ -141,8 +141,8 @@ extension FirstCapability {
             }
             report = value
         } catch { return await exchange.refuse(error.status, "bad_request", error.reason) }
-        switch try await batches.hear("\(id)", token: token, report, refusal: refusal) {
-        case .goOn: await call.json(#"{"stop":false}"#)
+        switch try await batches.receiveReport("\(id)", token: token, report, refusal: refusal) {
+        case .proceed: await call.json(#"{"stop":false}"#)
         case .stop: await call.json(#"{"stop":true}"#)
         case .stranger:
             api.callbackCounters.refused.add(1, ordering: .relaxed)

@@ -65,9 +65,9 @@ extension FirstCapability {
             throw APIError(noModel: name, at: place, others: Set(others.map(\.node.siteName)))
         }
         try api.checkKey(caller, model: found.id)
-        let able = here.filter { $0.variant.backend == "globusCompute" && $0.node.federation == nil }
-        guard let first = able.first else { throw APIError(noBatchesAt: place.cluster) }
-        let open = able.filter { router.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local") }
+        let capable = here.filter { $0.variant.backend == "globusCompute" && $0.node.federation == nil }
+        guard let first = capable.first else { throw APIError(noBatchesAt: place.cluster) }
+        let open = capable.filter { router.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local") }
         guard !open.isEmpty else {
             let why = router.choice.policyExclusion(of: first, for: needs).map { ": \($0)" } ?? ""
             throw APIError(403, code: "access_denied", "Permission denied to model '\(found.id)'\(why)")

@@ -100,7 +100,7 @@ package final class SiteBatches: Sendable {
             await end(batch.id, .failed, failure: error.message)
             throw APIError(error)
         }
-        hold(task, batch.id)
+        trackTask(task, batch.id)
         Task { [batch] in await self.follow(batch, task) }
         if await task.reached(.submitted, withinSeconds: Self.submitSeconds) == .ended,
             case .refused(let refusal) = await task.outcome()
@@ -143,7 +143,7 @@ package final class SiteBatches: Sendable {
 
     // MARK: Active tasks
 
-    func hold(_ task: ComputeTask, _ id: String) { tasks.withLock { $0[id] = task } }
+    func trackTask(_ task: ComputeTask, _ id: String) { tasks.withLock { $0[id] = task } }
 
     func task(of id: String) -> ComputeTask? { tasks.withLock { $0[id] } }
 
@@ -209,7 +209,7 @@ extension SiteBatches {
         do throws(ComputeFailure) {
             task = try service.adopt(taskID: taskID, endpoint: batch.endpoint, deadlineSeconds: Double(Self.longestSeconds))
         } catch { return log(.warning, "\(batch.id) cannot be tracked: \(error.message)") }
-        hold(task, batch.id)
+        trackTask(task, batch.id)
         await follow(batch, task)
     }
 
@@ -289,7 +289,7 @@ extension SiteBatches {
     /// The reply to a progress report.
     enum ReportReply: Equatable {
         /// Continue, or stop because the batch is no longer wanted.
-        case goOn, stop
+        case proceed, stop
         /// The token does not match the batch.
         case stranger
     }
@@ -300,7 +300,7 @@ extension SiteBatches {
     ///   - token: the token as sent.
     ///   - report: named counts, such as `{"lines":100,"done":40}`. `ended` means that the result is about to arrive.
     ///   - refusal: returns why a batch must stop, or nil.
-    func hear(
+    func receiveReport(
         _ id: String, token: [UInt8], _ report: WireValue, refusal: (SiteBatch) -> String?
     ) async throws(APIError) -> ReportReply {
         do throws(StorageError) {
@@ -314,7 +314,7 @@ extension SiteBatches {
             }
             if report["ended"]?.truth == true { task(of: id)?.ending() }
             let progress = String(decoding: Self.numbers(report).json, as: UTF8.self)
-            return try await store.running(id, progress: progress, at: wallSeconds()) ? .goOn : .stop
+            return try await store.running(id, progress: progress, at: wallSeconds()) ? .proceed : .stop
         } catch { throw unavailable(error) }
     }
 
@@ -387,5 +387,5 @@ extension SiteBatches {
 }
 
 extension SiteBatchStore: PersonalStore {
-    package nonisolated var holds: String { "siteBatches" }
+    package nonisolated var storeName: String { "siteBatches" }
 }

@@ -63,7 +63,7 @@ public enum Notice: Sendable, Equatable {
 /// Totals since the machine was created.
 public struct Counters: Sendable, Equatable {
     public var ticks: UInt64 = 0
-    public var exchangesBegun: UInt64 = 0
+    public var exchangesStarted: UInt64 = 0
     public var exchangesFailed: UInt64 = 0
     public var exchangesAnswered: UInt64 = 0
     public var recordsAccepted: UInt64 = 0

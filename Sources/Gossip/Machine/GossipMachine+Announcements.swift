@@ -20,12 +20,12 @@ struct Fetch: Sendable {
 
 extension GossipMachine {
     mutating func enqueueAnnouncement(_ item: PendingAnnouncement) {
-        newsAt = now
+        lastUpdateAt = now
         guard !hasLeft else { return }
-        if let index = news.firstIndex(where: { $0.origin == item.origin }) {
-            if item.isUrgent { news[index].isUrgent = true }
+        if let index = pendingUpdates.firstIndex(where: { $0.origin == item.origin }) {
+            if item.isUrgent { pendingUpdates[index].isUrgent = true }
         } else {
-            news.append(item)
+            pendingUpdates.append(item)
         }
     }
 
@@ -38,30 +38,30 @@ extension GossipMachine {
     /// The earliest time for the next announcement, given the minimum interval and the per-tick peer limit.
     var announceDueAt: Instant {
         let spaced = announcedAt?.adding(seconds: settings.announceIntervalSeconds) ?? now
-        // Leave room for probing doubted nodes, and for urgent changes after many catalog changes. One announcement per round is always allowed.
-        let maximum = news.contains(where: \.isUrgent) ? settings.peersPerTick * 5 / 8 : settings.peersPerTick / 2
-        let hasRoom = begunInRound + settings.announceFanout <= maximum
+        // Leave room for probing accused nodes, and for urgent changes after many catalog changes. One announcement per round is always allowed.
+        let maximum = pendingUpdates.contains(where: \.isUrgent) ? settings.peersPerTick * 5 / 8 : settings.peersPerTick / 2
+        let hasRoom = startedInRound + settings.announceFanout <= maximum
         return hasRoom || !hasAnnouncedInRound ? spaced : max(spaced, nextRoundAt)
     }
 
     /// Announces all pending changes to a few peers: the successor on the ring, so that every node is covered, and others at random (RingCast).
     /// Each change is announced once; regular rounds repair any losses.
     mutating func announceWhatIsDue() {
-        guard !news.isEmpty || !pendingClaims.isEmpty else { return }
+        guard !pendingUpdates.isEmpty || !pendingClaims.isEmpty else { return }
         guard announceDueAt <= now, !hasLeft else { return }
         // Skip the peer that the changes came from, but only if there is nothing else to announce.
-        let sources = Set(news.map(\.from))
-        let source = sources.count == 1 && pendingClaims.isEmpty ? news.first?.from?.digestHash : nil
+        let sources = Set(pendingUpdates.map(\.from))
+        let source = sources.count == 1 && pendingClaims.isEmpty ? pendingUpdates.first?.from?.digestHash : nil
         let audience = audience(besides: source)
         guard !audience.isEmpty else {
-            news = []
+            pendingUpdates = []
             pendingClaims = []
             return
         }
-        let entries = news.prefix(WireLimits.entries).compactMap { nodes.digest(of: $0.origin) }
+        let entries = pendingUpdates.prefix(WireLimits.entries).compactMap { nodes.digest(of: $0.origin) }
         // Room is left for the claims about the receiver.
         let claims = Array(pendingClaims.prefix(WireLimits.claims - 1))
-        news.removeFirst(min(news.count, WireLimits.entries))
+        pendingUpdates.removeFirst(min(pendingUpdates.count, WireLimits.entries))
         pendingClaims.removeFirst(claims.count)
         announcedAt = now
         hasAnnouncedInRound = true

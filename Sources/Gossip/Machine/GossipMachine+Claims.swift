@@ -18,8 +18,8 @@ extension GossipMachine {
     func claims(with body: Message.Body) -> [Claim] {
         switch body {
         case .summary:
-            guard !troubles.isEmpty || !nodes.down.isEmpty else { return [] }
-            let fresh = troubles.reversed().lazy.filter { hash in
+            guard !recentFailures.isEmpty || !nodes.down.isEmpty else { return [] }
+            let fresh = recentFailures.reversed().lazy.filter { hash in
                 nodes.slot(of: hash).map { now.seconds(since: nodes.entries[$0].stateSince) <= settings.troubleSeconds }
                     ?? false
             }
@@ -29,13 +29,13 @@ extension GossipMachine {
             let room = min(settings.troubleClaims - claims.count, nodes.down.count)
             guard room > 0 else { return claims }
             // Vary the starting point by exchange and by node. If all nodes sent the same verdicts, few would spread.
-            let start = Int(mix64(counters.exchangesBegun ^ myHash) % UInt64(nodes.down.count))
+            let start = Int(mix64(counters.exchangesStarted ^ myHash) % UInt64(nodes.down.count))
             let older = (0..<room).compactMap { step in
                 failureClaim(with: nodes.entries[nodes.down[(start + step) % nodes.down.count]].hash)
             }
             return claims + older.filter { !claims.contains($0) }
         case .delta(let delta):
-            guard !troubles.isEmpty || !nodes.down.isEmpty else { return [] }
+            guard !recentFailures.isEmpty || !nodes.down.isEmpty else { return [] }
             return delta.items.compactMap { $0.kind == .identity ? failureClaim(with: $0.origin) : nil }
         case .probe(let target): return failureClaim(with: target.digestHash).map { [$0] } ?? []
         default: return []
@@ -73,20 +73,20 @@ extension GossipMachine {
             return
         }
         // A first-hand accuser may already know an identity that has not reached us yet.
-        if !claim.isHearsay { nodes.touch(entry.hash) { $0.accused = max($0.accused, claim.version) } }
+        if !claim.isRumor { nodes.touch(entry.hash) { $0.accused = max($0.accused, claim.version) } }
         switch entry.state {
         case .alive:
             if entry.answered(within: settings.periodSeconds * 3, of: now) {
                 warn(claim)
-            } else if newlyAdmitted.contains(entry.hash), claim.state == .unreachable, !claim.isHearsay {
+            } else if newlyAdmitted.contains(entry.hash), claim.state == .unreachable, !claim.isRumor {
                 // This message brought both the node and its verdict: accept the verdict until we have probed it.
                 setState(entry.hash, .unreachable)
             } else {
-                doubt(claim, entry.hash, by: peer)
+                noteUnconfirmed(claim, entry.hash, by: peer)
             }
         case .suspect:
             hasNewEvidence = true
-            if !claim.isHearsay { nodes.touch(entry.hash) { _ = $0.suspicion?.confirm(by: peer) } }
+            if !claim.isRumor { nodes.touch(entry.hash) { _ = $0.suspicion?.confirm(by: peer) } }
             if claim.state == .unreachable, entry.suspicion?.isDecided == false {
                 nodes.touch(entry.hash) { $0.suspicion?.isDecided = true }
                 passOn(claim)
@@ -105,49 +105,52 @@ extension GossipMachine {
 
     /// Records the accuser and schedules a probe: immediately for a suspicion, which few nodes receive, and staggered for a verdict, which all
     /// do.
-    private mutating func doubt(_ claim: Claim, _ hash: UInt64, by peer: NodeID) {
+    private mutating func noteUnconfirmed(_ claim: Claim, _ hash: UInt64, by peer: NodeID) {
         let isDecided = claim.state != .suspect
-        var doubt = doubts[hash].flatMap { $0.until > now ? $0 : nil }
-        let isNews = isDecided && !(doubt?.isDecided ?? false)
-        if doubt == nil {
-            guard doubts.count < GossipMachine.maximumDoubts else { return }
+        var unconfirmed = unconfirmedSuspicions[hash].flatMap { $0.until > now ? $0 : nil }
+        let isNew = isDecided && !(unconfirmed?.isDecided ?? false)
+        if unconfirmed == nil {
+            guard unconfirmedSuspicions.count < GossipMachine.maximumUnconfirmedSuspicions else { return }
             let delay = isDecided ? random.unit() * Double(nodes.count) / settings.triesPerSecond : 0
-            doubt = Doubt(
+            unconfirmed = UnconfirmedSuspicion(
                 accusers: [], firstReporter: peer, since: now, until: now.adding(seconds: settings.troubleSeconds),
                 tryAt: now.adding(seconds: delay),
                 isDecided: isDecided)
             urgentProbes.append(hash)
         }
-        guard var doubt else { return }
-        doubt.isDecided = doubt.isDecided || isDecided
-        if !claim.isHearsay, doubt.accusers.count < settings.suspicionConfirmations, !doubt.accusers.contains(peer) {
-            doubt.accusers.append(peer)
+        guard var unconfirmed else { return }
+        unconfirmed.isDecided = unconfirmed.isDecided || isDecided
+        if !claim.isRumor, unconfirmed.accusers.count < settings.suspicionConfirmations, !unconfirmed.accusers.contains(peer)
+        {
+            unconfirmed.accusers.append(peer)
         }
-        doubts[hash] = doubt
-        if isNews { passOn(claim) }
+        unconfirmedSuspicions[hash] = unconfirmed
+        if isNew { passOn(claim) }
     }
 
     /// Forwards a verdict immediately, marked as unverified, so that every node probes for itself.
     private mutating func passOn(_ claim: Claim) {
-        guard hearsayInRound < GossipMachine.maximumHearsayPerRound else { return }
-        hearsayInRound += 1
-        var hearsay = claim
-        hearsay.isHearsay = true
-        enqueueAnnouncement(hearsay)
+        guard rumorsInRound < GossipMachine.maximumRumorsPerRound else { return }
+        rumorsInRound += 1
+        var rumor = claim
+        rumor.isRumor = true
+        enqueueAnnouncement(rumor)
     }
 
     /// Maximum number of other nodes' verdicts forwarded per round.
-    private static let maximumHearsayPerRound = 64
+    private static let maximumRumorsPerRound = 64
 
-    /// Clears the doubt about a node that responded. Penalises its first-hand accusers or, less, the peer that relayed the claim.
-    mutating func clearDoubt(_ hash: UInt64) {
-        guard let doubt = doubts.removeValue(forKey: hash) else { return }
-        for accuser in doubt.accusers { reputations[accuser.digestHash]?.recordFalseClaim(1, settings, now: now) }
-        if doubt.accusers.isEmpty { reputations[doubt.firstReporter.digestHash]?.recordFalseClaim(0.25, settings, now: now) }
+    /// Clears the unconfirmed suspicion of a node that responded. Penalises its first-hand accusers or, less, the peer that relayed the claim.
+    mutating func clearUnconfirmed(_ hash: UInt64) {
+        guard let unconfirmed = unconfirmedSuspicions.removeValue(forKey: hash) else { return }
+        for accuser in unconfirmed.accusers { reputations[accuser.digestHash]?.recordFalseClaim(1, settings, now: now) }
+        if unconfirmed.accusers.isEmpty {
+            reputations[unconfirmed.firstReporter.digestHash]?.recordFalseClaim(0.25, settings, now: now)
+        }
     }
 
-    /// Maximum number of nodes in doubt because of other nodes' claims.
-    static let maximumDoubts = 1024
+    /// Maximum number of unconfirmed suspicions.
+    static let maximumUnconfirmedSuspicions = 1024
 
     /// Notifies the accused node first. Its reply convinces us, and its newer identity refutes the claim everywhere.
     private mutating func warn(_ claim: Claim) {

@@ -16,13 +16,13 @@ extension GossipMachine {
         counters.exchangesAnswered += 1
         counters.bytesReceived += UInt64(settings.requestBytes(message))
         guard !isGreylisted(peer) else {
-            heard(from: peer)
+            recordContact(from: peer)
             return (reply(to: message, from: peer, .ack), finish())
         }
         // 2. Collect our claims against the peer before they are cleared. It must refute them, since we may have spread them.
         let warnings = claims(about: peer)
         let body = answer(message, from: peer, authority)
-        heard(from: peer)
+        recordContact(from: peer)
         apply(message.claims, from: peer, authority)
         // 3. A peer that only this message introduced may have a tombstone here.
         let outgoing = (warnings.isEmpty ? claims(about: peer) : warnings) + claims(with: message.body) + claims(with: body)
@@ -37,7 +37,7 @@ extension GossipMachine {
         begin(now, wallSeconds)
         guard let exchange = pending.removeValue(forKey: id) else {
             // The exchange already timed out, but the reply still shows that the peer is alive.
-            heard(from: peer)
+            recordContact(from: peer)
             return finish()
         }
         counters.bytesReceived += UInt64(settings.answerBytes(message))
@@ -50,7 +50,7 @@ extension GossipMachine {
             return finish()
         }
         // 2. Record that it is alive.
-        heard(from: peer)
+        recordContact(from: peer)
         measure(exchange, with: peer)
         if case .relay(let target, let requester) = exchange.purpose { report(target, reachable: true, to: requester) }
         // 3. Process the message.
@@ -91,7 +91,7 @@ extension GossipMachine {
             return .delta(difference(mask: mask, theirs, with: peer))
         case .delta(let delta):
             accept(delta, from: peer, authority)
-            return delta.wants.isEmpty ? .ack : .delta(wanted(delta.wants, by: peer, isNews: false))
+            return delta.wants.isEmpty ? .ack : .delta(wanted(delta.wants, by: peer, isAnnounced: false))
         case .announce(let theirs):
             let wants = hasLeft || isQuarantined(peer) ? [] : wantsForAnnouncement(theirs, from: peer)
             return wants.isEmpty ? .ack : .delta(Delta(wants: wants))
@@ -127,7 +127,7 @@ extension GossipMachine {
         case .delta(let delta):
             accept(delta, from: peer, authority)
             if !delta.wants.isEmpty {
-                let items = wanted(delta.wants, by: peer, isNews: exchange.purpose == .announce)
+                let items = wanted(delta.wants, by: peer, isAnnounced: exchange.purpose == .announce)
                 if !items.items.isEmpty { follow(peer, exchange.contact, .delta(items), depth) }
             }
             if delta.hasMore { catchUp(with: peer, exchange.contact) }
@@ -232,7 +232,7 @@ extension GossipMachine {
     }
 
     /// The records asked for.
-    mutating func wanted(_ wants: [DigestEntry], by peer: NodeID, isNews: Bool) -> Delta {
+    mutating func wanted(_ wants: [DigestEntry], by peer: NodeID, isAnnounced: Bool) -> Delta {
         let hash = peer.digestHash
         var seen: Set<UInt64> = []
         var candidates: [Candidate] = []
@@ -244,7 +244,7 @@ extension GossipMachine {
         }
         rotateRandomly(&candidates)
         var delta = items(of: candidates, for: peer)
-        delta.isNews = isNews
+        delta.isAnnounced = isAnnounced
         return delta
     }
 

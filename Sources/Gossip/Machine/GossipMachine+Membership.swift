@@ -3,18 +3,18 @@
 
 extension GossipMachine {
     /// Records a successful exchange with a node.
-    mutating func heard(from id: NodeID) {
+    mutating func recordContact(from id: NodeID) {
         guard id != me else { return }
-        heard(from: id.digestHash)
+        recordContact(from: id.digestHash)
     }
 
-    mutating func heard(from hash: UInt64) {
+    mutating func recordContact(from hash: UInt64) {
         guard let state = nodes.state(of: hash) else { return }
-        anyoneHeardAt = now
+        anyContactAt = now
         var unexplained = 0
         nodes.touch(hash) {
-            $0.provenAt = now
-            $0.heardAt = now
+            $0.lastSuccessAt = now
+            $0.lastContactAt = now
             $0.failedAt = nil
             unexplained = $0.unexplained
             $0.unexplained = 0
@@ -22,7 +22,7 @@ extension GossipMachine {
         // The node is alive, so the failed probes were network losses.
         for _ in 0..<min(unexplained, GossipMachine.maximumLossesPerRecovery) { losses.learn(failed: true) }
         if !indirect.isEmpty { indirect[hash] = nil }
-        if !doubts.isEmpty { clearDoubt(hash) }
+        if !unconfirmedSuspicions.isEmpty { clearUnconfirmed(hash) }
         if state == .suspect || state == .unreachable { setState(hash, .alive) }
     }
 
@@ -43,13 +43,13 @@ extension GossipMachine {
         switch state {
         case .alive:
             pendingClaims.removeAll { $0.node == entry.id }
-            troubles.removeAll { $0 == hash }
+            recentFailures.removeAll { $0 == hash }
         case .suspect, .unreachable:
-            troubles.removeAll { $0 == hash }
-            troubles.append(hash)
+            recentFailures.removeAll { $0 == hash }
+            recentFailures.append(hash)
             if state == .unreachable { retireAt = min(retireAt, now.adding(seconds: settings.deadAfterSeconds)) }
         case .dead, .left:
-            troubles.removeAll { $0 == hash }
+            recentFailures.removeAll { $0 == hash }
             retireAt = min(retireAt, now.adding(seconds: settings.forgetAfterSeconds))
         }
         directives.append(.changed(.nodeState(entry.id, from: entry.state, to: state)))
@@ -67,22 +67,23 @@ extension GossipMachine {
         let minimum = settings.suspicionMultiplier * decades * settings.periodSeconds
         // With too few other nodes to confirm a suspicion, waiting for confirmations is pointless (memberlist's rule).
         let needed = count - 2 < settings.suspicionConfirmations ? 0 : settings.suspicionConfirmations
-        let doubt = doubts.removeValue(forKey: hash)
+        let unconfirmed = unconfirmedSuspicions.removeValue(forKey: hash)
         var suspicion = Suspicion(
-            startedAt: doubt?.since ?? now, minSeconds: minimum, maxSeconds: minimum * settings.suspicionMaximumMultiplier,
+            startedAt: unconfirmed?.since ?? now, minSeconds: minimum,
+            maxSeconds: minimum * settings.suspicionMaximumMultiplier,
             needed: needed,
             accusers: [me])
         suspicion.failures = failures
-        suspicion.isOwn = doubt == nil
-        suspicion.isDecided = doubt?.isDecided ?? false
-        for accuser in doubt?.accusers ?? [] { _ = suspicion.confirm(by: accuser) }
+        suspicion.isOwn = unconfirmed == nil
+        suspicion.isDecided = unconfirmed?.isDecided ?? false
+        for accuser in unconfirmed?.accusers ?? [] { _ = suspicion.confirm(by: accuser) }
         setState(hash, .suspect)
         nodes.touch(hash) { $0.suspicion = suspicion }
         let claim = Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .suspect)
-        guard let doubt else { return enqueueAnnouncement(claim) }
+        guard let unconfirmed else { return enqueueAnnouncement(claim) }
         // Send our confirmation to the accusers, who need it to reach a verdict.
-        if !doubt.isDecided {
-            for accuser in doubt.accusers { exchange(with: accuser.digestHash, .ping, .report, claims: [claim]) }
+        if !unconfirmed.isDecided {
+            for accuser in unconfirmed.accusers { exchange(with: accuser.digestHash, .ping, .report, claims: [claim]) }
         }
     }
 
@@ -91,7 +92,7 @@ extension GossipMachine {
     /// On a lossy network, a relayed identity may arrive long after it was signed, and the node may have died since. A node that does not respond
     /// to us is therefore probed again first.
     mutating func acceptRefutation(_ hash: UInt64, from peer: NodeID) {
-        doubts[hash] = nil
+        unconfirmedSuspicions[hash] = nil
         guard isLossy, let entry = nodes[hash], entry.state == .unreachable, entry.id != peer,
             let failedAt = entry.failedAt, now.seconds(since: failedAt) < settings.troubleSeconds
         else { return setState(hash, .alive) }
@@ -105,7 +106,7 @@ extension GossipMachine {
     /// Turns suspicions into verdicts. A verdict needs time for a refutation and our own evidence: on a network that loses half of all probes,
     /// one failure means little.
     mutating func advanceSuspicions() {
-        guard !nodes.suspected.isEmpty || doubtSince != nil else { return }
+        guard !nodes.suspected.isEmpty || verdictsSuspendedSince != nil else { return }
         let due = nodes.suspected.filter { hash in
             guard let suspicion = nodes[hash]?.suspicion else { return false }
             let bits = losses.bits(against: hash)
@@ -120,17 +121,17 @@ extension GossipMachine {
             return evidence >= settings.lossyEvidenceBits
         }
         let clear = due.filter { hash in nodes[hash]?.suspicion.map { !mayBeIsolated($0) } ?? false }
-        guard !isInDoubt(majorityLooksDead || (clear.isEmpty && !due.isEmpty)) else { return }
+        guard !suspendsVerdicts(majorityLooksDead || (clear.isEmpty && !due.isEmpty)) else { return }
         for hash in clear {
-            let isNews = nodes[hash]?.suspicion.map { !$0.isDecided } ?? false
+            let isNew = nodes[hash]?.suspicion.map { !$0.isDecided } ?? false
             setState(hash, .unreachable)
-            guard isNews, let entry = nodes[hash] else { continue }
+            guard isNew, let entry = nodes[hash] else { continue }
             enqueueAnnouncement(Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .unreachable))
         }
     }
 
     /// Whether no peer has been heard from since `time`.
-    private func isSilent(since time: Instant) -> Bool { anyoneHeardAt.map { $0 <= time } ?? true }
+    private func isSilent(since time: Instant) -> Bool { anyContactAt.map { $0 <= time } ?? true }
 
     /// The evidence, in bits, that we cannot reach the others while no peer responds, whichever side is at fault. All failed probes count
     /// together.
@@ -139,7 +140,7 @@ extension GossipMachine {
         return Double(failures) * losses.bitsInSilence
     }
 
-    // MARK: - Self-doubt
+    // MARK: - Suspending verdicts
 
     /// Whether no peer has been heard from since the suspicion began, so that this node may be the isolated one. Applies for at most
     /// `doubtSeconds`.
@@ -148,32 +149,32 @@ extension GossipMachine {
         return isSilent(since: suspicion.startedAt)
     }
 
-    /// When self-doubt stops suspending verdicts; now if there is none.
-    private var heldBackUntil: Instant { doubtSince?.adding(seconds: settings.doubtSeconds) ?? now }
+    /// When verdicts resume; now if they are not suspended.
+    private var heldBackUntil: Instant { verdictsSuspendedSince?.adding(seconds: settings.doubtSeconds) ?? now }
 
     /// Whether verdicts are suspended. When most peers seem dead at once, the fault is probably local. Verdicts resume after `doubtSeconds`.
-    private mutating func isInDoubt(_ isLikelyOurs: Bool) -> Bool {
+    private mutating func suspendsVerdicts(_ isLikelyOurs: Bool) -> Bool {
         guard isLikelyOurs else {
-            endDoubt()
+            resumeVerdicts()
             return false
         }
-        if doubtSince == nil {
-            doubtSince = now
+        if verdictsSuspendedSince == nil {
+            verdictsSuspendedSince = now
             directives.append(.log(.doubting(true)))
         }
         return now < heldBackUntil
     }
 
-    private mutating func endDoubt() {
-        guard doubtSince != nil else { return }
-        doubtSince = nil
+    private mutating func resumeVerdicts() {
+        guard verdictsSuspendedSince != nil else { return }
+        verdictsSuspendedSince = nil
         directives.append(.log(.doubting(false)))
     }
 
     /// Whether more than half of the recently alive peers are suspect or just became unreachable.
     private var majorityLooksDead: Bool {
-        let gone = troubles.reduce(0) { sum, hash in
-            guard let entry = nodes[hash], entry.state == .unreachable, entry.provenAt != nil else { return sum }
+        let gone = recentFailures.reduce(0) { sum, hash in
+            guard let entry = nodes[hash], entry.state == .unreachable, entry.lastSuccessAt != nil else { return sum }
             return now.seconds(since: entry.stateSince) < settings.doubtSeconds ? sum + 1 : sum
         }
         let lately = nodes.live.count + gone
@@ -185,10 +186,10 @@ extension GossipMachine {
     /// Marks long-unreachable nodes as dead and forgets long-dead ones. Scans only when the earliest transition is due.
     mutating func retireOldStates() {
         let lately = max(settings.troubleSeconds, settings.doubtSeconds)
-        while let oldest = troubles.first, let entry = nodes[oldest], entry.state != .suspect,
+        while let oldest = recentFailures.first, let entry = nodes[oldest], entry.state != .suspect,
             now.seconds(since: entry.stateSince) > lately
         {
-            troubles.removeFirst()
+            recentFailures.removeFirst()
         }
         guard now >= retireAt else { return }
         for slot in nodes.down.sorted() + nodes.left.sorted() {

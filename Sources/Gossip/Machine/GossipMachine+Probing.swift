@@ -41,7 +41,7 @@ extension GossipMachine {
         for _ in 0..<2 {
             while let hash = probeOrder.popLast() {
                 // The mesh may have grown, and the active view rotated, since the order was shuffled.
-                if usesActiveView, !active.isEmpty, !active.holds(hash) { continue }
+                if usesActiveView, !active.isEmpty, !active.contains(hash) { continue }
                 if nodes.isLive(hash), !hasProbeInFlight(hash) { return hash }
             }
             probeOrder = partners().shuffled(using: &random)
@@ -56,7 +56,7 @@ extension GossipMachine {
         return pending.contains { $0.value.purpose == .probe && $0.value.contact.node == id }
     }
 
-    // MARK: - Probing suspected and doubted nodes
+    // MARK: - Probing suspected and accused nodes
 
     /// Probes a few suspected nodes at a time, to confirm or clear the suspicion.
     mutating func probeSuspects() {
@@ -86,16 +86,16 @@ extension GossipMachine {
     var suspectProbeIntervalSeconds: Double { settings.periodSeconds * settings.suspectTryPeriods / (isLossy ? 2 : 1) }
 
     /// Probes each node accused by others once, at its scheduled time.
-    mutating func probeDoubtedNodes() {
+    mutating func probeAccusedNodes() {
         guard !urgentProbes.isEmpty else { return }
-        if !doubts.isEmpty, doubts.contains(where: { $0.value.until <= now }) {
-            doubts = doubts.filter { $0.value.until > now }
+        if !unconfirmedSuspicions.isEmpty, unconfirmedSuspicions.contains(where: { $0.value.until <= now }) {
+            unconfirmedSuspicions = unconfirmedSuspicions.filter { $0.value.until > now }
         }
-        urgentProbes.removeAll { hash in nodes.state(of: hash) != .alive || doubts[hash] == nil }
+        urgentProbes.removeAll { hash in nodes.state(of: hash) != .alive || unconfirmedSuspicions[hash] == nil }
         var tried = 0
         urgentProbes = urgentProbes.filter { hash in
-            guard let doubt = doubts[hash], doubt.tryAt <= now, tried < settings.suspectTries,
-                exchange(with: hash, .ping, .look, claims: doubt.isDecided ? [] : suspicion(of: hash))
+            guard let unconfirmed = unconfirmedSuspicions[hash], unconfirmed.tryAt <= now, tried < settings.suspectTries,
+                exchange(with: hash, .ping, .look, claims: unconfirmed.isDecided ? [] : suspicion(of: hash))
             else { return true }
             tried += 1
             return false
@@ -162,7 +162,7 @@ extension GossipMachine {
     /// Handles a failed direct probe: asks other peers to probe the node before suspecting it.
     private mutating func failedDirectly(_ hash: UInt64, _ purpose: PendingExchange.Purpose) {
         guard let entry = nodes[hash] else { return }
-        // Routine probes are a fair sample of network loss. Probes of doubted nodes are not.
+        // Routine probes are a fair sample of network loss. Probes of accused nodes are not.
         let isSample = entry.isLive && (purpose == .probe || purpose == .announce)
         nodes.touch(hash) {
             $0.failedAt = now
@@ -179,7 +179,7 @@ extension GossipMachine {
             indirect[hash]?.failures += 1
             return
         }
-        if doubts[hash] != nil {
+        if unconfirmedSuspicions[hash] != nil {
             // Others already reported the failure, which replaces the indirect probe.
             suspect(hash)
             return
@@ -199,14 +199,14 @@ extension GossipMachine {
 
     /// Picks peers for an indirect probe, preferring sites other than the target's, because an outage usually isolates a whole site.
     private mutating func helpers(for target: NodeEntry) -> [NodeID] {
-        let able = partners().compactMap { hash -> NodeID? in
+        let possibleHelpers = partners().compactMap { hash -> NodeID? in
             guard hash != target.hash, let entry = nodes[hash], entry.state == .alive, !entry.hasFailedRecently else {
                 return nil
             }
             return entry.id
         }
-        let elsewhere = able.filter { $0.site != target.id.site }
-        return random.pick(settings.indirectProbes, of: elsewhere.isEmpty ? able : elsewhere)
+        let elsewhere = possibleHelpers.filter { $0.site != target.id.site }
+        return random.pick(settings.indirectProbes, of: elsewhere.isEmpty ? possibleHelpers : elsewhere)
     }
 
     /// Handles a helper's report of an indirect probe.
@@ -215,7 +215,7 @@ extension GossipMachine {
         guard let index = indirect[hash]?.helpers.firstIndex(of: helper) else { return }
         if reachable {
             indirect[hash] = nil
-            nodes.touch(hash) { $0.heardAt = now }
+            nodes.touch(hash) { $0.lastContactAt = now }
             return
         }
         indirect[hash]?.helpers.remove(at: index)
@@ -266,6 +266,6 @@ extension GossipMachine {
 extension NodeEntry {
     fileprivate var hasFailedRecently: Bool {
         guard let failedAt else { return false }
-        return provenAt.map { $0 < failedAt } ?? true
+        return lastSuccessAt.map { $0 < failedAt } ?? true
     }
 }

@@ -53,11 +53,11 @@ extension GossipMachine {
         own.identity = identity
         sign(.identity(identity), authority)
         setState(myHash, .left)
-        news = []
+        pendingUpdates = []
         pendingClaims = []
-        let last = Delta(items: items(of: myHash) { kind, _ in kind == .identity }, isNews: true)
+        let last = Delta(items: items(of: myHash) { kind, _ in kind == .identity }, isAnnounced: true)
         // Leaving has top priority, so reset the per-tick peer limit.
-        begunInRound = 0
+        startedInRound = 0
         for hash in random.pick(settings.leaveFanout, of: partners()) { exchange(with: hash, .delta(last), .transfer) }
         hasLeft = true
         return finish()
@@ -95,9 +95,9 @@ extension GossipMachine {
     }
 
     /// Moves to a higher generation, because a peer holds one of ours that we do not know or has declared the current one dead.
-    mutating func raiseGeneration(above heard: UInt64, _ authority: some RecordAuthority) {
+    mutating func raiseGeneration(above received: UInt64, _ authority: some RecordAuthority) {
         let old = generation
-        let above = max(heard, generation)
+        let above = max(received, generation)
         guard above < DigestEntry.maximumGeneration, !hasLeft else { return }
         generation = above + 1
         own.sequences = [:]
@@ -170,7 +170,7 @@ extension GossipMachine {
             own.sequences[kind] = sequence
             nodes.update(myHash) {
                 $0[kind] = SignedRecord(record: record, token: token)
-                if kind == .load { $0.loadHeardAt = now }
+                if kind == .load { $0.loadReceivedAt = now }
             }
             directives.append(.changed(.record(me, kind)))
             if kind != .load {

@@ -14,7 +14,7 @@ extension GossipMachine {
         do throws(RecordRefusal) {
             let signed = try open(token, identity: entry.identityRecord, authority)
             guard signed.record.origin == peer, signed.record.body.kind != .identity else { throw RecordRefusal.wrongOrigin }
-            try take(signed, from: peer, isNews: false, authority)
+            try take(signed, from: peer, isAnnounced: false, authority)
         } catch {
             refuse(error, from: peer, origin: peer)
         }
@@ -32,7 +32,7 @@ extension GossipMachine {
                 return
             }
             do throws(RecordRefusal) {
-                try accept(item, from: peer, isNews: delta.isNews || announced.contains(item.origin), authority)
+                try accept(item, from: peer, isAnnounced: delta.isAnnounced || announced.contains(item.origin), authority)
             } catch {
                 refuse(error, from: peer, origin: nodes[item.origin]?.id, isOwn: item.origin == peer.digestHash)
                 // Skip the remaining records if the peer was just greylisted.
@@ -42,7 +42,7 @@ extension GossipMachine {
     }
 
     private mutating func accept(
-        _ item: DeltaItem, from peer: NodeID, isNews: Bool, _ authority: some RecordAuthority
+        _ item: DeltaItem, from peer: NodeID, isAnnounced: Bool, _ authority: some RecordAuthority
     ) throws(RecordRefusal) {
         // 1. Records that we already hold, or older ones, need no verification.
         let slot = nodes.slot(of: item.origin)
@@ -81,7 +81,7 @@ extension GossipMachine {
         else {
             throw .malformed
         }
-        try take(signed, from: peer, isNews: isNews, authority)
+        try take(signed, from: peer, isAnnounced: isAnnounced, authority)
     }
 
     /// Notifies a node that we hold a tombstone for it while others consider it alive, so that it returns with a higher generation. In a large
@@ -142,7 +142,7 @@ extension GossipMachine {
 
     /// Takes a checked record into the view if it is newer than what is there.
     private mutating func take(
-        _ signed: SignedRecord, from peer: NodeID, isNews: Bool, _ authority: some RecordAuthority
+        _ signed: SignedRecord, from peer: NodeID, isAnnounced: Bool, _ authority: some RecordAuthority
     ) throws(RecordRefusal) {
         let record = signed.record
         let kind = record.body.kind
@@ -159,7 +159,7 @@ extension GossipMachine {
         // 2. Reject generations covered by a tombstone.
         if let tombstone = tombstones[hash], record.version.generation <= tombstone.generation { throw .buried }
         guard let slot = nodes.slot(of: hash) else {
-            try admit(signed, from: peer, isNews: isNews)
+            try admit(signed, from: peer, isAnnounced: isAnnounced)
             return
         }
         // Two names with one hash cannot both be members.
@@ -195,8 +195,8 @@ extension GossipMachine {
                 $0.unexplained = 0
             }
             $0[kind] = signed
-            $0.heardAt = now
-            if kind == .load { $0.loadHeardAt = now }
+            $0.lastContactAt = now
+            if kind == .load { $0.loadReceivedAt = now }
         }
         counters.recordsAccepted += 1
         directives.append(.changed(.record(record.origin, kind)))
@@ -207,11 +207,11 @@ extension GossipMachine {
                 acceptRefutation(hash, from: peer)
             }
         }
-        passOn(record, hash, from: peer, isNews: isNews)
+        passOn(record, hash, from: peer, isAnnounced: isAnnounced)
     }
 
     /// Adds an unknown node. Only an identity record can do so.
-    private mutating func admit(_ signed: SignedRecord, from peer: NodeID, isNews: Bool) throws(RecordRefusal) {
+    private mutating func admit(_ signed: SignedRecord, from peer: NodeID, isAnnounced: Bool) throws(RecordRefusal) {
         let record = signed.record
         guard case .identity(let identity) = record.body else { throw .unknownOrigin }
         let hash = record.origin.digestHash
@@ -231,7 +231,7 @@ extension GossipMachine {
         counters.recordsAccepted += 1
         directives.append(.changed(.record(entry.id, .identity)))
         directives.append(.changed(.nodeState(entry.id, from: nil, to: entry.state)))
-        passOn(record, hash, from: peer, isNews: isNews)
+        passOn(record, hash, from: peer, isAnnounced: isAnnounced)
     }
 
     /// Evicts dead and left nodes until `bytes` more fit.
@@ -254,8 +254,8 @@ extension GossipMachine {
     }
 
     /// Announces a new record immediately. Records received while catching up are announced only if they came directly from their origin.
-    private mutating func passOn(_ record: Record, _ hash: UInt64, from peer: NodeID, isNews: Bool) {
-        guard record.body.kind != .load, isNews || record.origin == peer else { return }
+    private mutating func passOn(_ record: Record, _ hash: UInt64, from peer: NodeID, isAnnounced: Bool) {
+        guard record.body.kind != .load, isAnnounced || record.origin == peer else { return }
         enqueueAnnouncement(PendingAnnouncement(origin: hash, from: peer, isUrgent: record.body.kind == .identity))
     }
 
@@ -291,7 +291,7 @@ extension GossipMachine {
         }
         for entry in withdrawn {
             remove(entry.hash)
-            news.removeAll { $0.origin == entry.hash }
+            pendingUpdates.removeAll { $0.origin == entry.hash }
             pendingClaims.removeAll { $0.node == entry.id }
             directives.append(.changed(.forgotten(entry.id)))
         }

@@ -22,7 +22,8 @@ extension GossipMachine {
         let isForOthers = purpose.isForOthers
         let isFull =
             isForOthers
-            ? begunForOthers >= settings.peersPerTick / 4 : begunInRound >= settings.peersPerTick - settings.peersPerTick / 4
+            ? startedForOthers >= settings.peersPerTick / 4
+            : startedInRound >= settings.peersPerTick - settings.peersPerTick / 4
         guard depth > 0 || !isFull else {
             counters.exchangesDeferred += 1
             return false
@@ -31,7 +32,7 @@ extension GossipMachine {
         var attached = contact.node.map { self.claims(about: $0) } ?? []
         attached.append(contentsOf: (claims + self.claims(with: body)).filter { !attached.contains($0) })
         let version = version(for: contact.node)
-        if version < 2 { attached.removeAll(where: \.isHearsay) }
+        if version < 2 { attached.removeAll(where: \.isRumor) }
         let message = Message(body, claims: Array(attached.prefix(WireLimits.claims)), version: version)
         let bytes = settings.requestBytes(message)
         guard budget.take(bytes, body.urgency, settings) else {
@@ -39,7 +40,7 @@ extension GossipMachine {
             return false
         }
         if depth == 0 {
-            if isForOthers { begunForOthers += 1 } else { begunInRound += 1 }
+            if isForOthers { startedForOthers += 1 } else { startedInRound += 1 }
         }
         counters.bytesSent += UInt64(bytes)
         // 3. Send.
@@ -48,7 +49,7 @@ extension GossipMachine {
         let id = ExchangeID(value: lastExchange)
         pending[id] = PendingExchange(
             contact: contact, purpose: purpose, sentAt: now, lostAt: now.adding(seconds: timeout * 2 + 1), depth: depth)
-        counters.exchangesBegun += 1
+        counters.exchangesStarted += 1
         directives.append(.exchange(id: id, with: contact, message: message, timeoutSeconds: timeout))
         return true
     }

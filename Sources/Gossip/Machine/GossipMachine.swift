@@ -35,41 +35,41 @@ public struct GossipMachine: Sendable {
     var lastExchange: UInt64 = 0
     var catchUpsLeft = 0
     /// Conversations begun since the round began.
-    var begunInRound = 0
+    var startedInRound = 0
     /// Conversations begun in this round in response to other nodes' requests or claims.
-    var begunForOthers = 0
+    var startedForOthers = 0
     var hasAnnouncedInRound = false
     var budget: Budget
     var nextRoundAt: Instant
     /// When a change to announce was last received or created.
-    var newsAt: Instant?
+    var lastUpdateAt: Instant?
     private var hasDeferredRound = false
 
     var probeOrder: [UInt64] = []
     /// Nodes to probe because of other nodes' claims.
-    var doubts: [UInt64: Doubt] = [:]
+    var unconfirmedSuspicions: [UInt64: UnconfirmedSuspicion] = [:]
     var urgentProbes: [UInt64] = []
     var indirect: [UInt64: IndirectProbe] = [:]
     /// When suspected nodes are next evaluated and probed.
     var verifyAt: Instant
     /// Whether the current event added evidence to a suspicion, so that a verdict may be due before `verifyAt`.
     var hasNewEvidence = false
-    /// When doubted nodes are next probed.
-    var doubtProbeAt: Instant
-    private static let doubtProbeIntervalSeconds = 0.1
+    /// When accused nodes are next probed.
+    var urgentProbeAt: Instant
+    private static let urgentProbeIntervalSeconds = 0.1
     /// Lifeguard's local health multiplier. 0 is healthy; higher values lengthen timeouts and rounds.
     var healthPenalty = 0
     var losses = LossEstimator()
-    var doubtSince: Instant?
+    var verdictsSuspendedSince: Instant?
     /// When any peer last replied to us or contacted us.
-    var anyoneHeardAt: Instant?
+    var anyContactAt: Instant?
     /// Nodes that recently became suspect or unreachable, newest last.
-    var troubles: [UInt64] = []
+    var recentFailures: [UInt64] = []
 
-    var news: [PendingAnnouncement] = []
+    var pendingUpdates: [PendingAnnouncement] = []
     var pendingClaims: [Claim] = []
     /// Number of other nodes' verdicts forwarded in this round.
-    var hearsayInRound = 0
+    var rumorsInRound = 0
     /// Nodes first introduced by the current message.
     var newlyAdmitted: [UInt64] = []
     var announcedAt: Instant?
@@ -110,7 +110,7 @@ public struct GossipMachine: Sendable {
         self.wallSeconds = wallSeconds
         self.nextRoundAt = now
         self.verifyAt = now
-        self.doubtProbeAt = now
+        self.urgentProbeAt = now
         self.retireAt = now
         self.budget = Budget(settings, now: now)
         self.nodes = NodeTable(me: myHash)
@@ -145,10 +145,10 @@ public struct GossipMachine: Sendable {
         var next = nextRoundAt
         for (_, probe) in indirect { next = min(next, probe.deadline) }
         if needsEarlyProbe { next = min(next, verifyAt) }
-        if !urgentProbes.isEmpty { next = min(next, doubtProbeAt) }
+        if !urgentProbes.isEmpty { next = min(next, urgentProbeAt) }
         if let due = loadDueAt { next = min(next, due) }
         if let due = fetchDueAt { next = min(next, due) }
-        if !news.isEmpty || !pendingClaims.isEmpty { next = min(next, announceDueAt) }
+        if !pendingUpdates.isEmpty || !pendingClaims.isEmpty { next = min(next, announceDueAt) }
         return max(next, now)
     }
 
@@ -167,9 +167,9 @@ public struct GossipMachine: Sendable {
         // 2. A round, if it is time for one.
         if self.now >= nextRoundAt, !deferRoundIfNeeded() {
             counters.ticks += 1
-            begunInRound = 0
-            begunForOthers = 0
-            hearsayInRound = 0
+            startedInRound = 0
+            startedForOthers = 0
+            rumorsInRound = 0
             hasAnnouncedInRound = false
             retireOldStates()
             forgetOldFetches()
@@ -177,10 +177,10 @@ public struct GossipMachine: Sendable {
             let jitter = 1 + settings.periodJitter * (2 * random.unit() - 1)
             nextRoundAt = self.now.adding(seconds: settings.periodSeconds * jitter * roundStretch)
         }
-        // 3. Probe doubted and suspected nodes.
-        if self.now >= doubtProbeAt {
-            doubtProbeAt = self.now.adding(seconds: GossipMachine.doubtProbeIntervalSeconds)
-            probeDoubtedNodes()
+        // 3. Probe accused and suspected nodes.
+        if self.now >= urgentProbeAt {
+            urgentProbeAt = self.now.adding(seconds: GossipMachine.urgentProbeIntervalSeconds)
+            probeAccusedNodes()
         }
         if self.now >= verifyAt {
             advanceSuspicions()
@@ -193,7 +193,7 @@ public struct GossipMachine: Sendable {
     /// Defers a round once, by half a period, after a recent change. The change is still propagating, so a round would only find that peers lack
     /// it.
     private mutating func deferRoundIfNeeded() -> Bool {
-        guard let newsAt, now.seconds(since: newsAt) < settings.periodSeconds / 2, !hasDeferredRound else {
+        guard let lastUpdateAt, now.seconds(since: lastUpdateAt) < settings.periodSeconds / 2, !hasDeferredRound else {
             hasDeferredRound = false
             return false
         }
@@ -215,7 +215,7 @@ public struct GossipMachine: Sendable {
         directives.append(.log(.paused(seconds: late)))
         for id in pending.keys { pending[id]?.spansPause = true }
         indirect.removeAll()
-        doubts.removeAll()
+        unconfirmedSuspicions.removeAll()
         urgentProbes.removeAll()
         for hash in nodes.suspected {
             nodes.touch(hash) {
@@ -239,9 +239,9 @@ public struct GossipMachine: Sendable {
         nodes.remove(hash)
         probeOrder.removeAll { $0 == hash }
         urgentProbes.removeAll { $0 == hash }
-        troubles.removeAll { $0 == hash }
+        recentFailures.removeAll { $0 == hash }
         indirect[hash] = nil
-        doubts[hash] = nil
+        unconfirmedSuspicions[hash] = nil
     }
 
     /// Whether the mesh is large enough for this node to use an active view.
@@ -327,7 +327,7 @@ package struct NodeSnapshot: Sendable {
 
 extension GossipMachine {
     /// The machine's state and digest for a node; nil if the node is unknown.
-    package func sighting(of id: NodeID) -> NodeSnapshot? {
+    package func nodeSnapshot(of id: NodeID) -> NodeSnapshot? {
         guard let slot = nodes.slot(of: id.digestHash), nodes.entries[slot].id == id else { return nil }
         var digest = nodes.digests[slot]
         digest.generation = nodes.entries[slot].generation

@@ -93,7 +93,7 @@ public struct Settings: Equatable, Sendable {
     @Limited(1...8) public var suspicionConfirmations = 3
     /// The worst local health score (Lifeguard: 8), at which timeouts are five times and rounds three times as long.
     @Limited(0...32) public var maximumHealthPenalty = 8
-    /// Seconds for which rounds also carry a new suspicion or verdict, and for which a doubt lasts.
+    /// Seconds for which rounds also carry a new suspicion or verdict, and for which an unconfirmed suspicion lasts.
     @Limited(0...3600) public var troubleSeconds = 30.0
     /// Maximum suspicions and verdicts attached to a round, newest first.
     @Limited(0...32) public var troubleClaims = 16

@@ -13,7 +13,7 @@ struct ActiveView: Sendable {
 
     var isEmpty: Bool { neighbours.isEmpty && others.isEmpty }
 
-    func holds(_ hash: UInt64) -> Bool { neighbours.contains(hash) || others.contains(hash) }
+    func contains(_ hash: UInt64) -> Bool { neighbours.contains(hash) || others.contains(hash) }
 
     /// Replaces peers that are gone or suspect, and rotates out the oldest one when due.
     ///

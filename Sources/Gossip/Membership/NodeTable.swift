@@ -70,7 +70,7 @@ struct NodeTable: Sendable {
         digests.append(DigestEntry(origin: entry.hash))
         contributions.append(0)
         recordBytes += entry.recordBytes
-        enlist(entries.count - 1)
+        addToList(entries.count - 1)
         rehash(entries.count - 1)
     }
 
@@ -102,7 +102,7 @@ struct NodeTable: Sendable {
         recordBytes += entries[slot].recordBytes - bytes
         if entries[slot].state != state {
             delist(slot, from: state)
-            enlist(slot)
+            addToList(slot)
         }
         rehash(slot)
     }
@@ -152,7 +152,7 @@ struct NodeTable: Sendable {
 
     // MARK: - Lists
 
-    private mutating func enlist(_ slot: Int) {
+    private mutating func addToList(_ slot: Int) {
         let entry = entries[slot]
         guard entry.hash != me else { return }
         if entry.isLive { liveChanges += 1 }
@@ -259,11 +259,11 @@ struct NodeEntry: Sendable {
     var generation: UInt64
     var state: NodeState
     var stateSince: Instant
-    var heardAt: Instant
+    var lastContactAt: Instant
     /// When the stored load was received.
-    var loadHeardAt: Instant?
+    var loadReceivedAt: Instant?
     /// When an exchange with the node last succeeded.
-    var provenAt: Instant?
+    var lastSuccessAt: Instant?
     /// When a small exchange with it last failed.
     var failedAt: Instant?
     var roundTripSeconds: Double?
@@ -293,7 +293,7 @@ struct NodeEntry: Sendable {
         self.generation = generation
         self.state = .alive
         self.stateSince = now
-        self.heardAt = now
+        self.lastContactAt = now
     }
 
     subscript(kind: RecordKind) -> SignedRecord? {
@@ -329,7 +329,7 @@ struct NodeEntry: Sendable {
         identityRecord = nil
         catalogRecord = nil
         loadRecord = nil
-        loadHeardAt = nil
+        loadReceivedAt = nil
         recordBytes = 0
     }
 
@@ -352,18 +352,18 @@ struct NodeEntry: Sendable {
 
     /// Whether our latest own evidence is that it answers.
     func answered(within seconds: Double, of now: Instant) -> Bool {
-        guard let provenAt, failedAt.map({ $0 <= provenAt }) ?? true else { return false }
-        return now.seconds(since: provenAt) <= seconds
+        guard let lastSuccessAt, failedAt.map({ $0 <= lastSuccessAt }) ?? true else { return false }
+        return now.seconds(since: lastSuccessAt) <= seconds
     }
 
     var view: NodeView {
         var view = NodeView(
-            id: id, state: state, generation: generation, heardAt: heardAt, exchangedAt: provenAt,
+            id: id, state: state, generation: generation, lastContactAt: lastContactAt, exchangedAt: lastSuccessAt,
             roundTripSeconds: roundTripSeconds, stateSince: stateSince)
         view.identityRecord = identityRecord
         view.catalogRecord = catalogRecord
         view.loadRecord = loadRecord
-        view.loadHeardAt = loadHeardAt
+        view.loadReceivedAt = loadReceivedAt
         return view
     }
 }

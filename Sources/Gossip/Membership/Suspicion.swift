@@ -31,7 +31,7 @@ struct Suspicion: Sendable {
 }
 
 /// Other nodes' claims against a node that we have not confirmed. A reason to probe, not a verdict.
-struct Doubt: Sendable {
+struct UnconfirmedSuspicion: Sendable {
     /// The peers that made the claim first hand.
     var accusers: [NodeID]
     /// The peer that first sent us the claim.

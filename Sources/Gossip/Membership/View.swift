@@ -12,9 +12,9 @@ public struct NodeView: Sendable, Equatable {
     public var catalogRecord: SignedRecord?
     public var loadRecord: SignedRecord?
     /// When the node was last known to be alive, directly or through others.
-    public var heardAt: Instant
+    public var lastContactAt: Instant
     /// When the load record was received.
-    public var loadHeardAt: Instant?
+    public var loadReceivedAt: Instant?
     /// When an exchange with the node last succeeded, in either direction.
     public var exchangedAt: Instant?
     /// The last measured time from request to reply of a small exchange.

@@ -44,23 +44,23 @@ public struct DataPolicy: Sendable, Hashable {
     /// The restrictions on where a request's data may go.
     ///
     /// - Parameters:
-    ///   - asked: the classes that the request declares. They can only add restrictions.
+    ///   - requested: the classes that the request declares. They can only add restrictions.
     ///   - user: nil for an unknown user, to whom every rule applies.
     /// - Throws: if a class is not known here.
     public func demands(
-        of user: UserIdentity?, asked: [String], nowSeconds: UInt64
+        of user: UserIdentity?, requested: [String], nowSeconds: UInt64
     ) throws(UnknownDataClass) -> DataRestrictions {
-        if self == .none, asked.isEmpty { return .none }
+        if self == .none, requested.isEmpty { return .none }
         func binds(_ rule: AccessRule) -> Bool {
             guard let user else { return true }
             return rule.isEmpty || rule.refusal(of: user, rule: "", nowSeconds: nowSeconds) == nil
         }
         var demands = DataRestrictions.none
-        for name in asked + assumed.filter({ binds($0.users) }).map(\.dataClass) where !demands.classes.contains(name) {
+        for name in requested + assumed.filter({ binds($0.users) }).map(\.dataClass) where !demands.classes.contains(name) {
             guard let known = self[name] else { throw UnknownDataClass(name: name, known: classes.map(\.name)) }
             demands.add(known)
         }
-        for rule in residency where binds(rule.users) { demands.stay(at: rule.sites) }
+        for rule in residency where binds(rule.users) { demands.restrictSites(at: rule.sites) }
         return demands
     }
 
@@ -166,7 +166,7 @@ public struct DataRestrictions: Sendable, Hashable {
         paths = paths?.intersection(dataClass.paths) ?? dataClass.paths
     }
 
-    mutating func stay(at allowed: [String]) {
+    mutating func restrictSites(at allowed: [String]) {
         sites = sites?.intersection(allowed) ?? Set(allowed)
     }
 

@@ -133,8 +133,8 @@ public struct Vouching: Sendable, Hashable {
         guard Self.isName(user.username, of: domain) else {
             return VouchingRefusal(site: site, reason: .foreignName(domain: domain))
         }
-        guard Self.holds(admitted, domain) else { return VouchingRefusal(site: site, reason: .domain(domain)) }
-        guard Self.holds(narrowed ?? [Self.any], domain) else {
+        guard Self.contains(admitted, domain) else { return VouchingRefusal(site: site, reason: .domain(domain)) }
+        guard Self.contains(narrowed ?? [Self.any], domain) else {
             return VouchingRefusal(site: site, reason: .narrowed(domain))
         }
         return nil
@@ -154,7 +154,7 @@ public struct Vouching: Sendable, Hashable {
         return true
     }
 
-    private static func holds(_ domains: [String], _ domain: String) -> Bool {
+    private static func contains(_ domains: [String], _ domain: String) -> Bool {
         domains.contains(domain) || domains.contains(any)
     }
 

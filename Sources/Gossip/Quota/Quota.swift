@@ -24,15 +24,15 @@ public struct LocalQuota: Sendable {
     public mutating func take(_ amount: Int, limit: Int, wall: UInt64) -> QuotaDecision {
         update(limit, wall)
         return account.take(QuotaAccount.bounded(amount))
-            ? .taken(account.stand(now: wall)) : .refused(account.stand(now: wall))
+            ? .taken(account.status(now: wall)) : .refused(account.status(now: wall))
     }
 
     /// Adjusts the amount taken at `moment`. Has no effect if that window has ended.
     public mutating func settle(_ difference: Int, takenAt moment: UInt64) { account.settle(difference, takenAt: moment) }
 
-    public mutating func stand(limit: Int, wall: UInt64) -> QuotaStatus {
+    public mutating func status(limit: Int, wall: UInt64) -> QuotaStatus {
         update(limit, wall)
-        return account.stand(now: wall)
+        return account.status(now: wall)
     }
 
     public func isOver(wall: UInt64) -> Bool { account.isOver(now: wall) }
@@ -150,7 +150,7 @@ public enum QuotaDecision: Sendable, Equatable {
 
 /// One node's full state for a limit, for operators and for persistence.
 public struct QuotaReport: Sendable, Equatable {
-    public var stand: QuotaStatus
+    public var status: QuotaStatus
     public var count: QuotaSnapshot.Count
 
     /// Returns nil if the account's window has ended or nothing was taken, lent or borrowed.
@@ -158,7 +158,7 @@ public struct QuotaReport: Sendable, Equatable {
         guard !account.isOver(now: wall), account.taken + account.lent + account.lentAhead + account.borrowed > 0 else {
             return nil
         }
-        stand = account.stand(now: wall)
+        status = account.status(now: wall)
         count = account.memory
     }
 

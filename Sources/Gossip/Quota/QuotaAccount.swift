@@ -105,7 +105,7 @@ struct QuotaAccount: Sendable {
         taken = Self.bounded(taken + min(max(difference, -Self.maximum), Self.maximum))
     }
 
-    func stand(now: UInt64) -> QuotaStatus {
+    func status(now: UInt64) -> QuotaStatus {
         let end = (window &+ 1) &* span
         // Count what other nodes could still lend, unless they are known to be exhausted.
         let maximum = now < exhaustedUntil ? available : max(available, quota.limit - taken - lent)

@@ -51,10 +51,10 @@ public struct QuotaMachine: Sendable {
         let amount = QuotaAccount.bounded(amount)
         let isSettled = members.isSettled
         let (answer, window) = withAccount(of: key, limit: limit, wall: wall) { account -> (QuotaDecision?, UInt64) in
-            if account.take(amount) { return (.taken(account.stand(now: wall)), account.window) }
+            if account.take(amount) { return (.taken(account.status(now: wall)), account.window) }
             // Do not wait if the amount exceeds the whole limit, or if all lenders were exhausted a moment ago.
             guard account.quota.limit > 0, amount <= account.quota.limit, !isSettled || wall >= account.exhaustedUntil else {
-                return (.refused(account.stand(now: wall)), account.window)
+                return (.refused(account.status(now: wall)), account.window)
             }
             return (nil, account.window)
         }
@@ -67,8 +67,8 @@ public struct QuotaMachine: Sendable {
         accounts.change(key) { $0.settle(difference, takenAt: moment) }
     }
 
-    public mutating func stand(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaStatus {
-        withAccount(of: key, limit: limit, wall: wall) { $0.stand(now: wall) }
+    public mutating func status(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaStatus {
+        withAccount(of: key, limit: limit, wall: wall) { $0.status(now: wall) }
     }
 
     /// Reports for the limits with any amount taken, lent or borrowed. Unordered.
@@ -143,7 +143,7 @@ extension QuotaMachine {
         _ ticket: UInt64, for amount: Int, of key: QuotaKey, limit: Int, deadline: Instant, wall: UInt64
     ) -> [QuotaDirective] {
         guard waitingCount < settings.maxWaiting, key.isSendable else {
-            return [.answer(ticket: ticket, .refused(stand(of: key, limit: limit, wall: wall)))]
+            return [.answer(ticket: ticket, .refused(status(of: key, limit: limit, wall: wall)))]
         }
         let isFirst = queues[key] == nil
         queues[key, default: []].append(
@@ -234,7 +234,7 @@ extension QuotaMachine {
             let left = queue.filter { $0.deadline > self.now }
             guard left.count < queue.count else { continue }
             for late in queue where late.deadline <= self.now {
-                directives.append(.answer(ticket: late.ticket, .refused(stand(of: key, limit: late.limit, wall: wall))))
+                directives.append(.answer(ticket: late.ticket, .refused(status(of: key, limit: late.limit, wall: wall))))
             }
             waitingCount -= queue.count - left.count
             queues[key] = left.isEmpty ? nil : left
@@ -250,10 +250,10 @@ extension QuotaMachine {
         let wanted = account.wanted(missing: max(1, demand - account.available), now: wall)
         var missing = wanted
         for lender in account.lenders { missing -= lender.requested }
-        let least = account.emptied(now: wall) + 1
+        let minimum = account.emptied(now: wall) + 1
         var requested = account.lenders.count { $0.requested > 0 }
         for lender in members.lenders(account.placement, limit: account.quota.limit, key, account.window)
-        where missing > 0 || requested < least {
+        where missing > 0 || requested < minimum {
             let room = account.room(lender.id, share: lender.share, now: wall)
             guard room > 0 else { continue }
             let amount = min(room, missing > 0 ? missing : wanted)
@@ -303,7 +303,7 @@ extension QuotaMachine {
         guard question.wants.count <= QuotaLoanRequest.maximum, question.wants.allSatisfy(\.key.isSendable) else {
             return nil
         }
-        let member = members.meet(peer, used: used, now: now)
+        let member = members.addMember(peer, used: used, now: now)
         if question.isNew { members.markNotified(peer) }
         // The peer missed our reply. Repeat it rather than lending twice.
         if let cachedReply = answered[peer], cachedReply.answers(question) { return cachedReply }
@@ -376,7 +376,7 @@ extension QuotaMachine {
     public func memory(isComplete: Bool = false, wall: UInt64) -> QuotaSnapshot {
         let counts = reports(wall: wall).map(\.count).filter { isComplete || $0.quota.key.window == .day }
         return QuotaSnapshot(
-            at: wall, isComplete: isComplete, members: members.memory(now: now), barred: members.memoryOfBarred,
+            at: wall, isComplete: isComplete, members: members.memory(now: now), barred: members.barredWindowPairs,
             counts: counts)
     }
 

@@ -17,7 +17,7 @@ struct QuotaMembers: Sendable {
         /// Whether it counted us before our restart.
         var countedUs = false
         /// When it was last asked to count us.
-        var askedAt: Instant?
+        var requestedAt: Instant?
         /// The latest windows in which we had used our shares before we counted it.
         var used: QuotaWindows
         /// Whether it knows that it has no share in those windows, so that ours need not shrink in them.
@@ -98,7 +98,7 @@ struct QuotaMembers: Sendable {
 
     /// Counts a node from now on.
     @discardableResult
-    mutating func meet(_ id: NodeID, used: QuotaWindows, now: Instant) -> Member {
+    mutating func addMember(_ id: NodeID, used: QuotaWindows, now: Instant) -> Member {
         let known = byName[id]
         if let known, known.isInMinute { return known }
         var member = Member(id: id, hash: id.digestHash, seenAt: now, isAlive: true, used: used)
@@ -130,9 +130,9 @@ struct QuotaMembers: Sendable {
     mutating func observe(_ nodes: [(id: NodeID, state: NodeState)], used: QuotaWindows, now: Instant, wall: UInt64) {
         for id in Array(byName.keys) { byName[id]?.isAlive = false }
         for (id, state) in nodes where id.digestHash != me && id.federation == nil {
-            // A node that left is counted as long as a dead one: it may have rejoined a partition that never heard that it left.
+            // A node that left is counted as long as a dead one: it may have rejoined a partition that never learned that it left.
             guard state != .dead, state != .left else { continue }
-            meet(id, used: used, now: now)
+            addMember(id, used: used, now: now)
             byName[id]?.seenAt = now
             byName[id]?.isAlive = state == .alive
         }
@@ -190,7 +190,7 @@ struct QuotaMembers: Sendable {
         isSettled = true
         round += 1
         // A member that did not count us, or never said since when, may have used the whole limit.
-        let isSure = allCount && byName.values.allSatisfy { $0.countsUs || $0.askedAt == nil }
+        let isSure = allCount && byName.values.allSatisfy { $0.countsUs || $0.requestedAt == nil }
         if !isSure { for window in QuotaKey.Window.allCases { bar(window, present[window], present: present) } }
     }
 
@@ -199,9 +199,9 @@ struct QuotaMembers: Sendable {
         guard !isSettled else { return [] }
         let due = byName.values.filter { member in
             member.isAlive && !member.countsUs
-                && member.askedAt.map { now.seconds(since: $0) >= settings.greetingSeconds } ?? true
+                && member.requestedAt.map { now.seconds(since: $0) >= settings.greetingSeconds } ?? true
         }.map(\.id).sorted().prefix(settings.greetings)
-        for id in due { byName[id]?.askedAt = now }
+        for id in due { byName[id]?.requestedAt = now }
         return Array(due)
     }
 
@@ -239,7 +239,7 @@ struct QuotaMembers: Sendable {
     }
 
     /// The windows in which we have no share, as minute and day pairs padded with 0.
-    var memoryOfBarred: [QuotaWindows] {
+    var barredWindowPairs: [QuotaWindows] {
         let (minutes, days) = ((barred[.minute] ?? []).sorted(), (barred[.day] ?? []).sorted())
         return (0..<max(minutes.count, days.count)).map {
             QuotaWindows(minute: $0 < minutes.count ? minutes[$0] : 0, day: $0 < days.count ? days[$0] : 0)

@@ -74,7 +74,7 @@ public struct Identity: Codable, Sendable, Equatable {
     /// The scope of the Globus tokens that the node accepts; nil if it accepts none. At most `scopeBytesAllowed`.
     public var scope: String?
     /// The relays of a node that accepts no inbound connections, at most `maximumRelays`; empty if it currently has none. nil if the node is
-    /// dialled directly at `mesh`.
+    /// dialed directly at `mesh`.
     public var via: [NodeID]?
 
     /// Base64 DER of the intermediate certificates, nearest to the leaf first; nil if a root signed `certificate`. At most `issuersAllowed`, each

@@ -44,7 +44,7 @@ extension WireWriter {
             integer(mask, width: 8)
             self.entries(entries)
         case .delta(let delta):
-            integer(delta.isNews ? 1 : 0, width: 1)
+            integer(delta.isAnnounced ? 1 : 0, width: 1)
             integer(delta.hasMore ? 1 : 0, width: 1)
             count(delta.items.count, limit: WireLimits.items)
             for item in delta.items {
@@ -110,7 +110,7 @@ extension WireReader {
     }
 
     private mutating func delta() throws(CodecError) -> Delta {
-        var delta = Delta(isNews: try flag(), hasMore: try flag())
+        var delta = Delta(isAnnounced: try flag(), hasMore: try flag())
         for _ in 0..<(try count(limit: WireLimits.items, elementBytes: 22)) {
             let origin = try integer(width: 8)
             guard let kind = RecordKind(rawValue: UInt8(try integer(width: 1))) else { throw .badValue }

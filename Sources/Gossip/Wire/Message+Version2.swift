@@ -30,7 +30,7 @@ extension WireWriter {
             node(claim.node)
             variable(claim.version.generation)
             variable(claim.version.sequence)
-            integer(claim.state.code | (claim.isHearsay ? 0x80 : 0), width: 1)
+            integer(claim.state.code | (claim.isRumor ? 0x80 : 0), width: 1)
         }
         integer(UInt64(message.body.code), width: 1)
         switch message.body {
@@ -44,7 +44,7 @@ extension WireWriter {
             integer(mask, width: 8)
             self.variable(entries)
         case .delta(let delta):
-            integer((delta.isNews ? 1 : 0) | (delta.hasMore ? 2 : 0), width: 1)
+            integer((delta.isAnnounced ? 1 : 0) | (delta.hasMore ? 2 : 0), width: 1)
             variableCount(delta.items.count, limit: WireLimits.items)
             for item in delta.items { variable(item) }
             variable(delta.wants)
@@ -94,7 +94,7 @@ extension WireReader {
                 sequence: try variable(atMost: DigestEntry.maximumSequence(of: .identity)))
             let code = try integer(width: 1)
             guard let state = NodeState(code: code & 0x7f) else { throw .badValue }
-            claims.append(Claim(node: node, version: version, state: state, isHearsay: code & 0x80 != 0))
+            claims.append(Claim(node: node, version: version, state: state, isRumor: code & 0x80 != 0))
         }
         return Message(try body2(), claims: claims, version: 2)
     }
@@ -125,7 +125,7 @@ extension WireReader {
     private mutating func delta2() throws(CodecError) -> Delta {
         let flags = try integer(width: 1)
         guard flags < 4 else { throw .badValue }
-        var delta = Delta(isNews: flags & 1 != 0, hasMore: flags & 2 != 0)
+        var delta = Delta(isAnnounced: flags & 1 != 0, hasMore: flags & 2 != 0)
         for _ in 0..<(try variableCount(limit: WireLimits.items, elementBytes: 12)) {
             let origin = try integer(width: 8)
             guard let kind = RecordKind(rawValue: UInt8(try integer(width: 1))) else { throw .badValue }

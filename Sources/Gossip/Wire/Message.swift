@@ -1,7 +1,7 @@
 /// One request or reply between two nodes. It does not name its sender, which the connection authenticates.
 public struct Message: Hashable, Sendable {
     public var body: Body
-    /// The sender's claims against other nodes, including the receiver, so that an accused node hears first.
+    /// The sender's claims against other nodes, including the receiver, so that an accused node learns of it first.
     public var claims: [Claim]
     /// The wire version in which the message was received or will be sent.
     public var version: UInt8
@@ -41,17 +41,17 @@ public struct Delta: Hashable, Sendable {
     public var items: [DeltaItem]
     public var wants: [DigestEntry]
     /// Whether the items follow from an announcement, so that the receiver should announce the new ones in turn.
-    public var isNews: Bool
+    public var isAnnounced: Bool
     /// Whether the byte budget truncated the items, so that the receiver should ask again.
     public var hasMore: Bool
 
     /// Maximum encoded size in bytes, excluding items and wants.
     static let headBytes = 16
 
-    public init(items: [DeltaItem] = [], wants: [DigestEntry] = [], isNews: Bool = false, hasMore: Bool = false) {
+    public init(items: [DeltaItem] = [], wants: [DigestEntry] = [], isAnnounced: Bool = false, hasMore: Bool = false) {
         self.items = items
         self.wants = wants
-        self.isNews = isNews
+        self.isAnnounced = isAnnounced
         self.hasMore = hasMore
     }
 }
@@ -80,13 +80,13 @@ public struct Claim: Hashable, Sendable {
     public var version: Version
     public var state: NodeState
     /// Whether the claim was forwarded unverified. Wire version 1 cannot express this, so it carries only first-hand claims.
-    public var isHearsay: Bool
+    public var isRumor: Bool
 
-    public init(node: NodeID, version: Version, state: NodeState, isHearsay: Bool = false) {
+    public init(node: NodeID, version: Version, state: NodeState, isRumor: Bool = false) {
         self.node = node
         self.version = version
         self.state = state
-        self.isHearsay = isHearsay
+        self.isRumor = isRumor
     }
 }
 

@@ -25,7 +25,7 @@ struct RunReport {
         let expectations = outcome.measures.map { measure in
             """
             {"text":\(Quoting.json(measure.text)),"held":\(measure.isHeld),"measured":\(jsonNumber(measure.measured)),\
-            "aim":\(jsonNumber(measure.aim)),"unit":\(Quoting.json(measure.unit))}
+            "aim":\(jsonNumber(measure.target)),"unit":\(Quoting.json(measure.unit))}
             """
         }
         let figures = outcome.figures.map { figure in
@@ -121,7 +121,7 @@ struct SeedsReport {
             let spread = Spread(measures.map(\.measured))
             return """
                 {"text":\(Quoting.json(measures.first?.text ?? "")),"held":\(measures.count { $0.isHeld }),\(spread.json),\
-                "aim":\(jsonNumber(measures.first?.aim)),"unit":\(Quoting.json(measures.first?.unit ?? ""))}
+                "aim":\(jsonNumber(measures.first?.target)),"unit":\(Quoting.json(measures.first?.unit ?? ""))}
                 """
         }
         let figures = (outcomes.first?.figures ?? []).indices.map { index in
@@ -143,22 +143,22 @@ struct SeedsReport {
 
 /// The minimum, mean and maximum of a set of measurements, ignoring missing values.
 struct Spread: Equatable {
-    var least: Double?
+    var minimum: Double?
     var mean: Double?
-    var most: Double?
+    var maximum: Double?
 
     init(_ values: [Double?]) {
         let known = values.compactMap { $0 }
-        least = known.min()
-        most = known.max()
+        minimum = known.min()
+        maximum = known.max()
         mean = known.isEmpty ? nil : known.reduce(0, +) / Double(known.count)
     }
 
     func cells(_ unit: String) -> [String] {
-        [least, mean, most].map { $0.map { "\(readable($0)) \(unit)" } ?? "never" }
+        [minimum, mean, maximum].map { $0.map { "\(readable($0)) \(unit)" } ?? "never" }
     }
 
     var json: String {
-        "\"least\":\(jsonNumber(least)),\"mean\":\(jsonNumber(mean)),\"most\":\(jsonNumber(most))"
+        "\"least\":\(jsonNumber(minimum)),\"mean\":\(jsonNumber(mean)),\"most\":\(jsonNumber(maximum))"
     }
 }

@@ -16,7 +16,7 @@ struct StudyReport {
     /// The first expectation that did not hold, with what was measured.
     var failure: String? {
         table.verdicts.first { !$0.isHeld }.map { verdict in
-            "\(verdict.expectation.words(in: study)): measured \(readable(verdict.measured)); step none, \(seeds)"
+            "\(verdict.expectation.summary(in: study)): measured \(readable(verdict.measured)); step none, \(seeds)"
         }
     }
 
@@ -30,7 +30,7 @@ struct StudyReport {
         for verdict in table.verdicts {
             let times = verdict.expectation.against == nil ? verdict.expectation.measure.unit : "x"
             verdicts.add([
-                verdict.isHeld ? "held" : "BROKE", verdict.expectation.words(in: study),
+                verdict.isHeld ? "held" : "BROKE", verdict.expectation.summary(in: study),
                 "\(readable(verdict.measured))\(times.isEmpty ? "" : " \(times)")",
             ])
         }
@@ -47,14 +47,14 @@ struct StudyReport {
                 """
         }
         let expectations = table.verdicts.map { verdict in
-            let (kind, aim) =
+            let (kind, target) =
                 switch verdict.expectation.bound {
                 case .atMost(let maximum): ("atMost", maximum)
                 case .atLeast(let minimum): ("atLeast", minimum)
                 }
             return """
-                {"text":\(Quoting.json(verdict.expectation.words(in: study))),"held":\(verdict.isHeld),\
-                "measured":\(jsonNumber(verdict.measured)),"\(kind)":\(jsonNumber(aim))}
+                {"text":\(Quoting.json(verdict.expectation.summary(in: study))),"held":\(verdict.isHeld),\
+                "measured":\(jsonNumber(verdict.measured)),"\(kind)":\(jsonNumber(target))}
                 """
         }
         let sites = study.sites.reduce(0) { $0 + $1.count }
@@ -70,7 +70,7 @@ struct StudyReport {
 
 extension StudyExpectation {
     /// Describes the expectation, such as `best, wait.p99: at most 1.3 times oracle's`.
-    func words(in study: RoutingStudy) -> String {
+    func summary(in study: RoutingStudy) -> String {
         let (bound, number) =
             switch self.bound {
             case .atMost(let maximum): ("at most", maximum)

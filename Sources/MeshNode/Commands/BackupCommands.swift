@@ -54,7 +54,7 @@ enum RestoreCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         let source = StateLocation.folder(invocation.positional(CommandSpecification.backupSource) ?? "")
         if let copy = MigrationBackup(path: source), StateDirectory.isFile(source) {
-            return try goBack(to: copy, invocation)
+            return try revert(to: copy, invocation)
         }
         let place = try StateLocation(invocation)
         let manifest = try BackupManifest.checked(source)
@@ -70,8 +70,8 @@ enum RestoreCommand {
             )
             return Output.note("restart the node to apply the backup; until then nothing changes")
         }
-        let hold = try StateDirectory.claim(place.directory)
-        defer { withExtendedLifetime(hold) {} }
+        let directoryLock = try StateDirectory.claim(place.directory)
+        defer { withExtendedLifetime(directoryLock) {} }
         let outcome = try Restore(backup: source, manifest: manifest, directory: place.directory).run()
         PendingRestore.drop(in: place.directory)
         Output.write("the state in \(place.directory) is restored to \(manifest.at)\n")
@@ -81,13 +81,13 @@ enum RestoreCommand {
         )
     }
 
-    private static func goBack(to copy: MigrationBackup, _ invocation: Invocation) throws(CommandFailure) {
+    private static func revert(to copy: MigrationBackup, _ invocation: Invocation) throws(CommandFailure) {
         guard invocation.text(.stateConfig) == nil, invocation.text(.stateDirectory) == nil else {
             throw CommandFailure(
                 exitCode: 2,
                 message: "restore: a copy that an upgrade left is restored in its own directory; omit --config and --state")
         }
-        let outcome = try Restore.goBack(to: copy)
+        let outcome = try Restore.revert(to: copy)
         Output.write("\(copy.original) is restored to its state before the upgrade\n")
         printOutcome(outcome)
     }

@@ -60,7 +60,7 @@ enum PolicyCommand {
         needs.nowSeconds = nowSeconds
         needs.data = try orFail(exitCode: 2) {
             try configuration.data.demands(
-                of: described, asked: invocation.list(.dataClass) ?? [], nowSeconds: nowSeconds)
+                of: described, requested: invocation.list(.dataClass) ?? [], nowSeconds: nowSeconds)
         }
         return PolicyReport(
             model: candidates[0].variant.id, candidates: candidates, needs: needs,

@@ -35,16 +35,16 @@ extension Doctor {
         } else if let refusal = trust.ownRefusal {
             add([.fail("certificate", "\(files.certificateFile): \(refusal)", "ask the federation's operator")])
         } else {
-            add([Self.life(of: trust.current.certificate, now: PeerGate.now, files.certificateFile)])
+            add([Self.checkAge(of: trust.current.certificate, now: PeerGate.now, files.certificateFile)])
         }
         for root in trust.ledger.bundle.roots { add([Self.authority(root, now: PeerGate.now, files.caFile)]) }
         return trust
     }
 
     /// Checks a mesh certificate's age. It is renewed automatically halfway through its lifetime, so an older one indicates a problem.
-    static func life(of certificate: Certificate, now: Int64, _ path: String) -> Finding {
-        let life = max(1, certificate.notAfter - certificate.notBefore)
-        let used = Int(max(0, now - certificate.notBefore) * 100 / life)
+    static func checkAge(of certificate: Certificate, now: Int64, _ path: String) -> Finding {
+        let lifetime = max(1, certificate.notAfter - certificate.notBefore)
+        let used = Int(max(0, now - certificate.notBefore) * 100 / lifetime)
         let what =
             "\(path): \(Lifetime.text(seconds: certificate.notAfter - now)) left, \(used) % of its lifetime has passed"
         switch used {

@@ -19,7 +19,7 @@ extension Doctor {
         let hosts = places.map(\.host).filter { !HostAndPort.isAddress($0) }.uniqued
         guard !hosts.isEmpty else { return add([.ok("dns", "not needed: other nodes are named by their addresses")]) }
         for host in hosts.prefix(Self.maximumNames) {
-            let began = mesh_monotonic_ns()
+            let startedAt = mesh_monotonic_ns()
             let found = Blocking.run {
                 await worker.run { context -> [String] in
                     let (waiter, deadline) = (RequestCancellation(loop: context.loop), context.loop.now + 10_000_000_000)
@@ -28,7 +28,7 @@ extension Doctor {
                         ?? []).map(\.host)
                 }
             }
-            add([Self.name(host, found, seconds: Double(mesh_monotonic_ns() - began) / 1e9)])
+            add([Self.name(host, found, seconds: Double(mesh_monotonic_ns() - startedAt) / 1e9)])
         }
     }
 

@@ -30,8 +30,8 @@ extension Doctor {
         }
         guard !places.isEmpty else { return }
         let standIn = configuration.outbound == nil && !ports.isRunning ? listenInstead(worker, trust) : nil
-        let mayBeDialled = configuration.outbound == nil && (ports.isRunning || standIn != nil)
-        var isAsked = false
+        let mayBeDialed = configuration.outbound == nil && (ports.isRunning || standIn != nil)
+        var hasRequestedDialBack = false
         var found: [Finding] = []
         var met: Set<NodeID> = []
         for (index, (place, result)) in zip(places, probe(places, worker, links)).enumerated() {
@@ -48,11 +48,11 @@ extension Doctor {
                 add([
                     .ok(name, "\(place) is \(answer.peer)\(role), \(short(answer.roundTripSeconds * 1000)) ms to connect")
                 ])
-                if answer.dialledBack != nil { add(Self.skew(answer)) }
+                if answer.dialedBack != nil { add(Self.skew(answer)) }
                 if let software = answer.software { add([Self.version(software, of: answer.peer)]) }
-                if mayBeDialled, let finding = Self.dialBack(answer) {
+                if mayBeDialed, let finding = Self.dialBack(answer) {
                     add([finding])
-                    isAsked = true
+                    hasRequestedDialBack = true
                 }
             }
         }
@@ -60,7 +60,7 @@ extension Doctor {
         if standIn != nil { _ = Blocking.run { await worker.drain() } }
         if configuration.outbound != nil {
             add([.ok("dial-back", "this node accepts no inbound connections: its carriers relay them")])
-        } else if !isAsked {
+        } else if !hasRequestedDialBack {
             add([
                 .warn(
                     "dial-back", "no peer was asked to reach this node",
@@ -72,7 +72,7 @@ extension Doctor {
     /// The other nodes in this node's saved view of the mesh, from its current or last run.
     private var knownPeers: [(address: HostAndPort, site: String)] {
         let path = configuration.stateDirectory + "/" + MeshMemoryWriter.fileName
-        let nodes = (try? KnownPeerStore.look(at: path, now: Int64(wallSeconds()))) ?? []
+        let nodes = (try? KnownPeerStore.readOnly(at: path, now: Int64(wallSeconds()))) ?? []
         return nodes.filter {
             $0.state != "dead" && $0.state != "left" && ($0.site, $0.node) != (configuration.site, configuration.node)
         }
@@ -139,7 +139,7 @@ extension Doctor {
     }
 
     static func dialBack(_ answer: MeshProbe.Answer) -> Finding? {
-        guard let (result, address) = answer.dialledBack else {
+        guard let (result, address) = answer.dialedBack else {
             switch answer.status {
             case 404: return nil
             case 429: return .warn("dial-back", "\(answer.peer) was asked too often", "try again in a minute")
@@ -193,7 +193,7 @@ struct MeshProbe: Sendable {
         /// How far the peer's clock is ahead of this machine's.
         var aheadSeconds: Double
         /// The dial-back result, or nil if the peer did not dial back.
-        var dialledBack: (result: DialBack.Result, address: String)?
+        var dialedBack: (result: DialBack.Result, address: String)?
         /// The HTTP status of the peer's response.
         var status: Int
         /// The peer's software version, if reported.
@@ -209,12 +209,12 @@ struct MeshProbe: Sendable {
 
     func run(_ pool: ConnectionPool) async throws(TransportError) -> Answer {
         var peer: NodeID?
-        let began = mesh_monotonic_ns()
-        var sent = began
+        let startedAt = mesh_monotonic_ns()
+        var sent = startedAt
         let answer = try await pool.request(
             upstream, method: "POST", target: MeshPort.dialBackPath.description,
             fields: [("Content-Type", "application/json")], body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
-            deadline: began &+ Self.timeoutNanoseconds
+            deadline: startedAt &+ Self.timeoutNanoseconds
         ) { (stream) throws(TransportError) in
             peer = stream.peerIdentity as? NodeID
             sent = mesh_monotonic_ns()
@@ -222,10 +222,10 @@ struct MeshProbe: Sendable {
         let now = mesh_monotonic_ns()
         guard let peer else { throw TransportError(.tls, "the server did not prove a node identity") }
         var found = Answer(
-            peer: peer, roundTripSeconds: Double(sent - began) / 1e9, aheadSeconds: 0, dialledBack: nil,
+            peer: peer, roundTripSeconds: Double(sent - startedAt) / 1e9, aheadSeconds: 0, dialedBack: nil,
             status: answer.status)
         if let dialBackResult = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body) {
-            found.dialledBack = (dialBackResult.result, dialBackResult.dialled)
+            found.dialedBack = (dialBackResult.result, dialBackResult.dialled)
             found.software = dialBackResult.software
             // The peer reads its clock as it responds, so only the return trip adds error.
             let ours = Double(mesh_realtime_ns() - (mesh_monotonic_ns() - now)) / 1e9

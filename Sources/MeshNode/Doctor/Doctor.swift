@@ -187,7 +187,7 @@ extension Doctor {
                     await server.probe(context.pool, deadline: mesh_monotonic_ns() &+ Self.probeSeconds * 1_000_000_000)
                 }
             }
-            add(Self.judge(probe, server, wanted: models.map(\.upstreamModel)))
+            add(Self.evaluate(probe, server, wanted: models.map(\.upstreamModel)))
         }
         globus(log)
         if configuration.models.isEmpty {
@@ -195,7 +195,7 @@ extension Doctor {
         }
     }
 
-    static func judge(_ probe: ServerProbe, _ server: InferenceServer, wanted: [String]) -> [Finding] {
+    static func evaluate(_ probe: ServerProbe, _ server: InferenceServer, wanted: [String]) -> [Finding] {
         let name = "\(server.upstream.target)\(server.basePath)"
         switch probe {
         case .lists(let models?):
@@ -241,7 +241,7 @@ extension Doctor {
             do throws(CheckFailure) {
                 let says = try Blocking.run { () async throws(CheckFailure) in try await check.token() }
                 add([.ok("globus", "\(says); endpoints and functions: meshnode globus check")])
-            } catch { add([.fail("globus", error.says, error.advice)]) }
+            } catch { add([.fail("globus", error.message, error.advice)]) }
         } catch { add([.fail("globus", error.message)]) }
     }
 }

@@ -75,12 +75,12 @@ struct FirewallRequest: Encodable {
     private mutating func addPeer(_ peer: HostAndPort, _ purpose: String) {
         outbound.append(
             Row(
-                source: "this node", host: peer.host, port: peer.port, network: Self.meshNetwork + way(to: peer.host),
+                source: "this node", host: peer.host, port: peer.port, network: Self.meshNetwork + proxyNote(to: peer.host),
                 purpose: purpose))
         exempt.append(peer.description)
     }
 
-    private func way(to host: String) -> String { proxy?.covers(host) == true ? ", through the proxy" : "" }
+    private func proxyNote(to host: String) -> String { proxy?.covers(host) == true ? ", through the proxy" : "" }
 
     private mutating func addAPI(_ configuration: NodeConfiguration) {
         guard configuration.tls != nil || !configuration.trustedProxies.isEmpty else { return }
@@ -107,7 +107,7 @@ struct FirewallRequest: Encodable {
     private mutating func addGlobus(_ configuration: NodeConfiguration) {
         func add(_ url: String, _ purpose: String, _ proxy: String?) {
             guard let address = WebAddress(url), !SharedNames.isLoopback(address.host) else { return }
-            let way = proxy.map { ", through the proxy \($0)" } ?? way(to: address.host)
+            let way = proxy.map { ", through the proxy \($0)" } ?? proxyNote(to: address.host)
             let row = Row(
                 source: "this node", host: address.host, port: address.port, network: "TCP, TLS 1.2 or later, HTTP\(way)",
                 purpose: purpose)
@@ -153,7 +153,8 @@ struct FirewallRequest: Encodable {
                     purpose: "the audit log"))
         }
         if let address = configuration.tracing.flatMap({ WebAddress($0.url) }), !SharedNames.isLoopback(address.host) {
-            let network = (address.scheme == "https" ? "TCP, TLS 1.2 or later, HTTP" : "TCP, HTTP") + way(to: address.host)
+            let network =
+                (address.scheme == "https" ? "TCP, TLS 1.2 or later, HTTP" : "TCP, HTTP") + proxyNote(to: address.host)
             outbound.append(
                 Row(source: "this node", host: address.host, port: address.port, network: network, purpose: "traces"))
         }

@@ -49,7 +49,7 @@ extension GlobusCheck {
                 + #""resultBytes":1048576}"#
             (value, waited) = try await result(of: order, function: try function(of: model), model)
             if ["streamed", "aborted"].contains(value["status"]?.text) {
-                return try await judge(check, value, model, isAwaited: isAwaited) + ", submitted after \(waited)"
+                return try await evaluate(check, value, model, isAwaited: isAwaited) + ", submitted after \(waited)"
             }
         case .first:
             let arguments: String
@@ -74,7 +74,7 @@ extension GlobusCheck {
     }
 
     /// Evaluates a response that the function sent to the callback URL.
-    private func judge(_ check: CallbackCheck, _ value: WireValue, _ model: Model, isAwaited: Bool)
+    private func evaluate(_ check: CallbackCheck, _ value: WireValue, _ model: Model, isAwaited: Bool)
         async throws(CheckFailure) -> String
     {
         let url = model.backend.settings.callbackURL

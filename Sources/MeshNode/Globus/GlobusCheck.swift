@@ -77,15 +77,15 @@ struct GlobusCheck: Sendable {
         _ name: String, _ of: String, _ report: (CheckStep) -> Void,
         _ body: @escaping @Sendable () async throws(CheckFailure) -> String
     ) -> Bool {
-        let began = mesh_monotonic_ns()
+        let startedAt = mesh_monotonic_ns()
         func done(_ ok: Bool, _ says: String, _ advice: String?) -> Bool {
-            let milliseconds = ((mesh_monotonic_ns() - began) + 500_000) / 1_000_000
+            let milliseconds = ((mesh_monotonic_ns() - startedAt) + 500_000) / 1_000_000
             report(CheckStep(step: name, of: of, ok: ok, seconds: Double(milliseconds) / 1000, says: says, advice: advice))
             return ok
         }
         do throws(CheckFailure) {
             return done(true, try Blocking.run(body), nil)
-        } catch { return done(false, error.says, error.advice) }
+        } catch { return done(false, error.message, error.advice) }
     }
 
     /// The functions that the models of an endpoint need.

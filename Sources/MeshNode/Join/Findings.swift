@@ -30,7 +30,7 @@ struct Findings: Sendable {
     /// Probes this machine.
     ///
     /// - Parameter servers: the server URLs to probe. If nil, the default ports of this machine are tried.
-    static func look(servers: [String]?) throws(CommandFailure) -> Findings {
+    static func probeMachine(servers: [String]?) throws(CommandFailure) -> Findings {
         var found = Findings()
         if let servers {
             for url in servers { found.servers.append(try ask(try base(url))) }

@@ -31,7 +31,7 @@ struct FirstNode {
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
         try NodeSetup(
             folder: folder, answer: answer, addresses: addresses,
-            findings: try Findings.look(servers: invocation.list(.server)), carriers: [],
+            findings: try Findings.probeMachine(servers: invocation.list(.server)), carriers: [],
             proxy: NodeSetup.environmentProxy(), isAuthority: true
         ).finish(invocation)
     }

@@ -58,7 +58,7 @@ struct JoinClient: Sendable {
             throw JoinFailure("invalid address \(Quoting.excerpt(token.address)) in the invitation: expected HOST:PORT")
         }
         let upstream = Upstream(
-            target: target, tls: try Self.context(), way: proxy?.way(to: target.host) ?? .direct)
+            target: target, tls: try Self.context(), dialPath: proxy?.dialPath(to: target.host) ?? .direct)
         let deadline = mesh_monotonic_ns() &+ Self.seconds * 1_000_000_000
         var local = ""
         // 1) Fetch the federation's trust bundle and verify it against the invitation's pin.
@@ -111,9 +111,9 @@ struct JoinClient: Sendable {
             case .tls, .handshakeCut:
                 throw JoinFailure(
                     "no secure connection with \(token.address): \(error.message); is it the mesh port of a MeshNode?",
-                    isWorthARetry: true)
+                    isRetryable: true)
             default:
-                throw JoinFailure("cannot reach \(token.address): \(error.message)", isWorthARetry: true)
+                throw JoinFailure("cannot reach \(token.address): \(error.message)", isRetryable: true)
             }
         }
     }
@@ -180,35 +180,35 @@ struct JoinCheck {
         _ answer: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest, node: String?
     ) throws(JoinFailure) -> JoinResponse {
         guard answer.status == 200 else { throw refusal(answer) }
-        guard let given = JSONCoding.decode(JoinResponse.self, answer.body) else {
+        guard let response = JSONCoding.decode(JoinResponse.self, answer.body) else {
             throw JoinFailure("\(token.address) responds, but is not a MeshNode of this version")
         }
-        guard given.federation == token.federation, given.site == token.site else {
+        guard response.federation == token.federation, response.site == token.site else {
             throw JoinFailure("\(token.address) returned a federation or site that differs from the invitation's")
         }
-        try take(given, ledger, key: request.publicKey)
-        if let node, given.node != node {
+        try take(response, ledger, key: request.publicKey)
+        if let node, response.node != node {
             throw JoinFailure(
-                "\(token.address) returned a certificate for \(given.site)/\(given.node) instead of \(given.site)/\(node): if an "
-                    + "earlier join in this directory used that name, run this again with --node \(given.node); otherwise ask the "
+                "\(token.address) returned a certificate for \(response.site)/\(response.node) instead of \(response.site)/\(node): if an "
+                    + "earlier join in this directory used that name, run this again with --node \(response.node); otherwise ask the "
                     + "federation's operator for a new invitation")
         }
-        return given
+        return response
     }
 
     /// Validates a join response against the trusted roots and our own key.
-    func take(_ given: JoinResponse, _ ledger: TrustLedger, key: PublicKey) throws(JoinFailure) {
-        guard given.statements.count <= JoinResponse.statementsAllowed, given.seeds.count <= JoinResponse.seedsAllowed,
-            given.seeds.allSatisfy({ HostAndPort($0) != nil }), Names.isLabel(given.site), Names.isLabel(given.node)
+    func take(_ response: JoinResponse, _ ledger: TrustLedger, key: PublicKey) throws(JoinFailure) {
+        guard response.statements.count <= JoinResponse.statementsAllowed, response.seeds.count <= JoinResponse.seedsAllowed,
+            response.seeds.allSatisfy({ HostAndPort($0) != nil }), Names.isLabel(response.site), Names.isLabel(response.node)
         else { throw JoinFailure("the response is not valid for this version of meshnode") }
         // Skip statements that do not verify against the roots. The node gets the valid ones from its peers.
-        for statement in given.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
+        for statement in response.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
         do throws(TrustError) {
-            let chain = try EncodedCertificates.decode(given.certificates, atMost: JoinResponse.certificatesAllowed)
+            let chain = try EncodedCertificates.decode(response.certificates, atMost: JoinResponse.certificatesAllowed)
             guard let leaf = chain.first, leaf.publicKey.subjectPublicKeyInfo == key.subjectPublicKeyInfo else {
                 throw TrustError(.unusableCertificate, "it is not for this node's key")
             }
-            try verify(chain, ledger, expected: (given.site, given.node))
+            try verify(chain, ledger, expected: (response.site, response.node))
         } catch { throw JoinFailure("the issued certificate cannot be used: \(error)") }
     }
 
@@ -225,7 +225,7 @@ struct JoinCheck {
         let errorMessage = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 400) }
         return JoinFailure(
             "\(token.address): \(errorMessage ?? "it answered \(answer.status)")",
-            isWorthARetry: [429, 503].contains(answer.status))
+            isRetryable: [429, 503].contains(answer.status))
     }
 }
 
@@ -233,10 +233,10 @@ struct JoinCheck {
 struct JoinFailure: Error, Sendable {
     let message: String
     /// Whether the same command may succeed later.
-    let isWorthARetry: Bool
+    let isRetryable: Bool
 
-    init(_ message: String, isWorthARetry: Bool = false) {
+    init(_ message: String, isRetryable: Bool = false) {
         self.message = message
-        self.isWorthARetry = isWorthARetry
+        self.isRetryable = isRetryable
     }
 }

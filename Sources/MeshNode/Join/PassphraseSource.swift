@@ -7,7 +7,7 @@ import Trust
 /// The passphrase of a key: from a file, from MESHNODE_PASSPHRASE, or asked for at the terminal.
 enum PassphraseSource {
     /// The passphrase from the file or the environment, if any.
-    static func given(_ invocation: Invocation) throws(TrustError) -> [UInt8]? {
+    static func supplied(_ invocation: Invocation) throws(TrustError) -> [UInt8]? {
         if let file = invocation.text(.passphraseFile) {
             var bytes = try SecretFile.read(file)
             while let last = bytes.last, last == 10 || last == 13 { bytes.removeLast() }
@@ -18,13 +18,13 @@ enum PassphraseSource {
 
     /// The passphrase of an existing key.
     static func existing(_ invocation: Invocation, of path: String) throws(TrustError) -> [UInt8] {
-        if let given = try given(invocation) { return given }
+        if let given = try supplied(invocation) { return given }
         return try ask("passphrase of \(path): ")
     }
 
     /// The passphrase for a new key. At a terminal it is asked for twice.
     static func new(_ invocation: Invocation) throws(TrustError) -> [UInt8] {
-        if let given = try given(invocation) {
+        if let given = try supplied(invocation) {
             return try typeable(given, from: invocation.text(.passphraseFile) ?? "MESHNODE_PASSPHRASE")
         }
         let first = try ask("passphrase for the federation's root key: ")

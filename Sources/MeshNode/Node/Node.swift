@@ -21,7 +21,7 @@ final class Node {
     /// The active configuration.
     private var configuration: NodeConfiguration
     /// Keeps other processes out of the state directory.
-    private let hold: FileLock
+    private let directoryLock: FileLock
 
     private var log: Logger { environment.log }
 
@@ -33,7 +33,7 @@ final class Node {
             level: LogLevel(configuration.log.level), json: configuration.log.format == .json,
             source: "\(configuration.site)/\(configuration.node)")
         self.configuration = configuration
-        hold = try StateDirectory.claim(configuration.stateDirectory)
+        directoryLock = try StateDirectory.claim(configuration.stateDirectory)
         PendingRestore.run(in: configuration.stateDirectory, log: log)
         environment = try NodeEnvironment(configuration, log: log)
         for warning in configuration.warnings { log.warning(warning) }

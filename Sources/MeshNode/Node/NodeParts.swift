@@ -50,7 +50,7 @@ struct NodeParts {
         let router = Self.router(environment, choice, trust, access, quotas, recorder)
         let (memory, remembered) = MeshMemoryWriter.open(
             directory: configuration.stateDirectory, me: environment.me, thread: environment.disk, log: log)
-        recovery = Recovery(configuration, remembered: remembered, way: links.way)
+        recovery = Recovery(configuration, remembered: remembered, dialPath: links.dialPath)
         let expectsOthers = !(configuration.seeds.isEmpty && remembered.isEmpty && configuration.outbound == nil)
         let generations = GenerationStore(directory: configuration.stateDirectory, log: log)
         let machine = GossipMachine(
@@ -173,6 +173,6 @@ struct NodeParts {
             refusals: { audit.record(.refusal, actor: "\($0)", subject: "mesh port", detail: $1) },
             enrolment: federation.role.enrolment,
             recovery: { await trustService.recovery.answer($0, trustService) },
-            dialBack: DialBack(securedBy: trust.clientTLS, way: links.way), trustRound: { gate.round })
+            dialBack: DialBack(securedBy: trust.clientTLS, dialPath: links.dialPath), trustRound: { gate.round })
     }
 }

@@ -104,11 +104,11 @@ struct Restore {
 
 extension Restore {
     /// Reverts a database to its copy from before an upgrade.
-    static func goBack(to earlier: MigrationBackup) throws(CommandFailure) -> Outcome {
+    static func revert(to earlier: MigrationBackup) throws(CommandFailure) -> Outcome {
         let directory = ConfigurationFile.directory(of: earlier.original)
         let name = String(earlier.original.dropFirst(directory.count + 1))
-        let hold = try StateDirectory.claim(directory)
-        defer { withExtendedLifetime(hold) {} }
+        let directoryLock = try StateDirectory.claim(directory)
+        defer { withExtendedLifetime(directoryLock) {} }
         try check(earlier.path)
         let new = try StateSwap.prepare(in: directory)
         defer { removeTree(new) }

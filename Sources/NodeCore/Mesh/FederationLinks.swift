@@ -16,7 +16,7 @@ actor FederationLinks {
         let configured: LinkConfiguration
         var roots: [UInt8] = []
         var nodes: [LinkedNode] = []
-        var heardAt: UInt64?
+        var lastContactAt: UInt64?
         /// Index of the gateway that last responded.
         var gateway = 0
         var isPolling = false
@@ -118,9 +118,9 @@ actor FederationLinks {
                     throw TransportError(
                         .protocolViolation, "it answered \(answer.status), without a valid list of its offers")
                 }
-                if states[index].heardAt == nil { log.info("linked with \(federation) by \(address)") }
+                if states[index].lastContactAt == nil { log.info("linked with \(federation) by \(address)") }
                 states[index].gateway = gateway
-                states[index].heardAt = mesh_monotonic_ns()
+                states[index].lastContactAt = mesh_monotonic_ns()
                 states[index].nodes = configured.link.taken(list, now: mesh_monotonic_ns())
                 return
             } catch {
@@ -134,9 +134,9 @@ actor FederationLinks {
     private func publishNodes() async {
         let now = mesh_monotonic_ns()
         for index in states.indices {
-            guard let heard = states[index].heardAt, now - heard > Self.maxAgeNanoseconds else { continue }
+            guard let heard = states[index].lastContactAt, now - heard > Self.maxAgeNanoseconds else { continue }
             log.warning("the link with \(states[index].configured.link.federation) is down: no gateway answers")
-            states[index].heardAt = nil
+            states[index].lastContactAt = nil
             states[index].nodes = []
         }
         let nodes = states.flatMap(\.nodes)

@@ -88,7 +88,7 @@ package struct GossipMetrics: Sendable {
 
     private var totals: [(String, String, UInt64)] {
         [
-            ("meshnode_gossip_exchanges_total", "Gossip exchanges started.", counters.exchangesBegun),
+            ("meshnode_gossip_exchanges_total", "Gossip exchanges started.", counters.exchangesStarted),
             ("meshnode_gossip_exchanges_failed_total", "Gossip exchanges that failed.", counters.exchangesFailed),
             ("meshnode_gossip_exchanges_answered_total", "Inbound gossip exchanges answered.", counters.exchangesAnswered),
             (

@@ -17,7 +17,7 @@ package actor KnownPeerStore {
         /// The node's gossip state.
         package var state: String
         /// Seconds since 1970.
-        package var heardAt: Int64
+        package var lastContactAt: Int64
     }
 
     /// The result of opening the store.
@@ -53,7 +53,7 @@ package actor KnownPeerStore {
     }
 
     /// Reads a file that another process may be writing. It changes nothing, even if the file is corrupt or has an older schema.
-    package static func look(at path: String, now: Int64) throws(StorageError) -> [Node] {
+    package static func readOnly(at path: String, now: Int64) throws(StorageError) -> [Node] {
         let database = try Database(path: path, creates: false)
         try database.execute("PRAGMA query_only=ON")
         return try read(database, now: now)
@@ -78,7 +78,7 @@ package actor KnownPeerStore {
                 try insert.bind(3, node.address)
                 try insert.bind(4, Int64(clamping: node.generation))
                 try insert.bind(5, node.state)
-                try insert.bind(6, node.heardAt)
+                try insert.bind(6, node.lastContactAt)
                 try insert.run()
                 insert.reset()
             }
@@ -110,7 +110,7 @@ package actor KnownPeerStore {
             found.append(
                 Node(
                     site: rows.text(0) ?? "", node: rows.text(1) ?? "", address: rows.text(2) ?? "",
-                    generation: UInt64(max(0, rows.integer(3))), state: rows.text(4) ?? "", heardAt: rows.integer(5)))
+                    generation: UInt64(max(0, rows.integer(3))), state: rows.text(4) ?? "", lastContactAt: rows.integer(5)))
         }
         return found
     }

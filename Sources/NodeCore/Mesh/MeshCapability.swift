@@ -30,7 +30,7 @@ package struct MeshCapability: Capability {
     /// Starts keeping links to other nodes warm and, if this node accepts no inbound connections, maintains reverse connections to its relays.
     package func maintainLinks(_ meshService: HTTPService) {
         let log = log
-        let warmer = LinkWarmer(router: router, warmth: links.warmth) { log.debug($0) }
+        let warmer = LinkWarmer(router: router, keepWarmPolicy: links.keepWarmPolicy) { log.debug($0) }
         for worker in workers { warmer.start(on: worker) }
         guard let outbound = configuration.outbound else { return }
         var settings = ReverseConnectionPool.Settings()

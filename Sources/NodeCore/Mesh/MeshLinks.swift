@@ -40,44 +40,45 @@ package struct MeshLinks: Sendable {
     }
 
     package func upstream(at target: HostPort) -> Upstream {
-        let way = way(to: target.host)
-        return Upstream(target: target, securedBy: tls, settings: upstreamSettings, way: way, handshakes: handshakes)
+        let dialPath = dialPath(to: target.host)
+        return Upstream(
+            target: target, securedBy: tls, settings: upstreamSettings, dialPath: dialPath, handshakes: handshakes)
     }
 
     /// How to reach a host: through the proxy if one covers it, otherwise directly.
-    package func way(to host: String) -> DialPath { proxy?.way(to: host) ?? .direct }
+    package func dialPath(to host: String) -> DialPath { proxy?.dialPath(to: host) ?? .direct }
 
     /// - Parameter known: the node's previous upstream. It is reused, with its connections, if the node is still reached through relays.
     package func upstream(to place: MeshLocation, known: Upstream? = nil) -> Upstream? {
         guard let named = place.carriers else { return upstream(at: place.address) }
         let carriers = named.compactMap { carrier in
-            upstream(at: carrier.address).map { RelayDialler.Carrier(node: carrier.node, upstream: $0) }
+            upstream(at: carrier.address).map { RelayDialer.Carrier(node: carrier.node, upstream: $0) }
         }
-        if let known, case .over(let dialer) = known.way, let carried = dialer as? RelayDialler {
+        if let known, case .over(let dialer) = known.dialPath, let carried = dialer as? RelayDialer {
             carried.setCarriers(carriers)
             return known
         }
-        let way = DialPath.over(RelayDialler(to: place.node, me: me, carriers: carriers, broker: broker))
+        let dialPath = DialPath.over(RelayDialer(to: place.node, me: me, carriers: carriers, broker: broker))
         var settings = upstreamSettings
-        settings.connectTimeout = RelayDialler.connectNanoseconds
+        settings.connectTimeout = RelayDialer.connectNanoseconds
         return Upstream(
             target: HostPort(host: "\(place.node.node).\(place.node.site)", port: 443), securedBy: tls, settings: settings,
-            way: way, handshakes: handshakes)
+            dialPath: dialPath, handshakes: handshakes)
     }
 
     private var upstreamSettings: Upstream.Settings {
         var settings = Upstream.Settings()
         settings.isKeptWarm = true
         // Must not exceed the shortest idle timeout of the proxies and firewalls in between.
-        settings.idleLife = min(settings.idleLife, keepAlive * 2)
+        settings.idleLifetime = min(settings.idleLifetime, keepAlive * 2)
         return settings
     }
 
     /// The settings for keeping links warm.
-    var warmth: ConnectionPool.KeepWarmPolicy {
-        var warmth = ConnectionPool.KeepWarmPolicy()
-        warmth.pingAfter = keepAlive
-        return warmth
+    var keepWarmPolicy: ConnectionPool.KeepWarmPolicy {
+        var keepWarmPolicy = ConnectionPool.KeepWarmPolicy()
+        keepWarmPolicy.pingAfter = keepAlive
+        return keepWarmPolicy
     }
 }
 

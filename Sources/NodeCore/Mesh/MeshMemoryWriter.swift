@@ -20,8 +20,8 @@ package final class MeshMemoryWriter {
     private static let pauseSeconds: UInt64 = 30
     /// Interval between checks that find nothing to write.
     private static let checkSeconds: UInt64 = 5
-    /// An unchanged node is written again once its saved last-heard time is this old.
-    private static let heardSeconds: Int64 = 3600
+    /// An unchanged node is written again once its saved last-contact time is this old.
+    private static let resaveAfterSeconds: Int64 = 3600
 
     /// Performs the writes, and logs once when they start to fail and once when they recover.
     private final class Writer: Sendable {
@@ -73,7 +73,7 @@ package final class MeshMemoryWriter {
         let now = Int64(nowSeconds)
         let changed = take(view.mesh, me, now) { old, new in
             old.address != new.address || old.generation != new.generation || old.state != new.state
-                || new.heardAt - old.heardAt >= Self.heardSeconds
+                || new.lastContactAt - old.lastContactAt >= Self.resaveAfterSeconds
         }
         guard !changed.isEmpty else { return }
         nextAt = nowSeconds + Self.pauseSeconds
@@ -114,6 +114,6 @@ package final class MeshMemoryWriter {
         else { return nil }
         return KnownPeerStore.Node(
             site: node.id.site, node: node.id.node, address: address, generation: node.generation,
-            state: node.state.rawValue, heardAt: now - Int64(max(0, at.seconds(since: node.heardAt))))
+            state: node.state.rawValue, lastContactAt: now - Int64(max(0, at.seconds(since: node.lastContactAt))))
     }
 }

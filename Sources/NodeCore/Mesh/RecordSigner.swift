@@ -54,14 +54,14 @@ package final class RecordSigner: RecordAuthority, Sendable {
             record = try JSONDecoder().decode(Record.self, from: Data(parsed.payload))
         } catch { throw .malformed }
         guard record.federation == trust.federation else { throw .foreignFederation }
-        let shown: Identity
+        let presented: Identity
         if case .identity(let own) = record.body {
-            shown = own
+            presented = own
         } else {
             guard let identity else { throw .unknownOrigin }
-            shown = identity
+            presented = identity
         }
-        let certificate = try certificate(shown, of: record.origin)
+        let certificate = try certificate(presented, of: record.origin)
         guard parsed.keyID == Digest.hex(certificate.thumbprint) else {
             // The record may be signed by a renewed key whose identity has not arrived yet, so it is not necessarily invalid.
             throw record.body.kind == .identity ? .wrongOrigin : .unknownOrigin

@@ -23,7 +23,7 @@ struct ViewRefreshSchedule: Equatable {
     static let minimumViewInterval: UInt64 = 100_000_000
     /// Interval between views for load changes only, in nanoseconds per node of the mesh.
     static let loadIntervalPerNode: UInt64 = 1_000_000
-    /// Maximum age of a view's last-heard times, in nanoseconds, unless five load intervals are longer.
+    /// Maximum age of a view's last-contact times, in nanoseconds, unless five load intervals are longer.
     static let longestPause: UInt64 = 5_000_000_000
 
     private(set) var need = Need.now

@@ -140,7 +140,7 @@ package final class MeshTrust: Sendable {
         _ role: TLSContext.Role, _ files: IdentityFiles, _ gate: PeerGate, _ keyID: String
     ) throws(TransportError) -> TLSContext {
         var settings = TLSContext.Settings(
-            role: role, verification: .custom { try gate.admit($0, isDialled: role == .client) })
+            role: role, verification: .custom { try gate.admit($0, isDialed: role == .client) })
         settings.name = keyID
         settings.certificateFile = files.certificateFile
         settings.keyFile = files.keyFile

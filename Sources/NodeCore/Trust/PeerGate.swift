@@ -13,7 +13,7 @@ package final class PeerGate: Sendable {
     private let verifier: Locked<PeerVerifier>
     /// Roots of linked federations, by name.
     private let linked = Locked<[String: TrustBundle]>([:])
-    private let proven = VerifiedCertificates()
+    private let verifiedCertificates = VerifiedCertificates()
     private let recent = Locked(RecentChains())
     /// Newly revoked nodes that are being notified; we may still connect to them.
     private let notifying = Locked<Set<NodeID>>([])
@@ -50,7 +50,7 @@ package final class PeerGate: Sendable {
             return verifier
         }
         rounds.add(1, ordering: .releasing)
-        proven.retain { node, entry in
+        verifiedCertificates.retain { node, entry in
             let identity = try? fresh.verify(
                 leaf: entry.leaf, intermediates: entry.intermediates, now: Self.now, expected: (node.site, node.node))
             return identity?.federation == node.federation ?? ledger.federation
@@ -69,34 +69,36 @@ package final class PeerGate: Sendable {
 
     /// Verifies the peer of one handshake.
     ///
-    /// - Parameter isDialled: Whether we initiated the connection.
+    /// - Parameter isDialed: Whether we initiated the connection.
     /// - Throws: `PeerRefusal`; for a revoked peer, a `TransportError` with that code, so that the peer is notified.
-    package func admit(_ shown: PeerCertificates, isDialled: Bool) throws -> NodeID {
-        let (chain, moment) = ([shown.leaf] + shown.intermediates, RecentChains.Moment(round: round, second: Self.now))
-        if let node = recent.withLock({ $0.node(of: chain, at: moment) }) { return try admit(node, isDialled: isDialled) }
-        let leaf = try Certificate(der: shown.leaf)
-        let intermediates = try shown.intermediates.map { try Certificate(der: $0) }
+    package func admit(_ presented: PeerCertificates, isDialed: Bool) throws -> NodeID {
+        let (chain, moment) = (
+            [presented.leaf] + presented.intermediates, RecentChains.Moment(round: round, second: Self.now)
+        )
+        if let node = recent.withLock({ $0.node(of: chain, at: moment) }) { return try admit(node, isDialed: isDialed) }
+        let leaf = try Certificate(der: presented.leaf)
+        let intermediates = try presented.intermediates.map { try Certificate(der: $0) }
         let node: NodeID
         do throws(PeerRefusal) {
             let identity = try current.verify(leaf: leaf, intermediates: intermediates, now: moment.second)
             let isOurs = identity.federation == federation
             node = NodeID(federation: isOurs ? nil : identity.federation, site: identity.site, node: identity.node)
-            proven.add(leaf, intermediates: intermediates, of: node)
+            verifiedCertificates.add(leaf, intermediates: intermediates, of: node)
         } catch {
             guard case .revoked = error else { throw error }
-            if isDialled, let identity = try? SPIFFEID(of: leaf) {
+            if isDialed, let identity = try? SPIFFEID(of: leaf) {
                 let node = NodeID(site: identity.site, node: identity.node)
                 if notifying.withLock({ $0.contains(node) }) { return node }
             }
             throw TransportError(.revoked, "\(error)")
         }
         recent.withLock { $0.add(chain, of: node, at: moment) }
-        return try admit(node, isDialled: isDialled)
+        return try admit(node, isDialed: isDialed)
     }
 
-    private func admit(_ node: NodeID, isDialled: Bool) throws -> NodeID {
+    private func admit(_ node: NodeID, isDialed: Bool) throws -> NodeID {
         try admits(node)
-        if !isDialled { callers.withLock { if $0.count < 2 { $0.insert(node) } } }
+        if !isDialed { callers.withLock { if $0.count < 2 { $0.insert(node) } } }
         return node
     }
 
@@ -130,13 +132,13 @@ package final class PeerGate: Sendable {
             default: throw .wrongOrigin
             }
         }
-        proven.add(leaf, intermediates: intermediates, of: node)
+        verifiedCertificates.add(leaf, intermediates: intermediates, of: node)
         return leaf
     }
 
     /// A certificate that a node has authenticated with here, if it is still valid.
     package func certificate(of node: NodeID, keyID: String) -> Certificate? {
-        guard let found = proven.entry(of: node, keyID: keyID)?.leaf, Self.now < found.notAfter,
+        guard let found = verifiedCertificates.entry(of: node, keyID: keyID)?.leaf, Self.now < found.notAfter,
             node.federation != nil
                 || ledger.revocation(site: node.site, node: node.node, notBefore: found.notBefore, now: Self.now) == nil
         else { return nil }
@@ -148,9 +150,11 @@ package final class PeerGate: Sendable {
     package func chainsToFederationRoot(_ certificate: Certificate, of node: NodeID) -> Bool {
         let bundle = ledger.bundle
         guard bundle.siteRoots[node.site] != nil else { return true }
-        guard let shown = proven.entry(of: node, keyID: Digest.hex(certificate.thumbprint)) else { return false }
+        guard let presented = verifiedCertificates.entry(of: node, keyID: Digest.hex(certificate.thumbprint)) else {
+            return false
+        }
         let common = PeerVerifier(federation: federation, roots: bundle.roots)
-        return (try? common.verify(leaf: shown.leaf, intermediates: shown.intermediates, now: Self.now)) != nil
+        return (try? common.verify(leaf: presented.leaf, intermediates: presented.intermediates, now: Self.now)) != nil
     }
 
     /// The verified chain of an identity's certificate; nil if it is not valid here.

@@ -34,7 +34,7 @@ struct EventFeed {
         lastEntry = audit?.head.sequence ?? 0
     }
 
-    mutating func look() async {
+    mutating func poll() async {
         publishChanges()
         await publishOperatorActions()
         publishRequests()
@@ -80,7 +80,7 @@ extension OperationsCapability {
         Task.detached {
             var feed = EventFeed(router: router, audit: audit, buffer: buffer, history: history)
             while !Task.isCancelled {
-                await feed.look()
+                await feed.poll()
                 try? await Task.sleep(for: buffer.hasReaders ? EventFeed.pause.listened : EventFeed.pause.alone)
             }
         }
@@ -127,7 +127,7 @@ extension MeshChange {
 
 extension ReceiptTrail {
     /// Maximum characters of the outcome in an event. The receipt has the full text.
-    private static let outcomeShown = 200
+    private static let maxOutcomeCharacters = 200
 
     func event(entry: String) -> String {
         JSONWriter.object {
@@ -138,7 +138,7 @@ extension ReceiptTrail {
             $0.field("site", site)
             $0.field("reason", reason?.rawValue)
             $0.field("tries", tries)
-            $0.field("outcome", String(outcome.prefix(Self.outcomeShown)))
+            $0.field("outcome", String(outcome.prefix(Self.maxOutcomeCharacters)))
         }
     }
 }

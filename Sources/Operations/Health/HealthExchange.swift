@@ -85,11 +85,11 @@ package struct HealthExchange {
         guard let address = node.identity?.mesh else {
             return HealthResult(node: node.id, problem: "its address is unknown")
         }
-        let began: UInt64
+        let startedAt: UInt64
         let answer: BufferedHTTPResponse
         do throws(TransportError) {
             try await mesh.awaitTurn(for: Contact(node: node.id, address: address), seconds: Self.timeoutSeconds / 2)
-            began = mesh_realtime_ns()
+            startedAt = mesh_realtime_ns()
             answer = try await mesh.post(
                 isFull ? Self.fullPath : Self.path, to: node.id, at: address, body: [], limit: Self.answerBytes,
                 seconds: Self.timeoutSeconds)
@@ -101,7 +101,7 @@ package struct HealthExchange {
             return HealthResult(node: node.id, problem: why)
         }
         // Assume that it read its clock halfway through the exchange.
-        let here = Double(began) / 2 + Double(ended) / 2
+        let here = Double(startedAt) / 2 + Double(ended) / 2
         return HealthResult(node: node.id, health: health, clockAheadSeconds: Double(health.at) / 1e3 - here / 1e9)
     }
 }

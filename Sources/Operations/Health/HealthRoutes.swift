@@ -195,7 +195,7 @@ extension Schema {
         ],
         "findings": [
             [
-                "level": .words(Finding.Level.self), "name": .text, "what": .text, "advice": .maybe(.text),
+                "level": .enumeration(Finding.Level.self), "name": .text, "what": .text, "advice": .maybe(.text),
                 "site": .maybe(.text), "node": .maybe(.text), "model": .maybe(.text), "since": .maybe(.time),
                 "requests": .maybe(.integer), "users": .maybe(.integer), "alert": .maybe(.text),
             ]

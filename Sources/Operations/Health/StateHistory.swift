@@ -29,14 +29,14 @@ final class StateHistory: Sendable {
     }
 
     /// - Parameter reason: why a model has its state at a node.
-    func add(_ news: [MeshChange], nowSeconds: UInt64, reason: (String, NodeID) -> String?) {
+    func add(_ updates: [MeshChange], nowSeconds: UInt64, reason: (String, NodeID) -> String?) {
         let at = Timestamp.text(seconds: nowSeconds)
-        let news = news.compactMap { StateChange($0, at: at, reason) }
-        guard !news.isEmpty else { return }
+        let updates = updates.compactMap { StateChange($0, at: at, reason) }
+        guard !updates.isEmpty else { return }
         var all = changes
         let count = all.count
         let latest = Dictionary(all.lazy.map { ($0.subject, $0.state) }) { $1 }
-        for var change in news {
+        for var change in updates {
             // After a restart everything looks new, so record only what differs from the last known state.
             change.was = latest[change.subject] ?? change.was
             let isNormalInitialState = change.was == nil && ["alive", "running", "stopped"].contains(change.state)

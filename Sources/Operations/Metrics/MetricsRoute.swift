@@ -35,7 +35,7 @@ extension OperationsCapability {
         func count(_ name: String, _ help: String, _ value: borrowing Atomic<Int>) {
             page.counter(name, help, value.load(ordering: .relaxed))
         }
-        count("meshnode_routed_home_total", "Requests answered by this node's own site.", counters.attachRun)
+        count("meshnode_routed_home_total", "Requests answered by this node's own site.", counters.ranLocally)
         count("meshnode_routed_away_total", "Requests answered by another site.", counters.ranElsewhere)
         count("meshnode_served_for_peers_total", "Requests from other nodes that ran here.", counters.ranForOthers)
         count("meshnode_bounces_total", "Refusals by sites that were full.", counters.bounces)
@@ -53,7 +53,7 @@ extension OperationsCapability {
         count(
             "meshnode_batch_retries_total", "Batch lines retried because no slot was free or after a failure.",
             counters.batchRetries)
-        count("meshnode_hedged_total", "Hedged attempts started because the first byte was late.", router.hedges.made)
+        count("meshnode_hedged_total", "Hedged attempts started because the first byte was late.", router.hedges.started)
         count("meshnode_hedges_won_total", "Hedged attempts that won.", router.hedges.won)
         count("meshnode_hedges_denied_total", "Hedged attempts skipped because of the hedge budget.", router.hedges.denied)
         count("meshnode_continued_total", "Interrupted streams resumed at another site.", counters.continued)

@@ -64,7 +64,7 @@ extension OperationsCapability {
                 $0.field("generation", node?.catalogVersion?.generation)
                 $0.field("sequence", node?.catalogVersion?.sequence)
             }
-            $0.field("ageSeconds", candidate.isLocal ? 0 : node.map { age($0.heardAt, now) })
+            $0.field("ageSeconds", candidate.isLocal ? 0 : node.map { age($0.lastContactAt, now) })
             fact("repository", variant.repository, &$0)
             fact("revision", variant.revision, &$0)
             fact("dtype", variant.dtype, &$0)
@@ -95,7 +95,7 @@ extension OperationsCapability {
                     list.object { entry in
                         entry.field("site", node.id.site)
                         entry.field("node", node.id.node)
-                        entry.field("ageSeconds", isSelf ? 0 : node.loadHeardAt.map { age($0, now) })
+                        entry.field("ageSeconds", isSelf ? 0 : node.loadReceivedAt.map { age($0, now) })
                         entry.array("models") { inner in loads(of: node, in: view, &inner) }
                     }
                 }

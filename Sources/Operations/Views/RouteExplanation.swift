@@ -35,7 +35,7 @@ extension OperationsCapability {
         needs.nowSeconds = wallSeconds()
         needs.ignoresAccess = user == nil
         needs.blocks = router.blocks.current
-        let classes = try api.dataClasses(asked: call.exchange)
+        let classes = try api.dataClasses(requestedBy: call.exchange)
         if user != nil || !classes.isEmpty { needs.data = try api.demands(of: user, classes) }
         let routes = try api.resolve(model, &needs, call.caller)
         needs.model = routes.id
@@ -103,7 +103,7 @@ private struct RouteExplanation: Encodable {
 
 extension Schema {
     fileprivate static let explanation: Schema = [
-        "model": .text, "chosen": .maybe(.text), "node": .maybe(.text), "reason": .maybe(.words(RouteReason.self)),
+        "model": .text, "chosen": .maybe(.text), "node": .maybe(.text), "reason": .maybe(.enumeration(RouteReason.self)),
         "queues": .maybe(.boolean),
         "start": .maybe(["site": .text, "node": .text, "underWay": .boolean, "etaSeconds": .optional(.number)]),
         "candidates": [seen],

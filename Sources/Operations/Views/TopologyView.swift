@@ -58,7 +58,7 @@ extension OperationsCapability {
             // Only a node that accepts no inbound connections has relays.
             $0.field("via", orNull: node.identity?.via?.map(\.description))
             $0.field("version", node.identity?.software)
-            $0.field("heardSecondsAgo", isSelf ? 0 : age(node.heardAt, now))
+            $0.field("heardSecondsAgo", isSelf ? 0 : age(node.lastContactAt, now))
             $0.field("certificateExpires", node.identity.map { Timestamp.text(seconds: $0.certificateExpires) })
         }
     }
@@ -106,7 +106,7 @@ extension OperationsCapability {
             $0.field("node", node.id.node)
             $0.field("mesh", node.mesh)
             $0.field("models", node.models.map(\.id))
-            $0.field("heardSecondsAgo", now > node.heardAt ? Double(now - node.heardAt) / 1e9 : 0)
+            $0.field("heardSecondsAgo", now > node.lastContactAt ? Double(now - node.lastContactAt) / 1e9 : 0)
         }
     }
 

@@ -55,11 +55,11 @@ public final class RecentRequests: Sendable {
 
     private struct Series {
         var minutes: [UInt64: Minute] = [:]
-        var trouble: (reason: String, since: UInt64)?
+        var lastFailure: (reason: String, since: UInt64)?
 
         mutating func expire(at minute: UInt64) {
             minutes = minutes.filter { $0.key + RecentRequests.minutes > minute }
-            if minutes.values.allSatisfy({ $0.failures + $0.failedAttempts == 0 }) { trouble = nil }
+            if minutes.values.allSatisfy({ $0.failures + $0.failedAttempts == 0 }) { lastFailure = nil }
         }
     }
 
@@ -126,8 +126,8 @@ public final class RecentRequests: Sendable {
             guard state.series.count < Self.seriesLimit || state.series[key] != nil else { return }
             change(&state.series[key, default: Series()].minutes[state.minute, default: Minute()])
             guard let reason else { return }
-            let since = state.series[key]?.trouble?.since ?? Router.nowSeconds
-            state.series[key]?.trouble = (String(reason.unicodeScalars.prefix(RequestCounts.reasonScalars)), since)
+            let since = state.series[key]?.lastFailure?.since ?? Router.nowSeconds
+            state.series[key]?.lastFailure = (String(reason.unicodeScalars.prefix(RequestCounts.reasonScalars)), since)
         }
     }
 
@@ -144,7 +144,7 @@ public final class RecentRequests: Sendable {
                 counts.failedAttempts += minute.failedAttempts
             }
             counts.users = Set(series.minutes.values.flatMap(\.users)).count
-            (counts.reason, counts.since) = (series.trouble?.reason, series.trouble?.since)
+            (counts.reason, counts.since) = (series.lastFailure?.reason, series.lastFailure?.since)
             return counts
         }
     }

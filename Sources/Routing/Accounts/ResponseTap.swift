@@ -18,10 +18,10 @@ final class ResponseTap {
         /// they are charged to the user's quota.
         func within(promptBytes: Int, answerBytes: Int) -> ReportedUsage {
             var reportedUsage = self
-            if let input = inputTokens, input > ResponseTap.mostTokens(in: promptBytes) {
+            if let input = inputTokens, input > ResponseTap.maxTokenCount(in: promptBytes) {
                 (reportedUsage.inputTokens, reportedUsage.cachedTokens) = (nil, nil)
             }
-            if let output = outputTokens, output > ResponseTap.mostTokens(in: answerBytes) {
+            if let output = outputTokens, output > ResponseTap.maxTokenCount(in: answerBytes) {
                 reportedUsage.outputTokens = nil
             }
             return reportedUsage
@@ -33,7 +33,7 @@ final class ResponseTap {
     private static let unseenTokens = 1 << 17
 
     /// Upper bound on the token count of a text of this size. A token is at least one byte.
-    static func mostTokens(in bytes: Int) -> Int { bytes + unseenTokens }
+    static func maxTokenCount(in bytes: Int) -> Int { bytes + unseenTokens }
 
     /// Bytes inspected at each end. The finish reason comes before or after the long text, and the counts come at the end.
     static let headBytes = 1024
@@ -75,12 +75,12 @@ final class ResponseTap {
     var hasAnswer: Bool { firstAt != 0 }
 
     /// Reads a response that arrived in one piece, without copying it.
-    func saw(whole body: UnsafeRawBufferPointer, now: UInt64) {
+    func observe(whole body: UnsafeRawBufferPointer, now: UInt64) {
         (firstAt, bytes) = (max(now, 1), body.count)
         (found, isRead) = (Self.read(body, ofHead: nil), true)
     }
 
-    func saw(_ part: UnsafeRawBufferPointer, now: UInt64) {
+    func observe(_ part: UnsafeRawBufferPointer, now: UInt64) {
         guard let source = part.baseAddress, !part.isEmpty else { return }
         if firstAt == 0 { firstAt = max(now, 1) }
         let added = min(part.count, Self.tailBytes)
@@ -102,11 +102,11 @@ final class ResponseTap {
         isRead = false
     }
 
-    /// Like `saw`, for events that all carry generated text. Servers report the counts and the finish reason in the last such event or after it, so
+    /// Like `observe`, for events that all carry generated text. Servers report the counts and the finish reason in the last such event or after it, so
     /// only what precedes the first of them is read, and nothing before the last is kept. A long stream then holds one event instead of `tailRoom`.
-    func saw(text events: UnsafeRawBufferPointer, now: UInt64) {
+    func observe(text events: UnsafeRawBufferPointer, now: UInt64) {
         guard bytes > 0, events.count <= Self.tailBytes, let source = events.baseAddress else {
-            return saw(events, now: now)
+            return observe(events, now: now)
         }
         if ofHead == nil { readHead(count: min(tailCount, Self.headBytes)) }
         tailCount = 0
@@ -327,7 +327,7 @@ extension TokenCount {
     /// Reads the usage from a complete response. Missing counts are zero.
     public init(reportedBy answer: [UInt8]) {
         let notes = ResponseTap()
-        answer.withUnsafeBytes { notes.saw(whole: $0, now: 1) }
+        answer.withUnsafeBytes { notes.observe(whole: $0, now: 1) }
         let reportedUsage = notes.reportedUsage
         self.init(
             input: reportedUsage.inputTokens ?? 0, output: reportedUsage.outputTokens ?? 0,

@@ -52,7 +52,7 @@ extension Router {
         case .answered, .interrupted, .broken, .clientGone: break
         case .refused, .failed: return
         }
-        request.inFlight.took(
+        request.inFlight.addPart(
             AnswerPart(
                 server: request.inFlight.target ?? me,
                 tokens: tokens(of: request, request.inFlight.notes, from: request.inFlight.target ?? me),
@@ -65,7 +65,7 @@ extension Router {
         var reportedUsage = notes.reportedUsage
         if server != me, server.siteName != me.siteName {
             reportedUsage = reportedUsage.within(
-                promptBytes: request.wording.made?.bytes.count ?? request.body.count, answerBytes: notes.bytes)
+                promptBytes: request.upstreamForm.generatedBody?.bytes.count ?? request.body.count, answerBytes: notes.bytes)
         }
         let generatesText = request.route.generatesText
         let pieces = request.isStream ? notes.pieces : generatesText ? notes.bytes / 4 : 0
@@ -129,7 +129,7 @@ extension Router {
             status: request.sink.status)
         labels.isContinuation = request.isContinuation
         labels.run = part.run
-        journal.put(record(of: request, at: began(request), share(&labels, request), part), from: request.worker)
+        journal.put(record(of: request, at: arrivalTime(request), share(&labels, request), part), from: request.worker)
     }
 
     private func share(_ labels: inout RequestLabels, _ request: InferenceRequest) -> SharedLabels {
@@ -155,7 +155,7 @@ extension Router {
     }
 
     /// Arrival time of a request, in milliseconds since 1970.
-    private func began(_ request: InferenceRequest) -> UInt64 {
+    private func arrivalTime(_ request: InferenceRequest) -> UInt64 {
         let passed = request.loop.now &- request.inFlight.startedAt
         return (mesh_realtime_ns() &- passed) / 1_000_000
     }
@@ -231,8 +231,8 @@ extension Router {
     /// Counts a failed attempt against a candidate.
     ///
     /// - Parameter reason: nil if the candidate was unreachable. Its state already shows that, and the fault may be this node's.
-    func blame(_ candidate: Candidate, _ reason: String?, now: UInt64, began: UInt64?) {
-        candidate.load.failed(now: now, began: began)
+    func recordCandidateFailure(_ candidate: Candidate, _ reason: String?, now: UInt64, startedAt: UInt64?) {
+        candidate.load.failed(now: now, startedAt: startedAt)
         if let reason { recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now) }
     }
 }

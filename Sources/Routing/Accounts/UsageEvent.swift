@@ -29,7 +29,7 @@ enum UsageEvent {
         }
         var rest = EventData(events)
         while let event = rest.next() {
-            guard let data = event.data, !event.isSplit, let chunk = try? ChatChunk.scan(data), isOne(chunk),
+            guard let data = event.data, !event.isSplit, let chunk = try? ChatChunk.scan(data), isUsageChunk(chunk),
                 let start = event.bytes.baseAddress
             else { continue }
             let offset = start - base
@@ -38,7 +38,9 @@ enum UsageEvent {
         return nil
     }
 
-    static func isOne(_ chunk: ChatChunk) -> Bool { chunk.choices == 0 && chunk.usage.isThere && chunk.error == nil }
+    static func isUsageChunk(_ chunk: ChatChunk) -> Bool {
+        chunk.choices == 0 && chunk.usage.isPresent && chunk.error == nil
+    }
 }
 
 extension InferenceRequest {
@@ -73,7 +75,7 @@ extension InferenceRequest {
 
     /// All edits to the body other than the model name, in order.
     var changes: [BodySplice] {
-        guard let usageSplice else { return wording.splices }
-        return wording.splices.isEmpty ? [usageSplice] : wording.splices.with(usageSplice)
+        guard let usageSplice else { return upstreamForm.splices }
+        return upstreamForm.splices.isEmpty ? [usageSplice] : upstreamForm.splices.with(usageSplice)
     }
 }

@@ -33,7 +33,7 @@ struct ConcurrencyLimit: Sendable {
     private var maximum: Int
     private var value: Double
     private var samples: [Double] = []
-    private var windowBegan: UInt64 = 0
+    private var windowStartedAt: UInt64 = 0
     private var wasUsed = false
     /// The limit doubles until its first decrease.
     private var hasDecreased = false
@@ -63,21 +63,21 @@ struct ConcurrencyLimit: Sendable {
     /// Records the first token of a request.
     ///
     /// - Parameters:
-    ///   - began: when it was sent to the backend, in monotonic nanoseconds.
+    ///   - startedAt: when it was sent to the backend, in monotonic nanoseconds.
     ///   - running: requests on the backend now, including this one.
-    mutating func sample(began: UInt64, now: UInt64, promptTokens: Int, running: Int) {
-        guard now > began, began >= changed else { return }
+    mutating func sample(startedAt: UInt64, now: UInt64, promptTokens: Int, running: Int) {
+        guard now > startedAt, startedAt >= changed else { return }
         if samples.isEmpty {
-            windowBegan = now
+            windowStartedAt = now
             wasUsed = false
         }
         if lastProbe == 0 { lastProbe = now }
         if running * 4 >= limit * 3 { wasUsed = true }
-        let seconds = Double(now - began) * 1e-9
+        let seconds = Double(now - startedAt) * 1e-9
         if samples.count < Self.maxSamples {
             samples.append(seconds / (1 + Double(max(promptTokens, 0)) / settings.promptTokens))
         }
-        guard samples.count >= min(max(limit / 2, 4), 16), Self.elapsed(windowBegan, now) >= settings.windowNanoseconds
+        guard samples.count >= min(max(limit / 2, 4), 16), Self.elapsed(windowStartedAt, now) >= settings.windowNanoseconds
         else {
             return
         }
@@ -94,8 +94,8 @@ struct ConcurrencyLimit: Sendable {
             self.limitBeforeProbe = nil
             return set(limitBeforeProbe, now)
         }
-        let least = baselines.min() ?? median
-        if median > least * settings.tolerance, median > least + settings.slackSeconds {
+        let minimum = baselines.min() ?? median
+        if median > minimum * settings.tolerance, median > minimum + settings.slackSeconds {
             hasDecreased = true
             return set(value * settings.decrease, now)
         }

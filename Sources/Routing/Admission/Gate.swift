@@ -89,10 +89,10 @@ public final class Gate: Sendable {
 
     /// Records the first token of a request on the backend.
     ///
-    /// - Parameter began: when the request was sent, in monotonic nanoseconds.
-    func sawFirstToken(began: UInt64, promptTokens: Int, now: UInt64) {
+    /// - Parameter startedAt: when the request was sent, in monotonic nanoseconds.
+    func sawFirstToken(startedAt: UInt64, promptTokens: Int, now: UInt64) {
         guard settings.feedback != .off else { return }
-        change { $0.limit?.sample(began: began, now: now, promptTokens: promptTokens, running: $0.running) }
+        change { $0.limit?.sample(startedAt: startedAt, now: now, promptTokens: promptTokens, running: $0.running) }
     }
 
     /// Applies a change to the concurrency limit and admits queued requests up to it.
@@ -140,22 +140,22 @@ public final class Gate: Sendable {
 
     private func enter(_ state: inout State) {
         state.running += 1
-        state.statistics.enteredAtOnce += 1
+        state.statistics.admittedImmediately += 1
         if !state.hasRoom { state.rate.becameFull(now: mesh_monotonic_ns()) }
         report(state)
     }
 
     /// Takes a slot, queueing until the request's deadline or the queue timeout, whichever comes first.
     public func enter(_ request: AdmissionRequest, for client: RequestCancellation) async throws(Refusal) {
-        let began = client.loop.now
-        let limit = min(began &+ settings.queueNanoseconds, request.deadline)
-        switch step(request, limit, now: began) {
+        let startedAt = client.loop.now
+        let limit = min(startedAt &+ settings.queueNanoseconds, request.deadline)
+        switch step(request, limit, now: startedAt) {
         case .entered: return
         case .refused(let refusal): throw refusal
         case .wait(let waiter, let ticket):
             defer { if request.priority == .interactive { interactiveLeftQueue() } }
             switch await waiter.wait(for: client, deadline: limit) {
-            case .granted: entered(after: client.loop.now &- began)
+            case .granted: entered(after: client.loop.now &- startedAt)
             case .timedOut: throw abandon(ticket, .timedOut)
             case .clientGone: throw abandon(ticket, .clientGone)
             }
@@ -350,19 +350,19 @@ extension Gate {
 /// Counters of a gate since it was created.
 public struct AdmissionStatistics: Sendable, Equatable {
     /// Requests that got a slot immediately.
-    public internal(set) var enteredAtOnce = 0
+    public internal(set) var admittedImmediately = 0
     /// Queue times, in seconds, of the requests that got a slot after waiting.
     var waited = HistogramCounts(bounds: HistogramBounds.waits)
     /// Rejected requests, by cause.
     public internal(set) var refused: [Gate.Refusal: Int] = [:]
 
     /// Requests that got a slot, immediately or after waiting.
-    public var entered: Int { enteredAtOnce + waited.counts.reduce(0, +) }
+    public var entered: Int { admittedImmediately + waited.counts.reduce(0, +) }
 
     /// Queue times, in seconds, of all requests that got a slot.
     public var waits: HistogramCounts {
         var waits = waited
-        waits.add(0, times: enteredAtOnce)
+        waits.add(0, times: admittedImmediately)
         return waits
     }
 }

@@ -19,7 +19,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
     func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
         let part = try await source.nextBodyPart(deadline: deadline)
         if let clock, part != nil, source.status < 300 { clock.firstToken(now: loop.now) }
-        if let part, source.status < 300 { inFlight.notes.saw(part, now: loop.now) }
+        if let part, source.status < 300 { inFlight.notes.observe(part, now: loop.now) }
         return part
     }
 
@@ -27,7 +27,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
         guard let body = source.takeWholeBody(limit: limit) else { return nil }
         if source.status < 300 {
             clock?.firstToken(now: loop.now)
-            inFlight.notes.saw(whole: body, now: loop.now)
+            inFlight.notes.observe(whole: body, now: loop.now)
         }
         return body
     }
@@ -42,22 +42,22 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
 /// Reports one request's time to first token and generation speed to a gate.
 final class FirstTokenClock {
     private let gate: Gate
-    private let began: UInt64
+    private let startedAt: UInt64
     private let promptTokens: Int
     /// Arrival time of the first token in monotonic nanoseconds, or 0 if it has not arrived.
     private var first: UInt64 = 0
 
-    init(gate: Gate, began: UInt64, promptTokens: Int) {
+    init(gate: Gate, startedAt: UInt64, promptTokens: Int) {
         self.gate = gate
-        self.began = began
+        self.startedAt = startedAt
         self.promptTokens = promptTokens
     }
 
     func firstToken(now: UInt64) {
         guard first == 0 else { return }
         first = max(now, 1)
-        gate.sawFirstToken(began: began, promptTokens: promptTokens, now: now)
-        gate.speed.addFirstToken(seconds: Double(now - min(now, began)) * 1e-9)
+        gate.sawFirstToken(startedAt: startedAt, promptTokens: promptTokens, now: now)
+        gate.speed.addFirstToken(seconds: Double(now - min(now, startedAt)) * 1e-9)
     }
 
     /// - Parameter tokens: the token count of the whole response.

@@ -56,7 +56,7 @@ public final class InferenceServer: Sendable {
     /// it awake.
     ///
     /// - Parameter isSleeping: Whether it is sleeping now.
-    func sleeps(_ isSleeping: Bool) -> Bool {
+    func setSleeping(_ isSleeping: Bool) -> Bool {
         if isSleeping { hasSlept.store(true, ordering: .relaxed) }
         return hasSlept.load(ordering: .relaxed)
     }

@@ -61,7 +61,7 @@ public struct Block: Codable, Sendable, Hashable {
         self.until = until
     }
 
-    public func isInForce(nowSeconds: UInt64) -> Bool { until.map { nowSeconds < $0 } ?? true }
+    public func isActive(nowSeconds: UInt64) -> Bool { until.map { nowSeconds < $0 } ?? true }
 
     /// The reason given when this block excludes a candidate.
     var exclusion: String {
@@ -111,14 +111,16 @@ public final class BlockSet: Sendable {
     /// The block on a node, its site or its whole linked federation, if any.
     public func peer(_ node: NodeID, nowSeconds: UInt64) -> Block? {
         if peers.isEmpty { return nil }
-        if let federation = node.federation, let block = Self.inForce(peers["\(federation):*"], nowSeconds) { return block }
-        return Self.inForce(peers[node.siteName], nowSeconds) ?? Self.inForce(peers["\(node)"], nowSeconds)
+        if let federation = node.federation, let block = Self.activeBlock(peers["\(federation):*"], nowSeconds) {
+            return block
+        }
+        return Self.activeBlock(peers[node.siteName], nowSeconds) ?? Self.activeBlock(peers["\(node)"], nowSeconds)
     }
 
     public func user(_ identity: UserIdentity?, nowSeconds: UInt64) -> Block? {
         guard !users.isEmpty, let identity else { return nil }
-        return Self.inForce(users[identity.subject.lowercased()], nowSeconds)
-            ?? Self.inForce(users[identity.username.lowercased()], nowSeconds)
+        return Self.activeBlock(users[identity.subject.lowercased()], nowSeconds)
+            ?? Self.activeBlock(users[identity.username.lowercased()], nowSeconds)
     }
 
     /// The block on an API key, or on the static token behind a local identity. Blocking a static token also blocks its keys.
@@ -126,26 +128,26 @@ public final class BlockSet: Sendable {
     /// - Parameter id: the ID of the API key, or nil for another kind of token.
     public func key(_ id: String?, of identity: UserIdentity?, nowSeconds: UInt64) -> Block? {
         if keys.isEmpty { return nil }
-        if let id, let block = Self.inForce(keys[id], nowSeconds) { return block }
+        if let id, let block = Self.activeBlock(keys[id], nowSeconds) { return block }
         guard let subject = identity?.subject, subject.hasPrefix(UserIdentity.staticPrefix) else { return nil }
-        return Self.inForce(keys[String(subject.dropFirst(UserIdentity.staticPrefix.count))], nowSeconds)
+        return Self.activeBlock(keys[String(subject.dropFirst(UserIdentity.staticPrefix.count))], nowSeconds)
     }
 
     public func model(_ id: String, nowSeconds: UInt64) -> Block? {
-        models.isEmpty ? nil : Self.inForce(models[id], nowSeconds)
+        models.isEmpty ? nil : Self.activeBlock(models[id], nowSeconds)
     }
 
-    public func isolation(nowSeconds: UInt64) -> Block? { isolations.first { $0.isInForce(nowSeconds: nowSeconds) } }
+    public func isolation(nowSeconds: UInt64) -> Block? { isolations.first { $0.isActive(nowSeconds: nowSeconds) } }
 
-    private static func inForce(_ block: Block?, _ nowSeconds: UInt64) -> Block? {
-        guard let block, block.isInForce(nowSeconds: nowSeconds) else { return nil }
+    private static func activeBlock(_ block: Block?, _ nowSeconds: UInt64) -> Block? {
+        guard let block, block.isActive(nowSeconds: nowSeconds) else { return nil }
         return block
     }
 
     // MARK: Requests
 
     /// The block that applies to a request wherever it would run, if any.
-    func against(
+    func matchingBlock(
         user: UserIdentity?, key: String?, model: String, from peer: NodeID?, nowSeconds: UInt64
     ) -> Block? {
         if let peer {
@@ -157,7 +159,7 @@ public final class BlockSet: Sendable {
     }
 
     /// The block that forbids sending to another node, if any.
-    func against(sendingTo node: NodeID, nowSeconds: UInt64) -> Block? {
+    func matchingBlock(sendingTo node: NodeID, nowSeconds: UInt64) -> Block? {
         peer(node, nowSeconds: nowSeconds) ?? isolation(nowSeconds: nowSeconds)
     }
 
@@ -176,7 +178,7 @@ public final class BlockSet: Sendable {
 
     /// A key over the inputs of `published`. The catalog changes when it does.
     public func publishedKey(nowSeconds: UInt64) -> [String] {
-        (Array(models.values) + isolations).filter { $0.isInForce(nowSeconds: nowSeconds) }.map(\.id).sorted()
+        (Array(models.values) + isolations).filter { $0.isActive(nowSeconds: nowSeconds) }.map(\.id).sorted()
     }
 }
 
@@ -208,7 +210,7 @@ extension Router {
         guard let blocks = blocks.current else { return }
         let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
         var ended: [(request: InFlightRequest, serial: Int)] = []
-        for request in registry.requests where request.meet(blocks, me: me, nowSeconds: Self.nowSeconds) {
+        for request in registry.requests where request.applyBlocks(blocks, me: me, nowSeconds: Self.nowSeconds) {
             ended.append((request, request.serial))
         }
         guard !ended.isEmpty else { return }

@@ -9,7 +9,7 @@ public final class Candidate: Sendable {
     public let variant: Variant
     public let capabilities: Capabilities?
     /// The capabilities that requests may rely on.
-    public let able: Capabilities
+    public let usableCapabilities: Capabilities
     public let load: LiveLoad
     /// A 24-bit hash of the node name, for affinity.
     public let tag: UInt32
@@ -46,7 +46,7 @@ public final class Candidate: Sendable {
         capabilities = variant.capabilities.value.map { Capabilities(names: $0) }
         // A declared list is complete. A probed list only adds the rare capabilities.
         let isWhole = variant.capabilities.provenance == .declared
-        able =
+        usableCapabilities =
             isWhole
             ? capabilities ?? []
             : (capabilities ?? []).union(.common.subtracting(Capabilities(names: variant.lacks)))
@@ -185,7 +185,7 @@ public struct VariantKey: Hashable, Sendable {
             candidates.contains(where: { VariantKey(of: $0.variant) != first })
         else { return nil }
         var sites: [VariantKey: Set<String>] = [:]
-        for candidate in candidates where candidate.able.contains(.embeddings) {
+        for candidate in candidates where candidate.usableCapabilities.contains(.embeddings) {
             sites[VariantKey(of: candidate.variant), default: []].insert(candidate.node.siteName)
         }
         guard sites.count > 1 else { return nil }

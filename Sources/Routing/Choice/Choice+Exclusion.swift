@@ -15,8 +15,8 @@ extension Choice {
         if candidate.isDraining, !candidate.isLocal { return .draining }
         if !asIfRunning, candidate.variant.state != .running { return .notRunning(candidate.variant.state) }
         if !candidate.isLocal, candidate.variant.policy == "local" { return .localOnly }
-        if !candidate.able.isSuperset(of: needs.capabilities) {
-            return .lacks(needs.capabilities.subtracting(candidate.able))
+        if !candidate.usableCapabilities.isSuperset(of: needs.capabilities) {
+            return .lacks(needs.capabilities.subtracting(candidate.usableCapabilities))
         }
         if let context = candidate.variant.contextTokens.value, needs.contextTokens > context {
             return .contextTooShort(has: context, needs: needs.contextTokens)
@@ -76,7 +76,7 @@ extension Choice {
     public func block(on candidate: Candidate, for needs: RequestNeeds) -> Block? {
         guard let blocks = needs.blocks else { return nil }
         if let block = blocks.model(candidate.variant.id, nowSeconds: needs.nowSeconds) { return block }
-        return candidate.isLocal ? nil : blocks.against(sendingTo: candidate.node, nowSeconds: needs.nowSeconds)
+        return candidate.isLocal ? nil : blocks.matchingBlock(sendingTo: candidate.node, nowSeconds: needs.nowSeconds)
     }
 
     /// Applies policy alone, regardless of the candidate's state: data residency, vouching, and the site's access rules. The serving site makes

@@ -253,7 +253,7 @@ extension Choice {
     func spread(_ field: inout Field, _ eligible: UInt64, random: inout some RandomNumberGenerator) -> Int? {
         func share(_ reading: Reading) -> Double {
             guard reading.chance > settings.leastChance else { return 0 }
-            return reading.wasHeard ? max(reading.expectedFree, 0.1) : 1
+            return reading.hasLoadReport ? max(reading.expectedFree, 0.1) : 1
         }
         var total = 0.0
         Field.forEach(in: eligible) { total += share(field.reading($0)) }
@@ -296,7 +296,7 @@ extension Choice {
     /// unlikely.
     func expectedSeconds(_ load: LiveLoad.Sample, isLocal: Bool, now: UInt64) -> Double {
         var reading = Reading(tag: 0, roundTrip: isLocal ? 0 : roundTrip(load))
-        think(of: load, now: now, &reading)
+        fillReading(of: load, now: now, &reading)
         let cost = cost(reading, of: 1)
         return cost.isFinite ? cost : queueSeconds(reading)
     }

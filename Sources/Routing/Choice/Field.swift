@@ -47,7 +47,7 @@ struct Field {
         let bit: UInt64 = 1 << UInt64(index)
         if known & bit == 0 {
             known |= bit
-            choice.think(of: loads[index], now: now, &readings[index])
+            choice.fillReading(of: loads[index], now: now, &readings[index])
         }
         return readings[index]
     }
@@ -72,7 +72,7 @@ struct Reading {
     var chance = 0.0
     var expectedFree = 0.0
     var slots = 0
-    var wasHeard = false
+    var hasLoadReport = false
     /// Seconds by which its time to first byte exceeds the normal value.
     var late = 0.0
     /// Generation speed of one response, or 0 if unknown.
@@ -85,7 +85,7 @@ extension Choice {
         _ candidates: [Candidate], _ loads: UnsafeBufferPointer<LiveLoad.Sample>, _ needs: RequestNeeds, tried: UInt64,
         _ readings: UnsafeMutableBufferPointer<Reading>, now: UInt64
     ) -> Field? {
-        var able: UInt64 = 0
+        var eligible: UInt64 = 0
         var rested: UInt64 = 0
         var lasting: UInt64 = 0
         var brief: UInt64 = 0
@@ -96,7 +96,7 @@ extension Choice {
             candidates.withUnretained(index) { candidate in
                 guard gate.admits(candidate, needs, self) else { return }
                 let bit: UInt64 = 1 << UInt64(index)
-                able |= bit
+                eligible |= bit
                 if !isInBackoff(loads[index], now: now) { rested |= bit }
                 if !isEndingTooSoon(loads[index], needs, now: now) {
                     lasting |= bit
@@ -109,21 +109,21 @@ extension Choice {
                     at: index, to: Reading(tag: candidate.tag, roundTrip: candidate.isLocal ? 0 : roundTrip(loads[index])))
             }
         }
-        guard able != 0 else { return nil }
+        guard eligible != 0 else { return nil }
         // Prefer a job that may end too soon to a candidate that just failed, and that to nothing.
-        let all = rested & lasting != 0 ? rested & lasting : rested != 0 ? rested : able
+        let all = rested & lasting != 0 ? rested & lasting : rested != 0 ? rested : eligible
         if let index = home, all & (1 << UInt64(index)) == 0 { home = nil }
         return Field(
             all: all, own: own & all, brief: brief & rested & own & ~all, home: home, self, loads, now: now, readings)
     }
 
-    func think(of load: LiveLoad.Sample, now: UInt64, _ reading: inout Reading) {
+    func fillReading(of load: LiveLoad.Sample, now: UInt64, _ reading: inout Reading) {
         let trust = trust(load, now: now)
         reading.chance = chance(load, trust, now: now)
         reading.expectedFree = expectedFree(load, trust)
         reading.slots = load.slots
         reading.tokensPerSecond = load.tokensPerSecond
-        reading.wasHeard = load.heard > 0
+        reading.hasLoadReport = load.heard > 0
         reading.late = late(load, now: now)
     }
 }
@@ -147,7 +147,7 @@ private struct EligibilityFilter {
 
     mutating func admits(_ candidate: Candidate, _ needs: RequestNeeds, _ choice: Choice) -> Bool {
         if isPlain, candidate.isOpen, needs.contextTokens <= candidate.maxContextTokens,
-            candidate.able.isSuperset(of: needs.capabilities), isTrusted(candidate, needs)
+            candidate.usableCapabilities.isSuperset(of: needs.capabilities), isTrusted(candidate, needs)
         {
             return true
         }

@@ -6,8 +6,8 @@ public final class LiveLoad: Sendable {
     private let slotCount = Atomic<Int>(0)
     private let runningCount = Atomic<Int>(0)
     private let waitingCount = Atomic<Int>(0)
-    private let heardNanoseconds = Atomic<UInt64>(0)
-    private let sentSinceHeard = Atomic<Int>(0)
+    private let reportReceivedAt = Atomic<UInt64>(0)
+    private let sentSinceReport = Atomic<Int>(0)
     private let inFlight = Atomic<Int>(0)
     private let failedNanoseconds = Atomic<UInt64>(0)
     private let failureCount = Atomic<Int>(0)
@@ -31,7 +31,7 @@ public final class LiveLoad: Sendable {
 
     /// Applies a report made at `now` (monotonic nanoseconds). A report older than the current one is ignored.
     public func update(slots: Int, running: Int, waiting: Int, now: UInt64) {
-        let before = heardNanoseconds.load(ordering: .relaxed)
+        let before = reportReceivedAt.load(ordering: .relaxed)
         guard now >= before else { return }
         learn(
             free: Double(Self.clamped(slots) - Self.clamped(running) - Self.clamped(waiting)), since: before,
@@ -39,8 +39,8 @@ public final class LiveLoad: Sendable {
         slotCount.store(Self.clamped(slots), ordering: .relaxed)
         runningCount.store(Self.clamped(running), ordering: .relaxed)
         waitingCount.store(Self.clamped(waiting), ordering: .relaxed)
-        heardNanoseconds.store(now, ordering: .relaxed)
-        sentSinceHeard.store(0, ordering: .relaxed)
+        reportReceivedAt.store(now, ordering: .relaxed)
+        sentSinceReport.store(0, ordering: .relaxed)
     }
 
     /// Updates the moving means, weighted by the time since the last report.
@@ -64,15 +64,15 @@ public final class LiveLoad: Sendable {
         slotCount.store(slots, ordering: .relaxed)
         runningCount.store(running, ordering: .relaxed)
         waitingCount.store(waiting, ordering: .relaxed)
-        heardNanoseconds.store(.max, ordering: .relaxed)
+        reportReceivedAt.store(.max, ordering: .relaxed)
     }
 
     /// Records that this node sent a request there.
     ///
     /// - Parameter now: monotonic nanoseconds.
-    public func began(now: UInt64 = 0) {
+    public func recordStart(now: UInt64 = 0) {
         if failureCount.load(ordering: .relaxed) > 0 { triedNanoseconds.store(now, ordering: .relaxed) }
-        sentSinceHeard.add(1, ordering: .relaxed)
+        sentSinceReport.add(1, ordering: .relaxed)
         inFlight.add(1, ordering: .relaxed)
     }
 
@@ -81,7 +81,7 @@ public final class LiveLoad: Sendable {
     /// - Parameter reported: whether its response carried a load report, which counted it as running. Otherwise it was counted as sent.
     public func ended(reported: Bool) {
         inFlight.subtract(1, ordering: .relaxed)
-        if reported { Self.decrement(runningCount) } else { Self.decrement(sentSinceHeard) }
+        if reported { Self.decrement(runningCount) } else { Self.decrement(sentSinceReport) }
     }
 
     /// Stops at zero, because a report may have reset the count in the meantime.
@@ -99,11 +99,11 @@ public final class LiveLoad: Sendable {
     /// Attempts that began before the last failure share its cause and are not counted again. One crash that ends twenty requests is one failure,
     /// and no reason for a minute of backoff.
     ///
-    /// - Parameter began: when the attempt started, in monotonic nanoseconds. Defaults to `now`.
-    public func failed(now: UInt64, began: UInt64? = nil) {
-        let began = began ?? now
+    /// - Parameter startedAt: when the attempt started, in monotonic nanoseconds. Defaults to `now`.
+    public func failed(now: UInt64, startedAt: UInt64? = nil) {
+        let startedAt = startedAt ?? now
         var last = failedNanoseconds.load(ordering: .relaxed)
-        while last == 0 || began >= last {
+        while last == 0 || startedAt >= last {
             let (exchanged, original) = failedNanoseconds.compareExchange(
                 expected: last, desired: now, ordering: .relaxed)
             if exchanged {
@@ -150,7 +150,7 @@ public final class LiveLoad: Sendable {
     static let probeBackoffNanoseconds: UInt64 = 30_000_000_000
 
     func isProbeDue(now: UInt64) -> Bool {
-        let heard = heardNanoseconds.load(ordering: .relaxed)
+        let heard = reportReceivedAt.load(ordering: .relaxed)
         return now >= nextProbeNanoseconds.load(ordering: .relaxed) && now > heard && now - heard > Self.freshNanoseconds
     }
 
@@ -173,8 +173,8 @@ public final class LiveLoad: Sendable {
         let late = firstByte.lateness
         return Sample(
             slots: slotCount.load(ordering: .relaxed), running: runningCount.load(ordering: .relaxed),
-            waiting: waitingCount.load(ordering: .relaxed), sentSince: sentSinceHeard.load(ordering: .relaxed),
-            heard: heardNanoseconds.load(ordering: .relaxed), failed: failedNanoseconds.load(ordering: .relaxed),
+            waiting: waitingCount.load(ordering: .relaxed), sentSince: sentSinceReport.load(ordering: .relaxed),
+            heard: reportReceivedAt.load(ordering: .relaxed), failed: failedNanoseconds.load(ordering: .relaxed),
             roundTripSeconds: Double(bitPattern: roundTripBits.load(ordering: .relaxed)),
             meanFree: Double(bitPattern: meanFreeBits.load(ordering: .relaxed)),
             meanSquare: Double(bitPattern: meanSquareBits.load(ordering: .relaxed)),

@@ -166,11 +166,11 @@ extension LocalModel {
         if !starter.isStarting { own.others.end(id) }
         let gated = gate.counts
         let statistics = gate.snapshot.statistics
-        let look = Starter.Look(
+        let look = Starter.Poll(
             raw: raw, state: variant.state, isBusy: gated.running + gated.waiting > 0 || serverIsBusy,
             entered: statistics.entered, mayStart: own.mayStart() && !isRetired)
         let log = own.log
-        switch starter.duty(after: look, now: mesh_monotonic_ns()) {
+        switch starter.maintenanceAction(after: look, now: mesh_monotonic_ns()) {
         case .none: return
         case .start:
             log("\(id) is pinned but not running: starting it")

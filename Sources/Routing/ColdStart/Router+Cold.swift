@@ -108,7 +108,7 @@ extension Router {
                 // The job may be running after all; the site's first task shows that within seconds.
                 left = 0
             }
-            if left * 1e9 >= Double(request.patience - min(loop.now, request.patience)) {
+            if left * 1e9 >= Double(request.startDeadline - min(loop.now, request.startDeadline)) {
                 return .notYet(model, at: site, seconds)
             }
             if loop.now >= nextKeepAliveAt {
@@ -178,7 +178,7 @@ extension Router {
             }
             return nil
         case .peer(let upstream):
-            guard startsAsked.mayAsk("\(candidate.node) \(routes.id)", now: request.loop.now) else { return nil }
+            guard startRequestThrottle.mayAsk("\(candidate.node) \(routes.id)", now: request.loop.now) else { return nil }
             do throws(TransportError) {
                 let answer = try await request.worker.pool.request(
                     upstream, method: "POST", target: MeshPort.startPath.description,

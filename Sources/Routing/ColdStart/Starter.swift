@@ -31,7 +31,7 @@ public final class Starter: Sendable {
         /// End of the backoff after a failed start: for starts by request, and for automatic starts.
         var backoffUntil: UInt64 = 0
         var autoStartBackoffUntil: UInt64 = 0
-        var failuresInARow = 0
+        var consecutiveFailures = 0
         var failure: String?
         /// Expected duration of a start; nil if neither configured nor measured.
         var expectedSeconds: Double?
@@ -63,9 +63,9 @@ public final class Starter: Sendable {
     let state: Locked<State>
 
     /// A start fails once it has taken this multiple of the expected time.
-    static let patience = 3.0
+    static let timeoutFactor = 3.0
     /// Backoff after a failed start, in nanoseconds.
-    static let rest: UInt64 = 60_000_000_000
+    static let failureBackoff: UInt64 = 60_000_000_000
 
     /// Whether the site has configured who may start the model.
     private let isConfigured: Bool
@@ -158,9 +158,10 @@ public final class Starter: Sendable {
     private static func failed(_ state: inout State, _ why: String, _ now: UInt64) {
         state.phase = .none
         state.failure = why
-        state.failuresInARow = min(state.failuresInARow + 1, 7)
-        state.backoffUntil = now &+ rest
-        state.autoStartBackoffUntil = now &+ min(rest << UInt64(state.failuresInARow - 1), 60 * rest)
+        state.consecutiveFailures = min(state.consecutiveFailures + 1, 7)
+        state.backoffUntil = now &+ failureBackoff
+        state.autoStartBackoffUntil =
+            now &+ min(failureBackoff << UInt64(state.consecutiveFailures - 1), 60 * failureBackoff)
     }
 
     /// Adjusts an observation of the model for the start or stop in progress.
@@ -187,27 +188,27 @@ public final class Starter: Sendable {
                 seen.reason = released
                 return seen
             case .starting(let since):
-                let took = Double(now &- min(since, now)) * 1e-9
+                let elapsed = Double(now &- min(since, now)) * 1e-9
                 if observation.endsStart {
                     state.phase = .none
                     return seen
                 }
                 if observation.state == .running {
                     state.phase = .none
-                    state.failuresInARow = 0
+                    state.consecutiveFailures = 0
                     // If it took too long, this node was down meanwhile and does not know when the model began to run.
-                    let isSeen = took < max((state.expectedSeconds ?? StartOffer.defaultSeconds) * Self.patience, 30)
+                    let isSeen = elapsed < max((state.expectedSeconds ?? StartOffer.defaultSeconds) * Self.timeoutFactor, 30)
                     state.runsSince = isSeen ? max(now, 1) : 0
                     seen.walltimeRemainingSeconds = remainingSeconds(state, seen, now)
                     guard isSeen else { return seen }
                     // Update the estimate with a moving average of recent starts.
-                    let took = max(took, 1)
-                    state.expectedSeconds = state.expectedSeconds.map { $0 + (took - $0) * 0.3 } ?? took
+                    let elapsed = max(elapsed, 1)
+                    state.expectedSeconds = state.expectedSeconds.map { $0 + (elapsed - $0) * 0.3 } ?? elapsed
                     return seen
                 }
                 let expected = state.expectedSeconds ?? StartOffer.defaultSeconds
-                guard took < max(expected * Self.patience, 30) else {
-                    Self.failed(&state, "it did not answer \(Int(took)) s after its start", now)
+                guard elapsed < max(expected * Self.timeoutFactor, 30) else {
+                    Self.failed(&state, "it did not answer \(Int(elapsed)) s after its start", now)
                     return observation
                 }
                 // Report it as starting until the server or scheduler reports a state of its own.
@@ -272,7 +273,7 @@ extension Starter {
     // begins only after a full `idleSeconds` since the model was last used or began to run, and never while a request is running or queued.
 
     /// One poll of the model and its gate.
-    struct Look {
+    struct Poll {
         /// The state reported by the server or scheduler, and that state adjusted for a start or stop in progress.
         var raw: ModelState
         var state: ModelState
@@ -308,7 +309,7 @@ extension Starter {
     /// The action to take after a poll.
     ///
     /// - Parameter now: Monotonic nanoseconds.
-    func duty(after look: Look, now: UInt64) -> MaintenanceAction {
+    func maintenanceAction(after look: Poll, now: UInt64) -> MaintenanceAction {
         state.withLock { state in
             switch state.phase {
             case .starting: return .none

@@ -123,15 +123,15 @@ public struct LinkedNode: Sendable, Equatable {
     /// User domains that we may vouch for there.
     public var vouches: [String]
     /// When the node was last listed, in monotonic nanoseconds.
-    public var heardAt: UInt64
+    public var lastContactAt: UInt64
 
-    public init(id: NodeID, mesh: String, models: [Variant], load: [ModelLoad], vouches: [String], heardAt: UInt64) {
+    public init(id: NodeID, mesh: String, models: [Variant], load: [ModelLoad], vouches: [String], lastContactAt: UInt64) {
         self.id = id
         self.mesh = mesh
         self.models = models
         self.load = load
         self.vouches = vouches
-        self.heardAt = heardAt
+        self.lastContactAt = lastContactAt
     }
 }
 
@@ -171,7 +171,7 @@ extension LinkedFederation {
             guard !models.isEmpty else { return nil }
             return LinkedNode(
                 id: NodeID(federation: federation, site: node.site, node: node.node), mesh: node.mesh, models: models,
-                load: node.load, vouches: list.vouches, heardAt: now)
+                load: node.load, vouches: list.vouches, lastContactAt: now)
         }
     }
 }

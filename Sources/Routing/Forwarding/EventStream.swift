@@ -41,7 +41,7 @@ final class EventCutter {
             guard cutBytes > 0 else { return false }
             events = UnsafeRawBufferPointer(rebasing: inFlight.scratch.readable[..<cutBytes])
         }
-        if let valid = watch?.look(events) { events = UnsafeRawBufferPointer(rebasing: events[..<valid]) }
+        if let valid = watch?.validate(events) { events = UnsafeRawBufferPointer(rebasing: events[..<valid]) }
         let others = observer.otherData
         observer.observe(events)
         haveText = observer.otherData == others
@@ -101,7 +101,7 @@ final class EventForwarder: BodyForwarder {
         let isText = after.otherData == observer.otherData && after.tokens > observer.tokens
         guard !after.finished, !dropsUsage || after.otherData == observer.otherData else { return .declined }
         stream.observer = after
-        if isText { notes.saw(text: part, now: client.stream.now) } else { notes.saw(part, now: client.stream.now) }
+        if isText { notes.observe(text: part, now: client.stream.now) } else { notes.observe(part, now: client.stream.now) }
         return client.writeNow(part) ? .done : .blocked
     }
 }
@@ -133,7 +133,7 @@ final class StreamValidator {
     /// Checks complete events.
     ///
     /// - Returns: the number of valid bytes. If that is less than all, `fault` has the reason.
-    func look(_ events: UnsafeRawBufferPointer) -> Int {
+    func validate(_ events: UnsafeRawBufferPointer) -> Int {
         var eventStart = 0
         var lineStart = 0
         while lineStart < events.count {
@@ -159,7 +159,7 @@ final class StreamValidator {
             return StreamFault(
                 code: "upstream_truncated", message: "the server ended the stream before the answer was finished")
         }
-        if rules.hasErrorEvents, holds(data, "\"error\""),
+        if rules.hasErrorEvents, contains(data, "\"error\""),
             let error = (try? WireJSON.parse(Array(data))).flatMap({ FirstError(event: $0) })
         {
             return StreamFault(code: "upstream_error", message: error.message, error: error)
@@ -181,7 +181,7 @@ final class StreamValidator {
         return false
     }
 
-    private func holds(_ data: UnsafeRawBufferPointer, _ word: StaticString) -> Bool {
+    private func contains(_ data: UnsafeRawBufferPointer, _ word: StaticString) -> Bool {
         memmem(data.baseAddress, data.count, word.utf8Start, word.utf8CodeUnitCount) != nil
     }
 

@@ -98,16 +98,16 @@ public final class InFlightRequest {
     }
 
     /// Sets the user once it is known.
-    func isOf(_ user: RequestUser?) { self.user = user }
+    func setUser(_ user: RequestUser?) { self.user = user }
 
     /// Holds a slot until `releaseSlot` is called.
-    func runs(with slot: consuming Slot) { self.slot = consume slot }
+    func holdSlot(with slot: consuming Slot) { self.slot = consume slot }
 
     /// Releases the slot once the server has finished, so that the next request need not wait for this client to read the response.
     func releaseSlot() { slot = nil }
 
     /// Records that a node produced all or part of the response.
-    func took(_ part: AnswerPart) { parts.append(part) }
+    func addPart(_ part: AnswerPart) { parts.append(part) }
 
     /// Attaches the details of a local run to the last part of the response.
     func attachRun(_ run: RequestRun, _ reported: ReportedTokens) {
@@ -117,7 +117,7 @@ public final class InFlightRequest {
     }
 
     /// Sets the node of the next attempt, or clears it.
-    func goes(to node: NodeID?) {
+    func setTarget(to node: NodeID?) {
         target = node
         guard attemptEndedBy != nil, endedBy == nil else { return }
         attemptEndedBy = nil
@@ -136,13 +136,14 @@ public final class InFlightRequest {
     ///
     /// - Returns: whether one applies.
     @discardableResult
-    func meet(_ blocks: BlockSet, me: NodeID, nowSeconds: UInt64) -> Bool {
+    func applyBlocks(_ blocks: BlockSet, me: NodeID, nowSeconds: UInt64) -> Bool {
         if endedBy == nil,
-            let block = blocks.against(user: user?.identity, key: key, model: model, from: peer, nowSeconds: nowSeconds)
+            let block = blocks.matchingBlock(
+                user: user?.identity, key: key, model: model, from: peer, nowSeconds: nowSeconds)
         {
             endedBy = Interruption(block)
             cancellation.interrupt(TransportError(.revoked, block.message(at: me)))
-        } else if !isBlocked, let target, let block = blocks.against(sendingTo: target, nowSeconds: nowSeconds) {
+        } else if !isBlocked, let target, let block = blocks.matchingBlock(sendingTo: target, nowSeconds: nowSeconds) {
             attemptEndedBy = Interruption(block)
             cancellation.interrupt(TransportError(.revoked, block.message(at: me)))
         }

@@ -9,7 +9,7 @@ public final class InferenceRequest {
         /// The upstream API route.
         var route: InferenceRoute
         /// A replacement for the client's body, or nil to forward that.
-        var made: GeneratedBody?
+        var generatedBody: GeneratedBody?
         /// The model's name inside its quotes, relative to the body's start.
         var modelRange: Range<Int>
         /// Edits to the body other than the model name, in order, that make a site continue a response.
@@ -30,7 +30,7 @@ public final class InferenceRequest {
     public var needs: RequestNeeds
     /// The range of the body in the client's request bytes.
     public var body: Range<Int>
-    var wording: UpstreamForm
+    var upstreamForm: UpstreamForm
     /// The local model that runs the request, if any.
     var model: LocalModel?
     /// The client's original form of the request if it was translated for the server, otherwise nil.
@@ -84,7 +84,7 @@ public final class InferenceRequest {
     /// The edit that makes the stream end with a usage event. Nil if the client asked for one or the request does not support it.
     var usageSplice: BodySplice?
     /// How long the client waits for a starting model, as a deadline in monotonic nanoseconds.
-    public var patience: UInt64
+    public var startDeadline: UInt64
 
     public init(
         _ inFlight: InFlightRequest, route: InferenceRoute, body: Range<Int>, modelRange: Range<Int>, needs: RequestNeeds,
@@ -94,16 +94,16 @@ public final class InferenceRequest {
         self.inFlight = inFlight
         dialect = route.dialect
         self.body = body
-        wording = UpstreamForm(route: route, modelRange: modelRange)
+        upstreamForm = UpstreamForm(route: route, modelRange: modelRange)
         self.needs = needs
         self.id = id
         self.user = user
         self.deadline = deadline
-        patience = deadline
+        startDeadline = deadline
     }
 
     var requestID: String { id.description }
-    var route: InferenceRoute { wording.route }
+    var route: InferenceRoute { upstreamForm.route }
     var worker: WorkerContext { inFlight.worker }
     var loop: Loop { inFlight.worker.loop }
     var sink: any ResponseSink { inFlight.sink }
@@ -112,13 +112,13 @@ public final class InferenceRequest {
 
     /// The body to forward, before any splice.
     var bodyBytes: UnsafeRawBufferPointer {
-        wording.made?.bytes ?? UnsafeRawBufferPointer(rebasing: inFlight.client.bytes[body])
+        upstreamForm.generatedBody?.bytes ?? UnsafeRawBufferPointer(rebasing: inFlight.client.bytes[body])
     }
 
     /// Replaces the client's body and sets the transformations of the response.
     public func replace(body: GeneratedBody?, rewriters: [any ResponseRewriter]) {
-        wording.made = body
-        wording.rewriters = rewriters
+        upstreamForm.generatedBody = body
+        upstreamForm.rewriters = rewriters
     }
 }
 

@@ -53,7 +53,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Relays an error, or a response that the client gets in another dialect.
     @inline(never)
     func runRewritten(decorate: (any ResponseSink) -> Void) async -> Attempt {
-        let rewriters = source.status >= 400 ? [ErrorRewriter(request.dialect)] : request.wording.rewriters
+        let rewriters = source.status >= 400 ? [ErrorRewriter(request.dialect)] : request.upstreamForm.rewriters
         return await Relay<RewrittenResponse<Source>>(
             request: request, source: RewrittenResponse(source, rewriters), site: site, router: router, server: server,
             wait: wait
@@ -117,12 +117,12 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     @inline(never)
     private func endHead(before body: UnsafeRawBufferPointer) -> Attempt? {
         source.didReceiveLastChunk()
-        if request.canRetryWithLongerContext, ContextLengthError.isOne(status: source.status, body) {
+        if request.canRetryWithLongerContext, ContextLengthError.matches(status: source.status, body) {
             request.sink.retractResponse()
             return .failed(ContextLengthError.failure(status: source.status, body, site: site))
         }
         if request.lengths != 0, source.status == 200, let tokens = request.inFlight.notes.reportedUsage.outputTokens {
-            router.lengths.add(min(tokens, ResponseTap.mostTokens(in: body.count)), to: request.lengths)
+            router.lengths.add(min(tokens, ResponseTap.maxTokenCount(in: body.count)), to: request.lengths)
         }
         request.sink.endFields(.length(body.count))
         return nil
@@ -273,7 +273,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Returns nil unless the client has its own connection and receives the events unchanged.
     @inline(never)
     private func makeForwarder(_ stream: EventCutter) -> EventForwarder? {
-        guard request.wording.rewriters.isEmpty, let client = request.sink as? HTTPExchange else { return nil }
+        guard request.upstreamForm.rewriters.isEmpty, let client = request.sink as? HTTPExchange else { return nil }
         // The request stays in this buffer until the stream ends, and nothing points into it now.
         client.stream.input.shrinkToFit()
         return EventForwarder(
@@ -386,7 +386,7 @@ extension Relay {
             let whole = boundaries.wholeEvents(request.inFlight.scratch.readable)
             if whole == 0, request.inFlight.scratch.count <= RelayLimits.heldEventBytes { continue }
             guard let first = StreamValidator(watch.rules) else { return nil }
-            _ = first.look(UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole]))
+            _ = first.validate(UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole]))
             // Events without data, such as comments, are no reason to keep the client waiting.
             guard !first.sawData, let fault = first.fault else { return nil }
             request.inFlight.scratch.removeAll()
@@ -395,7 +395,7 @@ extension Relay {
                 return failed(TransportError(.endOfStream, fault.message))
             }
             return await FirstVerdict(error, retryAfterSeconds: nil, site: site)
-                .carryOut(server, request, site: site, fields: decorate)
+                .perform(server, request, site: site, fields: decorate)
         }
     }
 
@@ -428,7 +428,7 @@ extension Relay {
             }
         } catch { return failed(error) }
         let goesLonger = body.withUnsafeBytes {
-            request.canRetryWithLongerContext && ContextLengthError.isOne(status: source.status, $0)
+            request.canRetryWithLongerContext && ContextLengthError.matches(status: source.status, $0)
         }
         if goesLonger {
             return .failed(body.withUnsafeBytes { ContextLengthError.failure(status: source.status, $0, site: site) })
@@ -438,7 +438,7 @@ extension Relay {
                 RoutingFailure(.unreachable, status: 502, "site \(site) answered \(source.status) without a stream"))
         }
         do throws(TransportError) {
-            try await request.sink.say(LateFailure(status: source.status, body: body, site: site), dialect)
+            try await request.sink.sendError(LateFailure(status: source.status, body: body, site: site), dialect)
         } catch { return .clientGone }
         return .answered
     }

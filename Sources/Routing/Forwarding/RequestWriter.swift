@@ -49,7 +49,7 @@ enum RequestWriter {
         _ receiver: HeaderForwarding.Party,
         _ headers: HeaderForwarding
     ) -> Remainder {
-        let (body, name, changes) = (request.bodyBytes, request.wording.modelRange, request.changes)
+        let (body, name, changes) = (request.bodyBytes, request.upstreamForm.modelRange, request.changes)
         let model = destination.model
         let length = changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
         copyFields(of: request.inFlight.client, to: connection, request.trace, headers, receiver)
@@ -83,7 +83,7 @@ enum RequestWriter {
         _ destination: Leg.Destination
     ) async throws(TransportError) {
         guard remainder == .body else { return try await connection.stream.flush() }
-        let splices = request.changes.with(BodySplice(request.wording.modelRange, Array(destination.model.utf8)))
+        let splices = request.changes.with(BodySplice(request.upstreamForm.modelRange, Array(destination.model.utf8)))
         try await send(request.bodyBytes, with: splices, to: connection)
     }
 

@@ -79,16 +79,16 @@ extension Router {
     private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) -> RoutingFailure? {
         request.parameters = parameters(of: request)
         request.yields = request.priority == .batch && !queues
-        if isTracing { request.trace?.runs(now: request.loop.now) }
+        if isTracing { request.trace?.beginServerCall(now: request.loop.now) }
         do throws(RoutingFailure) { try request.adapt(to: model) } catch { return error }
         return nil
     }
 
     @inline(never)
     private func endRun(of request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
-        request.restoreWording()
+        request.restoreUpstreamForm()
         recordRun(of: request, by: model)
-        if isTracing { request.trace?.recorder?.ran(request, by: model, attempt) }
+        if isTracing { request.trace?.recorder?.endServerSpan(request, by: model, attempt) }
     }
 
     /// Counts tokens at a server that has no route for it. That starts a generation, which needs a slot; if none is free, the client gets an
@@ -112,7 +112,7 @@ extension Router {
     ) async -> Attempt {
         switch model.backend {
         case .server(let server):
-            request.inFlight.runs(with: slot)
+            request.inFlight.holdSlot(with: slot)
             let yielding = BatchPreemption.of(request, at: model.gate)
             var leg = Leg(to: server.upstream, .server(server, model), clock: clock(request, model))
             let attempt = await attempt(request, &leg, fields: fields)
@@ -127,7 +127,7 @@ extension Router {
     private func clock(_ request: InferenceRequest, _ model: LocalModel) -> FirstTokenClock? {
         guard request.isStream else { return nil }
         return FirstTokenClock(
-            gate: model.gate, began: request.loop.now, promptTokens: request.needs.promptTokens)
+            gate: model.gate, startedAt: request.loop.now, promptTokens: request.needs.promptTokens)
     }
 
     /// Sends a request to another node's mesh port.
@@ -136,8 +136,8 @@ extension Router {
         _ request: InferenceRequest, to upstream: Upstream, _ candidate: Candidate,
         queues: Bool, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        request.inFlight.goes(to: candidate.node)
-        candidate.load.began(now: request.loop.now)
+        request.inFlight.setTarget(to: candidate.node)
+        candidate.load.recordStart(now: request.loop.now)
         var leg = Leg(to: upstream, .peer(candidate, queues: queues))
         defer { candidate.load.ended(reported: leg.isLoadReported) }
         return await attempt(request, &leg, fields: fields)
@@ -176,7 +176,7 @@ extension Router {
                     }
                 }
             } catch {
-                guard let attempt = broke(connection, error, request, &leg, wait) else { continue }
+                guard let attempt = closeFailedConnection(connection, error, request, &leg, wait) else { continue }
                 return attempt
             }
             if let server = leg.destination.server, status >= 400 || request.original != nil {
@@ -252,7 +252,7 @@ extension Router {
         if let hedge = request.hedge {
             switch try await race(request, connection, wait, hedge) {
             case .first(let status): return .status(status)
-            case .second(let flight): return .ended(await goOn(with: flight, request, fields: fields))
+            case .second(let flight): return .ended(await continueSecondAttempt(with: flight, request, fields: fields))
             }
         }
         let status = try await readHead(connection, stopAtContinue: remainder == .bodyAfterContinue, wait)
@@ -263,7 +263,7 @@ extension Router {
 
     /// Closes a connection that failed before the response head. Returns nil if the request should be sent again on a new one.
     @inline(never)
-    private func broke(
+    private func closeFailedConnection(
         _ connection: HTTPClientConnection, _ error: TransportError, _ request: InferenceRequest, _ leg: inout Leg,
         _ wait: FirstByteWait
     ) -> Attempt? {
@@ -363,7 +363,7 @@ extension Router {
         request.inFlight.notes.begin()
         let delivered = request.answer?.tokensDelivered ?? 0
         let relay = Relay(request: request, source: source, site: site, router: self, server: own, wait: wait)
-        let isUnchanged = source.status < 400 && request.wording.rewriters.isEmpty
+        let isUnchanged = source.status < 400 && request.upstreamForm.rewriters.isEmpty
         let attempt = isUnchanged ? await relay.run(decorate: fields) : await relay.runRewritten(decorate: fields)
         if let answer = request.answer { request.inFlight.notes.pieces = answer.tokensDelivered - delivered }
         if source.status < 300 { recordPart(in: request, attempt) }

@@ -30,7 +30,7 @@ extension Router {
     func runDirect(
         _ request: InferenceRequest, _ direct: DirectRoute, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        request.inFlight.goes(to: direct.node)
+        request.inFlight.setTarget(to: direct.node)
         request.endpointSite = direct.node.site
         defer { request.endpointSite = nil }
         let attempt = await runLocally(request, direct.model, queues: true, fields: fields)

@@ -33,12 +33,12 @@ extension Router {
                 site: site))
     }
 
-    /// The `Retry-After` of a full upstream, clamped to 1...`most` seconds. Defaults to 5.
-    func retryAfterSeconds(_ connection: HTTPClientConnection, most: Int = 3600) -> Int {
+    /// The `Retry-After` of a full upstream, clamped to 1...`maximum` seconds. Defaults to 5.
+    func retryAfterSeconds(_ connection: HTTPClientConnection, maximum: Int = 3600) -> Int {
         guard let range = connection.head.first(.retryAfter),
             let seconds = Int(String(decoding: connection.headBytes[range].prefix(16), as: UTF8.self))
         else { return 5 }
-        return min(max(seconds, 1), most)
+        return min(max(seconds, 1), maximum)
     }
 
     /// Reads the rest of a response, up to 64 KiB.
@@ -84,7 +84,7 @@ extension Router {
         shown: String?,
         mayRepeat: Bool, fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
-        if let answer = await reword(after: status, connection, server, request, fields: fields) { return answer }
+        if let answer = await applyFallback(after: status, connection, server, request, fields: fields) { return answer }
         guard server.credential != nil || server.isGateway else { return .passOn }
         if status == 401, let credential = server.credential {
             let body = await readError(connection)
@@ -109,7 +109,7 @@ extension Router {
         fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
         let verdict = FirstVerdict(error, retryAfterSeconds: retryAfterSeconds, site: me.site)
-        return .settled(await verdict.carryOut(server, request, site: me.site, fields: fields))
+        return .settled(await verdict.perform(server, request, site: me.site, fields: fields))
     }
 
     /// Maximum size of an error body that is read. A longer one is truncated and usually cannot be parsed.
@@ -131,7 +131,7 @@ extension FirstVerdict {
     /// Sends the final error to the client, or returns why another site should be tried.
     ///
     /// - Parameter site: this node's site.
-    func carryOut(
+    func perform(
         _ server: InferenceServer, _ request: InferenceRequest, site: String,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
@@ -143,7 +143,7 @@ extension FirstVerdict {
             if request.isAbandoned { return .clientGone }
             if request.sink.isHeadCommitted {
                 let refusal = LateFailure(status: status, body: Array(body.utf8), site: site)
-                do throws(TransportError) { try await request.sink.say(refusal, request.dialect) } catch {
+                do throws(TransportError) { try await request.sink.sendError(refusal, request.dialect) } catch {
                     return .clientGone
                 }
                 return .answered

@@ -31,7 +31,9 @@ extension Router {
 
     @inline(never)
     private func sendAsEvent(_ failure: RoutingFailure, at site: String?, _ request: InferenceRequest) async {
-        do throws(TransportError) { try await request.sink.say(LateFailure(failure, site: site), request.dialect) } catch {}
+        do throws(TransportError) {
+            try await request.sink.sendError(LateFailure(failure, site: site), request.dialect)
+        } catch {}
     }
 
     @inline(never)
@@ -45,7 +47,7 @@ extension Router {
         progress.receipt.isShared = request.isShared
         request.inFlight.begin(user: request.needs.user, key: request.key, model: routes.id, startedAt: request.startedAt)
         request.answer = partialResponse(of: request)
-        retries.began()
+        retries.recordStart()
         return progress
     }
 
@@ -86,7 +88,7 @@ extension Router {
         let origin: ResponseOrigin
         let hedge: Hedge?
         /// Start of the attempt, in monotonic nanoseconds.
-        let began: UInt64
+        let startedAt: UInt64
 
         @inline(never)
         func origin(now: UInt64) -> ResponseOrigin { hedge?.origin(origin, now: now) ?? origin }
@@ -169,10 +171,10 @@ extension Router {
         let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.attemptPlan)
         hedge?.exchange(&progress.receipt)
         request.hedge = hedge
-        if case .local = routes.targets[step.index] { request.inFlight.goes(to: nil) }
+        if case .local = routes.targets[step.index] { request.inFlight.setTarget(to: nil) }
         return Plan(
             index: step.index, choiceQueues: step.queues, queues: step.queues && request.mayWait, origin: origin,
-            hedge: hedge, began: now)
+            hedge: hedge, startedAt: now)
     }
 
     /// Records how an attempt ended, and decides what follows.
@@ -192,16 +194,18 @@ extension Router {
             progress.receipt.outcome = "answered"
             affinities.served(request.needs.affinity, by: candidate.tag)
             counters.answered.increment()
-            if candidate.isLocal { counters.attachRun.increment() } else { counters.ranElsewhere.increment() }
+            if candidate.isLocal { counters.ranLocally.increment() } else { counters.ranElsewhere.increment() }
             return .end(nil)
         case .interrupted(let why):
             progress.receipt.outcome = "interrupted: \(why)"
             // A block by our own operator is not the candidate's fault.
-            if !request.inFlight.isBlocked { blame(candidate, why, now: now, began: plan.began) }
+            if !request.inFlight.isBlocked { recordCandidateFailure(candidate, why, now: now, startedAt: plan.startedAt) }
             counters.interrupted.increment()
             return .end(nil)
         case .broken(let broken):
-            if !request.inFlight.isBlocked { blame(candidate, broken.message, now: now, began: plan.began) }
+            if !request.inFlight.isBlocked {
+                recordCandidateFailure(candidate, broken.message, now: now, startedAt: plan.startedAt)
+            }
             return .resume(candidate, broken)
         case .clientGone:
             if case .local(let model) = routes.targets[index] { progress.runsOn = model.outlivesClients }
@@ -236,8 +240,8 @@ extension Router {
     ) -> Next {
         let now = request.loop.now
         if now >= request.deadline {
-            if wasSilent(candidate, request, began: plan.began, queues: plan.queues, now: now) {
-                blame(candidate, failure.message, now: now, began: plan.began)
+            if wasSilent(candidate, request, startedAt: plan.startedAt, queues: plan.queues, now: now) {
+                recordCandidateFailure(candidate, failure.message, now: now, startedAt: plan.startedAt)
             }
             return .end(.deadline)
         }
@@ -274,7 +278,7 @@ extension Router {
             progress.rejectedBy.append(candidate.node)
             return .tryAnother
         }
-        blame(candidate, failure.isUnreached ? nil : failure.message, now: now, began: plan.began)
+        recordCandidateFailure(candidate, failure.isUnreached ? nil : failure.message, now: now, startedAt: plan.startedAt)
         counters.failovers.increment()
         // An unreachable candidate did no work, so the retry does not use the retry budget.
         return failure.isUnreached || retries.take(now: now) ? .tryAnother : .end(failure)
@@ -285,8 +289,8 @@ extension Router {
         request.needs.blocks = blocks.current
         guard let blocks = request.needs.blocks else { return nil }
         request.needs.nowSeconds = Self.nowSeconds
-        request.inFlight.goes(to: nil)
-        guard request.inFlight.meet(blocks, me: me, nowSeconds: request.needs.nowSeconds),
+        request.inFlight.setTarget(to: nil)
+        guard request.inFlight.applyBlocks(blocks, me: me, nowSeconds: request.needs.nowSeconds),
             let block = request.inFlight.ending
         else {
             return nil
@@ -320,7 +324,8 @@ extension Router {
         request.trace?.tries(progress.receipt)
         let origin = ResponseOrigin(
             candidate: direct.candidate, reason: .direct, tries: progress.receipt.tries,
-            candidates: routes.candidates.count, ageSeconds: now > direct.heardAt ? Double(now - direct.heardAt) / 1e9 : 0)
+            candidates: routes.candidates.count,
+            ageSeconds: now > direct.lastContactAt ? Double(now - direct.lastContactAt) / 1e9 : 0)
         if request.sink.isHeadCommitted { request.place = origin.comment }
         let attempt = await runDirect(request, direct, fields: { fields($0, origin) })
         progress.receipt.ended(attempt, now: request.loop.now)
@@ -347,8 +352,10 @@ extension Router {
     }
 
     private func lacks(_ routes: ModelRoutes, _ needs: RequestNeeds) -> String {
-        routes.candidates.map { "\($0.node.siteName): \(Exclusion.lacks(needs.capabilities.subtracting($0.able)))" }
-            .joined(separator: "; ")
+        routes.candidates.map {
+            "\($0.node.siteName): \(Exclusion.lacks(needs.capabilities.subtracting($0.usableCapabilities)))"
+        }
+        .joined(separator: "; ")
     }
 
     /// The most informative failure when no candidate is eligible.
@@ -368,7 +375,9 @@ extension Router {
             return RoutingFailure(policy: first, model: routes.id, serving: serving)
         }
         // Candidates that are down now count with the capabilities they reported earlier.
-        if !routes.candidates.isEmpty, routes.candidates.allSatisfy({ !$0.able.isSuperset(of: needs.capabilities) }) {
+        if !routes.candidates.isEmpty,
+            routes.candidates.allSatisfy({ !$0.usableCapabilities.isSuperset(of: needs.capabilities) })
+        {
             return RoutingFailure(
                 .unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(lacks(routes, needs))")
         }
@@ -426,7 +435,7 @@ extension Router {
         }
         progress.unreached = unreached
         progress.attemptPlan = AttemptPlan()
-        progress.receipt.goesOn(among: routes.candidates)
+        progress.receipt.startPlan(among: routes.candidates)
         return routes
     }
 }

@@ -68,7 +68,7 @@ extension Router {
         wait: inout FirstByteWait?
     ) async throws(TransportError) -> ResponseChannel.Head {
         let loop = request.loop
-        let began = loop.now
+        let startedAt = loop.now
         while true {
             let before = loop.now
             let deadline = wait?.deadline ?? min(before &+ 250_000_000, request.deadline)
@@ -89,7 +89,7 @@ extension Router {
             } else if wait == nil, request.hasAlternative || backend.expectsCallback {
                 // Globus Compute is down, or the user endpoint restarts.
                 let isUnsent = request.hasAlternative && run.task.taskID == nil
-                if loop.now &- began >= (isUnsent ? UInt64(backend.settings.startSeconds * 1e9) : timeouts.firstByte) {
+                if loop.now &- startedAt >= (isUnsent ? UInt64(backend.settings.startSeconds * 1e9) : timeouts.firstByte) {
                     throw error
                 }
             }
@@ -145,12 +145,12 @@ extension Router {
         let bytes = request.bodyBytes
         let changes = request.changes
         if !changes.isEmpty {
-            let splices = changes.with(BodySplice(request.wording.modelRange, Array(model.utf8)))
-            return String(decoding: splices.made(in: bytes), as: UTF8.self)
+            let splices = changes.with(BodySplice(request.upstreamForm.modelRange, Array(model.utf8)))
+            return String(decoding: splices.applied(in: bytes), as: UTF8.self)
         }
-        var text = String(decoding: bytes[..<request.wording.modelRange.lowerBound], as: UTF8.self)
+        var text = String(decoding: bytes[..<request.upstreamForm.modelRange.lowerBound], as: UTF8.self)
         text += model
-        text += String(decoding: bytes[request.wording.modelRange.upperBound...], as: UTF8.self)
+        text += String(decoding: bytes[request.upstreamForm.modelRange.upperBound...], as: UTF8.self)
         return text
     }
 }

@@ -18,7 +18,7 @@ public final class Router: Sendable {
     public let affinities = AffinityTable()
     /// Statistics of users' response lengths.
     public let lengths = ResponseLengthTable()
-    let startsAsked = StartRequestThrottle()
+    let startRequestThrottle = StartRequestThrottle()
     /// Logs request events that operators should know about.
     let log: @Sendable (String) -> Void
     /// Whether records of local runs are signed on request.
@@ -112,7 +112,7 @@ public final class RoutingCounters: Sendable {
     public let failed = Atomic<Int>(0)
     public let interrupted = Atomic<Int>(0)
     public let clientsGone = Atomic<Int>(0)
-    public let attachRun = Atomic<Int>(0)
+    public let ranLocally = Atomic<Int>(0)
     public let ranElsewhere = Atomic<Int>(0)
     public let ranForOthers = Atomic<Int>(0)
     /// In-flight requests from other nodes.

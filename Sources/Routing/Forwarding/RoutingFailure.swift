@@ -132,8 +132,8 @@ enum ServerFailure: Equatable {
         // With a full queue, vLLM and SGLang return 503 and TGI returns 429.
         case 429, 503: self = .busy
         case 501: self = .badRequest
-        case 500 where ContextLengthError.isOne(status: status, body): self = .promptTooLong
-        case 500 where ContextLengthError.holds(body, anyOf: Self.faults): self = .badRequest
+        case 500 where ContextLengthError.matches(status: status, body): self = .promptTooLong
+        case 500 where ContextLengthError.contains(body, anyOf: Self.faults): self = .badRequest
         default: self = .broken
         }
     }
@@ -189,12 +189,12 @@ enum ContextLengthError {
     ]
 
     /// Whether a response is such an error.
-    static func isOne(status: Int, _ body: UnsafeRawBufferPointer) -> Bool {
+    static func matches(status: Int, _ body: UnsafeRawBufferPointer) -> Bool {
         guard status == 400 || status == 413 || status == 422 || status == 500 else { return false }
-        return holds(body, anyOf: words)
+        return contains(body, anyOf: words)
     }
 
-    static func holds(_ body: UnsafeRawBufferPointer, anyOf words: [StaticString]) -> Bool {
+    static func contains(_ body: UnsafeRawBufferPointer, anyOf words: [StaticString]) -> Bool {
         words.contains { memmem(body.baseAddress, body.count, $0.utf8Start, $0.utf8CodeUnitCount) != nil }
     }
 
@@ -232,17 +232,17 @@ extension ModelRoutes {
         let likely = max(prompt / Self.likelyExcess, 1)
         if candidates.contains(where: { likely + answer <= $0.maxContextTokens }) { return likely + answer }
         if candidates.contains(where: { likely <= $0.maxContextTokens }) { return likely }
-        let able = candidates.filter { choice.exclusion(of: $0, for: needs) == nil }
-        guard let most = able.map(\.maxContextTokens).max(), prompt / Self.maxExcess <= most else { return likely }
-        return most
+        let capable = candidates.filter { choice.exclusion(of: $0, for: needs) == nil }
+        guard let maximum = capable.map(\.maxContextTokens).max(), prompt / Self.maxExcess <= maximum else { return likely }
+        return maximum
     }
 }
 
 extension RequestNeeds {
     /// Requires a longer context than this candidate's, after its server rejected the prompt as too long.
     mutating func isTooLong(for candidate: Candidate) {
-        let most = 1 << 40
-        contextTokens = max(contextTokens, min(candidate.variant.contextTokens.value ?? 0, most) + 1)
+        let maximum = 1 << 40
+        contextTokens = max(contextTokens, min(candidate.variant.contextTokens.value ?? 0, maximum) + 1)
     }
 }
 
@@ -310,7 +310,7 @@ extension ResponseSink {
     }
 
     /// Ends a stream that has no data with an error event and no `[DONE]`.
-    func say(_ failure: LateFailure, _ dialect: Dialect) async throws(TransportError) {
+    func sendError(_ failure: LateFailure, _ dialect: Dialect) async throws(TransportError) {
         try await write(failure.event(dialect))
         try await finishResponse()
     }

@@ -35,7 +35,7 @@ public final class EndpointMonitor: Sendable {
     private let status: StatusRequest?
     private let interval: UInt64
     private let changed: @Sendable () -> Void
-    private let took: @Sendable ([ScheduledJob]) -> Void
+    private let onJobs: @Sendable ([ScheduledJob]) -> Void
     private let log: @Sendable (String) -> Void
     private struct State {
         var reports: [String: EndpointAssessment.Report] = [:]
@@ -59,10 +59,10 @@ public final class EndpointMonitor: Sendable {
     ///   - status: If nil, only the endpoint's status and our own requests are used.
     ///   - interval: Nanoseconds between polls. The service's response is cached for a minute regardless.
     ///   - changed: Called after the first poll and after each that changes the catalog.
-    ///   - took: Receives the resource usage of these models' jobs whenever it is reported.
+    ///   - onJobs: Receives the resource usage of these models' jobs whenever it is reported.
     public init(
         backend: GlobusBackend, models: [LocalModel], status: StatusRequest?, interval: UInt64,
-        changed: @escaping @Sendable () -> Void, took: @escaping @Sendable ([ScheduledJob]) -> Void,
+        changed: @escaping @Sendable () -> Void, onJobs: @escaping @Sendable ([ScheduledJob]) -> Void,
         log: @escaping @Sendable (String) -> Void
     ) {
         self.backend = backend
@@ -72,7 +72,7 @@ public final class EndpointMonitor: Sendable {
         self.status = status
         self.interval = interval
         self.changed = changed
-        self.took = took
+        self.onJobs = onJobs
         self.log = log
     }
 
@@ -105,12 +105,12 @@ public final class EndpointMonitor: Sendable {
         let isBusy = backend.callbacks.hasWorked(at: backend.userEndpoint, withinSeconds: 0)
         var hasChanged = false
         for (model, backend) in models {
-            let judgement = EndpointAssessment(
+            let assessment = EndpointAssessment(
                 endpoint: endpoint, report: report(of: model, now: now), consoleNodes: consoleNodes,
                 history: backend.history,
                 isBusy: isBusy, jobIdleSeconds: backend.settings.jobIdleSeconds, now: now)
-            backend.lacksJob = judgement.lacksJob
-            if model.observe(judgement.observation) { hasChanged = true }
+            backend.lacksJob = assessment.lacksJob
+            if model.observe(assessment.observation) { hasChanged = true }
         }
         return hasChanged
     }
@@ -207,7 +207,7 @@ public final class EndpointMonitor: Sendable {
                 let jobs = ScheduledJob.read(value) { name in
                     models.first { $0.model.upstreamModel == name || $0.model.id == name }?.model.id
                 }
-                if !jobs.isEmpty { took(jobs) }
+                if !jobs.isEmpty { onJobs(jobs) }
                 var reports = Self.read(value)
                 if Self.listsAllJobs(value) {
                     for (model, _) in models where reports[model.upstreamModel] == nil && reports[model.id] == nil {

@@ -7,10 +7,10 @@ struct Abilities: Sendable, Equatable {
     private(set) var has: Capabilities = []
     private(set) var lacks: Capabilities = []
 
-    /// - Parameter isAble: nil if unknown.
-    mutating func record(_ capability: Capabilities, _ isAble: Bool?) {
-        guard let isAble else { return }
-        if isAble { has.insert(capability) } else { lacks.insert(capability) }
+    /// - Parameter showsCapability: nil if unknown.
+    mutating func record(_ capability: Capabilities, _ showsCapability: Bool?) {
+        guard let showsCapability else { return }
+        if showsCapability { has.insert(capability) } else { lacks.insert(capability) }
     }
 
     mutating func add(_ other: Abilities) {
@@ -69,7 +69,7 @@ struct AbilityProbe: Sendable {
     }
 
     /// Whether a probe's response shows the capability; nil if it is inconclusive.
-    static func isAble(status: Int, body: [UInt8]) -> Bool? {
+    static func showsCapability(status: Int, body: [UInt8]) -> Bool? {
         let text = String(decoding: body.prefix(2000), as: UTF8.self)
         switch status {
         // A 404 about the model means that the route exists.
@@ -129,7 +129,7 @@ extension ServerPoll {
         }
         for probe in AbilityProbe.all(engine, model: model) {
             guard let answer = try await post(probe) else { continue }
-            found.record(probe.capability, AbilityProbe.isAble(status: answer.status, body: answer.body))
+            found.record(probe.capability, AbilityProbe.showsCapability(status: answer.status, body: answer.body))
         }
         if engine == .vLLM { found.record(.tokenization, true) }
         server.learn(found, of: model)

@@ -63,7 +63,7 @@ struct ServerPoll {
                         properties.add(to: &seen)
                         report.models[name] = seen
                     }
-                    isAwake = !server.sleeps(properties.isSleeping)
+                    isAwake = !server.setSleeping(properties.isSleeping)
                 }
             case .vLLM: try await addVersion(&report)
             case .sglang, nil: break
@@ -132,7 +132,7 @@ struct ServerPoll {
                 guard answer.status == 200, let properties = ServerProperties(answer.body) else { continue }
                 properties.add(to: &seen)
                 report.models[name] = seen
-                guard !server.sleeps(properties.isSleeping), let metrics = try await getIfQuick("/metrics" + query),
+                guard !server.setSleeping(properties.isSleeping), let metrics = try await getIfQuick("/metrics" + query),
                     metrics.status == 200
                 else { continue }
                 report.loads[name] = ServerLoad(metrics.body)

@@ -150,7 +150,7 @@ public final class HedgeBudget: Sendable {
     /// There is no initial reserve: two of the first hundred requests may be hedged, and none of the first 49.
     private let budget = Locked(RetryBudget(share: HedgeRule.maxShare, reserve: 0, perMinute: 0, maximum: 100))
     /// Second attempts made.
-    public let made = Atomic<Int>(0)
+    public let started = Atomic<Int>(0)
     /// Second attempts that delivered the response.
     public let won = Atomic<Int>(0)
     /// Second attempts denied by the budget.
@@ -164,7 +164,7 @@ public final class HedgeBudget: Sendable {
             budget.share = min(rule.share, HedgeRule.maxShare)
             return budget.take(requests: requests, now: now)
         }
-        if isGranted { made.increment() } else { denied.increment() }
+        if isGranted { started.increment() } else { denied.increment() }
         return isGranted
     }
 }

@@ -11,9 +11,9 @@ extension Router {
         _ request: InferenceRequest, _ step: AttemptPlan.Step, _ routes: ModelRoutes, _ attemptPlan: AttemptPlan
     ) -> Hedge? {
         guard let rule = policies.hedge, !step.queues, routes.candidates.count > 1,
-            (1...rule.promptTokens).contains(request.needs.promptTokens), request.wording.made == nil,
+            (1...rule.promptTokens).contains(request.needs.promptTokens), request.upstreamForm.generatedBody == nil,
             request.body.count < RequestWriter.expectAbove / 2,
-            request.wording.splices.isEmpty, routes.candidates[step.index].variant.state == .running
+            request.upstreamForm.splices.isEmpty, routes.candidates[step.index].variant.state == .running
         else { return nil }
         let time: FirstByteTime
         switch routes.targets[step.index] {
@@ -45,7 +45,7 @@ extension Router {
         _ wait: FirstByteWait, _ hedge: Hedge
     ) async throws(TransportError) -> Race {
         let loop = request.loop
-        let due = wait.began &+ hedge.after
+        let due = wait.startedAt &+ hedge.after
         var limit = wait.deadline
         var second: Hedge.Flight?
         while true {
@@ -53,7 +53,7 @@ extension Router {
                 if let status = try connection.firstByteNow() {
                     if let second {
                         if let end = refusal(status, connection, hedge.routes.candidates[hedge.step.index]) {
-                            lose(connection, wait, end, to: second, request, hedge)
+                            abandonFirstAttempt(connection, wait, end, to: second, request, hedge)
                             return .second(second)
                         }
                         drop(second, .outrun, request, hedge)
@@ -69,7 +69,7 @@ extension Router {
                     throw error
                 }
                 if error.code == .timedOut { counters.firstBytesLate.increment() }
-                lose(connection, wait, .failed(error.message), to: second, request, hedge)
+                abandonFirstAttempt(connection, wait, .failed(error.message), to: second, request, hedge)
                 return .second(second)
             }
             if loop.now >= limit { limit = wait.last }
@@ -77,7 +77,7 @@ extension Router {
                 do throws(TransportError) {
                     if let status = try flight.connection.firstByteNow() {
                         guard let end = refusal(status, flight.connection, flight.candidate) else {
-                            lose(connection, wait, .outrun, to: flight, request, hedge)
+                            abandonFirstAttempt(connection, wait, .outrun, to: flight, request, hedge)
                             return .second(flight)
                         }
                         drop(flight, end, request, hedge)
@@ -114,7 +114,7 @@ extension Router {
         let trace = request.trace
         defer { request.trace = trace }
         request.trace?.tries(hedge.receipt)
-        candidate.load.began(now: now)
+        candidate.load.recordStart(now: now)
         request.cancellation.attempts.1 = first.stream
         var opened: HTTPClientConnection?
         do throws(TransportError) {
@@ -141,12 +141,12 @@ extension Router {
 
     /// Continues with only the second attempt.
     @inline(never)
-    func goOn(
+    func continueSecondAttempt(
         with flight: Hedge.Flight, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        request.inFlight.goes(to: flight.candidate.node)
+        request.inFlight.setTarget(to: flight.candidate.node)
         // A block that was set while this was the second attempt has not been applied to it yet.
-        if let current = blocks.current { request.inFlight.meet(current, me: me, nowSeconds: Self.nowSeconds) }
+        if let current = blocks.current { request.inFlight.applyBlocks(current, me: me, nowSeconds: Self.nowSeconds) }
         var leg = Leg(to: flight.connection.upstream, .peer(flight.candidate, queues: false))
         defer { flight.candidate.load.ended(reported: leg.isLoadReported) }
         let site = flight.candidate.node.siteName
@@ -167,7 +167,7 @@ extension Router {
     }
 
     /// Ends the first attempt in favor of the second.
-    private func lose(
+    private func abandonFirstAttempt(
         _ connection: HTTPClientConnection, _ wait: FirstByteWait, _ end: ReceiptTrail.End, to flight: Hedge.Flight,
         _ request: InferenceRequest, _ hedge: Hedge
     ) {
@@ -177,7 +177,7 @@ extension Router {
         wait.givenUp(now: now)
         if case .failed(let why) = end {
             counters.failovers.increment()
-            if !request.inFlight.isBlocked { blame(first, why, now: now, began: wait.began) }
+            if !request.inFlight.isBlocked { recordCandidateFailure(first, why, now: now, startedAt: wait.startedAt) }
         }
         hedge.takesOver(flight.index, end, now: now)
         connection.stream.close()
@@ -191,15 +191,15 @@ extension Router {
         // Keep only the first attempt's stream.
         request.cancellation.attempts = (request.cancellation.attempts.1, nil)
         flight.connection.stream.close()
-        settle(flight.candidate, end, hedge, now: request.loop.now, began: flight.wait.began)
+        settle(flight.candidate, end, hedge, now: request.loop.now, startedAt: flight.wait.startedAt)
     }
 
     private func settle(
-        _ candidate: Candidate, _ end: ReceiptTrail.End, _ hedge: Hedge, now: UInt64, began: UInt64? = nil
+        _ candidate: Candidate, _ end: ReceiptTrail.End, _ hedge: Hedge, now: UInt64, startedAt: UInt64? = nil
     ) {
         candidate.load.ended(reported: false)
         switch end {
-        case .failed(let why): blame(candidate, why, now: now, began: began)
+        case .failed(let why): recordCandidateFailure(candidate, why, now: now, startedAt: startedAt)
         case .refused: candidate.load.refused(now: now)
         default: break
         }

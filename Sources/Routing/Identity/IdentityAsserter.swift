@@ -48,7 +48,7 @@ public final class IdentityAsserter: Sendable {
     /// An assertion is renewed when it has less than this lifetime left.
     private static let renewSeconds: UInt64 = 10
     /// Maximum number of cached assertions.
-    static let kept = 4096
+    static let maxCachedAssertions = 4096
 
     private let me: NodeID
     private let federation: String
@@ -103,13 +103,13 @@ public final class IdentityAsserter: Sendable {
         {
             return known.token
         }
-        guard IdentityLimits.hold(disclosed), let token = sign(disclosed, project, for: site, by: signer, nowSeconds) else {
+        guard IdentityLimits.allow(disclosed), let token = sign(disclosed, project, for: site, by: signer, nowSeconds) else {
             return nil
         }
         cache.withLock {
-            if $0.count >= Self.kept {
+            if $0.count >= Self.maxCachedAssertions {
                 $0 = $0.filter { nowSeconds < $0.value.issuedAt + IdentityLimits.lifetimeSeconds }
-                if $0.count >= Self.kept { $0.removeAll() }
+                if $0.count >= Self.maxCachedAssertions { $0.removeAll() }
             }
             $0[key] = CachedAssertion(identity: disclosed, token: token, issuedAt: nowSeconds)
         }
@@ -176,7 +176,7 @@ public enum IdentityLimits {
     public static let textBytes = 256
 
     /// Whether an identity is within these limits.
-    static func hold(_ user: UserIdentity) -> Bool {
+    static func allow(_ user: UserIdentity) -> Bool {
         let texts = [user.subject, user.username, user.identityProvider ?? "", user.domain ?? ""]
         return !user.subject.isEmpty && user.groups.count <= groups && user.policies.count <= policies
             && texts.allSatisfy { $0.utf8.count <= textBytes } && user.groups.allSatisfy { $0.utf8.count <= textBytes }

@@ -14,18 +14,18 @@ public final class IdentityVerifier: Sendable {
         let project: String?
         /// The peer's vouching rights at the last evaluation, and its result.
         let vouching: Vouching
-        let judgement: Result<RequestUser, VouchingRefusal>
+        let userResult: Result<RequestUser, VouchingRefusal>
 
         init(peer: NodeID, issuedAt: UInt64, expiresAt: UInt64, asserted: UserIdentity, project: String?, vouching: Vouching)
         {
             (self.peer, self.issuedAt, self.expiresAt) = (peer, issuedAt, expiresAt)
             (self.asserted, self.project, self.vouching) = (asserted, project, vouching)
-            judgement = IdentityVerifier.judge(asserted, project, vouching)
+            userResult = IdentityVerifier.resolveUser(asserted, project, vouching)
         }
     }
 
     /// Maximum number of cached assertions.
-    static let kept = 8192
+    static let maxCachedAssertions = 8192
 
     private let site: String
     private let federation: String
@@ -69,44 +69,44 @@ public final class IdentityVerifier: Sendable {
         if let known = cache.withLock({ $0[digest] }) {
             guard known.peer == peer else { throw .otherSigner }
             try Self.checkTime(issuedAt: known.issuedAt, expiresAt: known.expiresAt, nowSeconds)
-            if known.vouching == vouching { return try Self.user(known.judgement) }
+            if known.vouching == vouching { return try Self.user(known.userResult) }
             // The site's vouching rights have changed since the last evaluation.
             let judged = VerifiedAssertion(
                 peer: peer, issuedAt: known.issuedAt, expiresAt: known.expiresAt, asserted: known.asserted,
                 project: known.project, vouching: vouching)
             cache.withLock { if $0[digest] != nil { $0[digest] = judged } }
-            return try Self.user(judged.judgement)
+            return try Self.user(judged.userResult)
         }
         let claims = try open(Array(token), from: peer)
         // An assertion for a site with our name in another federation is not for us.
         let audience = peer.federation == nil ? site : "\(federation):\(site)"
         guard claims.aud == audience else { throw .otherAudience }
         guard claims.exp >= claims.iat, claims.exp - claims.iat <= IdentityLimits.lifetimeSeconds,
-            IdentityLimits.hold(claims.user), claims.project.map(Project.isName) ?? true
+            IdentityLimits.allow(claims.user), claims.project.map(Project.isName) ?? true
         else { throw .malformed }
         try Self.checkTime(issuedAt: claims.iat, expiresAt: claims.exp, nowSeconds)
         let verified = VerifiedAssertion(
             peer: peer, issuedAt: claims.iat, expiresAt: claims.exp, asserted: claims.user, project: claims.project,
             vouching: vouching)
         cache.withLock {
-            if $0.count >= Self.kept {
+            if $0.count >= Self.maxCachedAssertions {
                 $0 = $0.filter { nowSeconds <= $0.value.expiresAt + IdentityLimits.leewaySeconds }
-                if $0.count >= Self.kept { $0.removeAll() }
+                if $0.count >= Self.maxCachedAssertions { $0.removeAll() }
             }
             $0[digest] = verified
         }
-        return try Self.user(verified.judgement)
+        return try Self.user(verified.userResult)
     }
 
-    private static func judge(
+    private static func resolveUser(
         _ asserted: UserIdentity, _ project: String?, _ vouching: Vouching
     ) -> Result<RequestUser, VouchingRefusal> {
         if let refusal = vouching.refusal(of: asserted) { return .failure(refusal) }
         return .success(RequestUser(vouching.seen(asserted), project: project))
     }
 
-    private static func user(_ judgement: Result<RequestUser, VouchingRefusal>) throws(IdentityRefusal) -> RequestUser {
-        switch judgement {
+    private static func user(_ userResult: Result<RequestUser, VouchingRefusal>) throws(IdentityRefusal) -> RequestUser {
+        switch userResult {
         case .success(let user): return user
         case .failure(let refusal): throw .notVouched(refusal)
         }

@@ -7,7 +7,7 @@ import Transport
 /// reconnects in the background after a failure or a certificate renewal.
 public struct LinkWarmer: Sendable {
     private let router: Router
-    private let warmth: ConnectionPool.KeepWarmPolicy
+    private let keepWarmPolicy: ConnectionPool.KeepWarmPolicy
     private let log: @Sendable (String) -> Void
 
     /// Maximum interval between two checks of all links.
@@ -17,9 +17,9 @@ public struct LinkWarmer: Sendable {
     /// Maximum backoff of a failing link, in nanoseconds.
     private static let longestPause: UInt64 = 30_000_000_000
 
-    public init(router: Router, warmth: ConnectionPool.KeepWarmPolicy, log: @escaping @Sendable (String) -> Void) {
+    public init(router: Router, keepWarmPolicy: ConnectionPool.KeepWarmPolicy, log: @escaping @Sendable (String) -> Void) {
         self.router = router
-        self.warmth = warmth
+        self.keepWarmPolicy = keepWarmPolicy
         self.log = log
     }
 
@@ -30,7 +30,7 @@ public struct LinkWarmer: Sendable {
     /// The state of a worker's links.
     private final class State {
         var links: [ObjectIdentifier: Entry] = [:]
-        /// How many links may be dialled at once. Handshakes cost processor time: if all nodes dial all others, all time out.
+        /// How many links may be dialed at once. Handshakes cost processor time: if all nodes dial all others, all time out.
         var window = 4
     }
 
@@ -58,7 +58,7 @@ public struct LinkWarmer: Sendable {
                 entry.isBusy = true
                 worker.spawn { context in await self.maintain(link, context) }
             }
-            await alarm.sleep(nanoseconds: min(Self.roundNanoseconds, max(warmth.pingAfter / 4, 20_000_000)))
+            await alarm.sleep(nanoseconds: min(Self.roundNanoseconds, max(keepWarmPolicy.pingAfter / 4, 20_000_000)))
         }
     }
 
@@ -76,15 +76,17 @@ public struct LinkWarmer: Sendable {
     private func maintain(_ link: MeshLink, _ context: WorkerContext) async {
         let state = context.attachment(State.self) { State() }
         let entry = entry(of: link, state)
-        let began = context.loop.now
+        let startedAt = context.loop.now
         defer { entry.isBusy = false }
         let deadline = context.loop.now &+ Self.maintenanceNanoseconds
         do throws(TransportError) {
-            try await context.pool.tend(link.upstream, warmth, deadline: deadline) {
+            try await context.pool.keepWarm(link.upstream, keepWarmPolicy, deadline: deadline) {
                 (connection) throws(TransportError) in
                 try await Self.ping(connection, link.node, deadline: deadline)
             }
-            if !entry.isUp, context.loop.now &- began < Self.roundNanoseconds { state.window = min(state.window + 1, 32) }
+            if !entry.isUp, context.loop.now &- startedAt < Self.roundNanoseconds {
+                state.window = min(state.window + 1, 32)
+            }
             (entry.failures, entry.isUp) = (0, true)
         } catch {
             if error.code == .timedOut || error.code == .handshakeCut { state.window = max(state.window / 2, 2) }
@@ -202,7 +204,7 @@ public final class LinkMetrics: Sendable {
             for (node, count) in figures.idleConnections { series.add(["node": "\(node)"], count) }
         }
         page.gauge("meshnode_carrier_splices_open", "Connections being relayed.", figures.splices)
-        page.counter("meshnode_carrier_splices_total", "Connections relayed.", figures.splicesEver)
+        page.counter("meshnode_carrier_splices_total", "Connections relayed.", figures.totalSplices)
         page.counter("meshnode_carrier_bytes_total", "Bytes relayed for other nodes, in both directions.", figures.bytes)
         page.counter("meshnode_carrier_refused_total", "Rejected reverse connections and relay requests.", figures.refusals)
     }

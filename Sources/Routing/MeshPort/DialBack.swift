@@ -30,7 +30,7 @@ public final class DialBack: Sendable {
     }
 
     private let secured: TLSSource
-    private let way: @Sendable (String) -> DialPath
+    private let dialPath: @Sendable (String) -> DialPath
     private let limits: Limits
     private let spent = Locked(DialCounts())
 
@@ -43,13 +43,13 @@ public final class DialBack: Sendable {
 
     /// - Parameters:
     ///   - secured: the TLS configuration for outgoing links.
-    ///   - way: returns how to reach a host, directly or through a proxy.
+    ///   - dialPath: returns how to reach a host, directly or through a proxy.
     public init(
-        securedBy secured: TLSSource, way: @escaping @Sendable (String) -> DialPath = { _ in .direct },
+        securedBy secured: TLSSource, dialPath: @escaping @Sendable (String) -> DialPath = { _ in .direct },
         limits: Limits = Limits()
     ) {
         self.secured = secured
-        self.way = way
+        self.dialPath = dialPath
         self.limits = limits
     }
 
@@ -94,7 +94,7 @@ public final class DialBack: Sendable {
     private func reaches(_ node: NodeID, at target: HostPort, _ pool: ConnectionPool) async -> Bool {
         var settings = Upstream.Settings()
         settings.connectTimeout = limits.timeout
-        let upstream = Upstream(target: target, securedBy: secured, settings: settings, way: way(target.host))
+        let upstream = Upstream(target: target, securedBy: secured, settings: settings, dialPath: dialPath(target.host))
         do throws(TransportError) {
             let connection = try await pool.acquire(
                 upstream, fresh: true, deadline: mesh_monotonic_ns() &+ limits.timeout)

@@ -51,8 +51,8 @@ final class EnrolmentLimiter: Sendable {
         var burst = 100.0
         var perSecond = 2.0
         /// Burst size and refill rate for all addresses together.
-        var burstOfAll = 500.0
-        var perSecondOfAll = 20.0
+        var totalBurst = 500.0
+        var totalPerSecond = 20.0
         /// Maximum number of addresses tracked.
         var addresses = 4096
     }
@@ -97,8 +97,8 @@ final class EnrolmentLimiter: Sendable {
             var wait = own.take(burst: settings.burst, perSecond: settings.perSecond, now: now)
             // An address over its own limit does not use up the shared bucket.
             if wait == 0 {
-                var all = state.all ?? Bucket(level: settings.burstOfAll, at: now)
-                wait = all.take(burst: settings.burstOfAll, perSecond: settings.perSecondOfAll, now: now)
+                var all = state.all ?? Bucket(level: settings.totalBurst, at: now)
+                wait = all.take(burst: settings.totalBurst, perSecond: settings.totalPerSecond, now: now)
                 state.all = all
             }
             if state.byAddress.count >= settings.addresses, state.byAddress[address] == nil { state.byAddress.removeAll() }
@@ -113,7 +113,7 @@ extension MeshPort {
     @inline(never)
     func enrol(_ exchange: HTTPExchange, _ enrolment: any Enrolment) async {
         let address = exchange.stream.remoteAddress
-        if let seconds = strangers.refuses(address?.host ?? "", now: exchange.worker.loop.now) {
+        if let seconds = enrolmentLimiter.refuses(address?.host ?? "", now: exchange.worker.loop.now) {
             exchange.closesAfter = true
             let refusal = EnrolmentResponse.refusal(
                 429, "too_many_requests", "too many requests to join; try again in \(seconds) s")

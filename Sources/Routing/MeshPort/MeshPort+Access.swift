@@ -50,7 +50,7 @@ extension MeshPort {
         let nowSeconds = mesh_realtime_ns() / 1_000_000_000
         do throws(IdentityRefusal) {
             guard let user = try identify(exchange, peer, nowSeconds) else { throw .missing }
-            let block = router.blocks.current?.against(
+            let block = router.blocks.current?.matchingBlock(
                 user: user.identity, key: nil, model: "", from: peer, nowSeconds: nowSeconds)
             guard let block else { return .admitted(user) }
             await refuse(exchange, block, nil)
@@ -106,7 +106,7 @@ extension MeshPort {
     /// Whether a block applies to a peer's request. Call this after registering the request, so that later blocks find it.
     func isBlocked(_ inFlight: InFlightRequest) -> Bool {
         guard let blocks = router.blocks.current else { return false }
-        inFlight.meet(blocks, me: router.me, nowSeconds: Router.nowSeconds)
+        inFlight.applyBlocks(blocks, me: router.me, nowSeconds: Router.nowSeconds)
         return inFlight.isEndedByBlock
     }
 
@@ -137,7 +137,7 @@ extension MeshPort {
         return try await quotas.take(
             QuotaRequest(
                 user: user, project: request.project, model: request.needs.model, peer: peer.siteName),
-            TokenEstimate(expected: tokens, least: request.needs.promptTokens), leavesHeadroom: request.priority == .batch,
+            TokenEstimate(expected: tokens, minimum: request.needs.promptTokens), leavesHeadroom: request.priority == .batch,
             now: mesh_realtime_ns() / 1_000_000,
             deadline: exchange.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
     }
@@ -160,7 +160,7 @@ extension Router {
     /// The failure for a response that says a site's quota is exceeded. The client gets the site's message if no other site serves the request.
     func overQuota(_ connection: HTTPClientConnection, site: String) async -> RoutingFailure {
         // No `Retry-After` means that a retry cannot succeed.
-        let seconds = connection.head.first(.retryAfter) == nil ? nil : retryAfterSeconds(connection, most: 86_400)
+        let seconds = connection.head.first(.retryAfter) == nil ? nil : retryAfterSeconds(connection, maximum: 86_400)
         let upstreamError = FirstError(
             status: 429, body: await discard(connection),
             otherwise: "a quota of site \(site) would be exceeded by this request")

@@ -78,7 +78,7 @@ extension MeshPort {
     ) async -> (request: InferenceRequest, quotas: QuotaReservation?)? {
         guard case .admitted(let user) = await admit(exchange, to: model, from: peer, link: link) else { return nil }
         let inFlight = exchange.inFlight
-        inFlight.isOf(user)
+        inFlight.setUser(user)
         if isBlocked(inFlight) {
             await refuseBlocked(exchange, model)
         } else if let reason = reasonToRefuse(model) {
@@ -169,7 +169,7 @@ extension MeshPort {
             throw HTTPSyntaxError(status: 400, reason: "the model in the body does not match Meshnode-Model")
         }
         request.body = range
-        request.wording.modelRange = named
+        request.upstreamForm.modelRange = named
         request.promptRange = scan.prompt
         request.parameterRanges = scan.parameters
         request.isStream = scan.stream

@@ -24,7 +24,7 @@ public final class MeshPort: HTTPHandler {
     private let audit: @Sendable (NodeID, DirectUse) -> Void
     private let enrolment: (any Enrolment)?
     let recovery: @Sendable ([UInt8]) async -> EnrolmentResponse
-    let strangers = EnrolmentLimiter()
+    let enrolmentLimiter = EnrolmentLimiter()
     let refusals: @Sendable (NodeID, String) -> Void
     private let routes: [MeshRoute]
     private let trustRound: @Sendable () -> UInt64

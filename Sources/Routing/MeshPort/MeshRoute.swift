@@ -76,7 +76,7 @@ extension Router {
         _ node: NodeID, _ path: StaticString, _ body: [UInt8], for user: RequestUser, limit: Int, deadline: UInt64,
         _ worker: WorkerContext
     ) async throws(TransportError) -> BufferedHTTPResponse {
-        if let block = blocks.current?.against(sendingTo: node, nowSeconds: Self.nowSeconds) {
+        if let block = blocks.current?.matchingBlock(sendingTo: node, nowSeconds: Self.nowSeconds) {
             throw TransportError(.connectionLost, block.message(at: me))
         }
         guard let upstream = view.upstream(of: node) else {

@@ -12,9 +12,9 @@ struct PeerFieldError: Error, Equatable {
 /// Only the values that this version writes are accepted. Missing headers have defaults, and unknown `Meshnode-` headers are ignored for later
 /// versions.
 struct PeerFields: Equatable {
-    static let mostTokens = 1_000_000_000
-    static let mostSeconds = 86_400
-    static let longestText = 1024
+    static let maxTokens = 1_000_000_000
+    static let maxSeconds = 86_400
+    static let maxTextBytes = 1024
 
     var model: String?
     var requestID = RequestID.empty
@@ -99,21 +99,21 @@ struct PeerFields: Equatable {
             priority = found
         case .tokens:
             var reader = Digits(value)
-            guard reader.skip("prompt="), let prompt = reader.number(upTo: Self.mostTokens), reader.skip("; answer="),
-                let answer = reader.number(upTo: Self.mostTokens), reader.isAtEnd
-            else { throw wrong(name, "prompt=N; answer=M, up to \(Self.mostTokens) each") }
+            guard reader.skip("prompt="), let prompt = reader.number(upTo: Self.maxTokens), reader.skip("; answer="),
+                let answer = reader.number(upTo: Self.maxTokens), reader.isAtEnd
+            else { throw wrong(name, "prompt=N; answer=M, up to \(Self.maxTokens) each") }
             promptTokens = prompt
             answerTokens = answer
         case .deadline:
             var reader = Digits(value)
             var milliseconds: Int?
-            if let whole = reader.number(upTo: Self.mostSeconds), reader.skip("."), value.count - reader.position == 3,
+            if let whole = reader.number(upTo: Self.maxSeconds), reader.skip("."), value.count - reader.position == 3,
                 let rest = reader.number(upTo: 999), reader.isAtEnd
             {
                 milliseconds = whole * 1000 + rest
             }
-            guard let milliseconds, milliseconds > 0, milliseconds <= Self.mostSeconds * 1000 else {
-                throw wrong(name, "seconds above 0 and up to \(Self.mostSeconds), with three decimals")
+            guard let milliseconds, milliseconds > 0, milliseconds <= Self.maxSeconds * 1000 else {
+                throw wrong(name, "seconds above 0 and up to \(Self.maxSeconds), with three decimals")
             }
             nanosecondsLeft = UInt64(milliseconds) * 1_000_000
         case .continues:
@@ -127,7 +127,7 @@ struct PeerFields: Equatable {
     }
 
     private func bounded(_ value: UnsafeRawBufferPointer, _ name: Name) throws(PeerFieldError) -> UnsafeRawBufferPointer {
-        guard value.count <= Self.longestText else { throw wrong(name, "at most \(Self.longestText) bytes") }
+        guard value.count <= Self.maxTextBytes else { throw wrong(name, "at most \(Self.maxTextBytes) bytes") }
         return value
     }
 
@@ -172,9 +172,9 @@ struct PeerFields: Equatable {
     static func tokens(_ prompt: Int, _ answer: Int) -> ShortText {
         var text = ShortText()
         text.append("prompt=")
-        text.append(min(max(prompt, 0), mostTokens))
+        text.append(min(max(prompt, 0), maxTokens))
         text.append("; answer=")
-        text.append(min(max(answer, 0), mostTokens))
+        text.append(min(max(answer, 0), maxTokens))
         return text
     }
 
@@ -184,7 +184,7 @@ struct PeerFields: Equatable {
         // Round up, so that the request never times out early.
         let left = deadline > now ? deadline - now : 1
         let milliseconds = left / 1_000_000 + (left % 1_000_000 > 0 ? 1 : 0)
-        let bounded = Int(min(max(milliseconds, 1), UInt64(mostSeconds) * 1000))
+        let bounded = Int(min(max(milliseconds, 1), UInt64(maxSeconds) * 1000))
         var text = ShortText()
         text.append(bounded / 1000)
         text.append(".")
@@ -211,12 +211,12 @@ private struct Digits {
         return true
     }
 
-    mutating func number(upTo most: Int) -> Int? {
+    mutating func number(upTo maximum: Int) -> Int? {
         let start = position
         var value = 0
         while position < bytes.count, bytes[position] >= 48, bytes[position] <= 57 {
             value = value * 10 + Int(bytes[position] - 48)
-            guard value <= most else { return nil }
+            guard value <= maximum else { return nil }
             position += 1
         }
         return position > start ? value : nil

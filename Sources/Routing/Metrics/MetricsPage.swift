@@ -61,7 +61,7 @@ public struct MetricSeries {
     public enum Beyond: Sendable {
         case sum
         /// The minimum, which for times is the earliest.
-        case least
+        case minimum
     }
 
     public typealias Labels = KeyValuePairs<String, String>
@@ -112,7 +112,7 @@ public struct MetricSeries {
         }
         switch beyond {
         case .sum: others[index].value += value
-        case .least: others[index].value = min(others[index].value, value)
+        case .minimum: others[index].value = min(others[index].value, value)
         }
         return false
     }

@@ -33,7 +33,7 @@ public struct RecordText {
         text.append(#","parameters":"#)
         text.append(run.parameters?.recordText ?? "null")
         text.member(#","finish":"#, run.finish)
-        text.member(#","outcome":"#, labels.outcomeHere.rawValue)
+        text.member(#","outcome":"#, labels.localOutcome.rawValue)
         return text.text
     }
 
@@ -59,7 +59,7 @@ extension TextBuffer {
 
 extension RequestLabels {
     /// The outcome of this node's part of the response. A part that another site continued counts as interrupted.
-    fileprivate var outcomeHere: RequestRecord.Outcome { outcome == .failed ? .answered : outcome }
+    fileprivate var localOutcome: RequestRecord.Outcome { outcome == .failed ? .answered : outcome }
 
     /// The nodes that produced the response or parts of it, in order.
     ///

@@ -93,12 +93,12 @@ extension VerifiedRecord {
         }
         let earlier = document["earlier"]?.items ?? []
         guard earlier.count <= earlierAllowed else { throw .noRecord("more than \(earlierAllowed) earlier records") }
-        var proven: [VerifiedRecord] = []
-        for part in earlier + [document] { proven.append(try check(part, roots, now)) }
-        guard proven.allSatisfy({ $0.requestID == proven[0].requestID }) else {
+        var verifiedRecords: [VerifiedRecord] = []
+        for part in earlier + [document] { verifiedRecords.append(try check(part, roots, now)) }
+        guard verifiedRecords.allSatisfy({ $0.requestID == verifiedRecords[0].requestID }) else {
             throw .wrong("the records are of different requests")
         }
-        return proven
+        return verifiedRecords
     }
 
     private static func check(
@@ -132,10 +132,10 @@ extension VerifiedRecord {
         }
 
         // 3) Check that, when it signed, the federation certified the signer as the named node.
-        return try proven(signed, by: chain, roots, now)
+        return try verifiedRecord(signed, by: chain, roots, now)
     }
 
-    private static func proven(
+    private static func verifiedRecord(
         _ record: WireValue, by chain: [Certificate], _ roots: [Certificate], _ now: UInt64
     ) throws(RecordFault) -> VerifiedRecord {
         func text(_ name: String) throws(RecordFault) -> String {

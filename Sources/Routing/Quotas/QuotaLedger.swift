@@ -200,9 +200,9 @@ public final class QuotaCounter: Sendable {
         }
     }
 
-    public func stand(nowMilliseconds: UInt64) -> QuotaStatus {
+    public func status(nowMilliseconds: UInt64) -> QuotaStatus {
         isShared
-            ? shared.stand(of: key, limit: limit, wall: nowMilliseconds) : local.stand(limit: limit, wall: nowMilliseconds)
+            ? shared.status(of: key, limit: limit, wall: nowMilliseconds) : local.status(limit: limit, wall: nowMilliseconds)
     }
 }
 
@@ -220,7 +220,7 @@ final class LocalCount: Sendable {
         quota.withLock { $0.settle(difference, takenAt: moment) }
     }
 
-    func stand(limit: Int, wall: UInt64) -> QuotaStatus { quota.withLock { $0.stand(limit: limit, wall: wall) } }
+    func status(limit: Int, wall: UInt64) -> QuotaStatus { quota.withLock { $0.status(limit: limit, wall: wall) } }
 
     func report(wall: UInt64) -> QuotaReport? { quota.withLock { $0.report(wall: wall) } }
 
@@ -254,8 +254,8 @@ final class SharedQuotas: Sendable {
         state.withLock { $0.machine.settle(difference, of: key, takenAt: moment) }
     }
 
-    func stand(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaStatus {
-        state.withLock { $0.machine.stand(of: key, limit: limit, wall: wall) }
+    func status(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaStatus {
+        state.withLock { $0.machine.status(of: key, limit: limit, wall: wall) }
     }
 
     func answer(_ question: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {

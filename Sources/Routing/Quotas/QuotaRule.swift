@@ -150,15 +150,15 @@ public struct TokenEstimate: Sendable, Equatable {
     /// Expected tokens of prompt and response.
     public var expected: Int
     /// Tokens of the prompt plus the explicitly requested output.
-    public var least: Int
+    public var minimum: Int
 
-    public init(expected: Int, least: Int) {
+    public init(expected: Int, minimum: Int) {
         self.expected = expected
-        self.least = least
+        self.minimum = minimum
     }
 
     /// The amount to reserve under a limit. The expected amount is capped, so that a mere guess cannot block a request forever.
-    func within(_ limit: Int) -> Int { max(least, min(expected, limit)) }
+    func within(_ limit: Int) -> Int { max(minimum, min(expected, limit)) }
 }
 
 /// The rejection of a request by a quota.
@@ -180,10 +180,10 @@ public struct QuotaRefusal: Error, Sendable {
     public let message: String
     /// Nil if a retry cannot succeed.
     public let retryAfterMilliseconds: Int?
-    public let met: AppliedQuotas
+    public let appliedQuotas: AppliedQuotas
 
     /// - Parameter site: this node's site.
-    init(_ meter: QuotaMeter, _ stand: QuotaStatus, _ tokens: TokenEstimate, site: String, met: AppliedQuotas) {
+    init(_ meter: QuotaMeter, _ status: QuotaStatus, _ tokens: TokenEstimate, site: String, appliedQuotas: AppliedQuotas) {
         let amount = meter.amount(tokens)
         let allowed: String
         switch meter.count {
@@ -209,13 +209,13 @@ public struct QuotaRefusal: Error, Sendable {
                 + "site \(site) for more"
         } else {
             reason = .spent
-            let milliseconds = max(1, Int((min(max(stand.resetSeconds, 0), 86_400) * 1000).rounded(.up)))
+            let milliseconds = max(1, Int((min(max(status.resetSeconds, 0), 86_400) * 1000).rounded(.up)))
             retryAfterMilliseconds = milliseconds
-            let left = max(0, stand.remaining)
+            let left = max(0, status.remaining)
             let wants = unit == .tokens ? "\(left) are left, and this request may need \(amount)" : "all are in use"
             message = "\(rule) \(allowed); \(wants): retry in \((milliseconds + 999) / 1000) s"
         }
-        self.met = met
+        self.appliedQuotas = appliedQuotas
     }
 
     /// The delay in whole seconds, for `Retry-After`.

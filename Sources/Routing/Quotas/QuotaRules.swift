@@ -66,7 +66,7 @@ public final class QuotaRules: Sendable {
         if isEmpty, request.keyTokensPerDay == nil { return nil }
         let meters = meters(of: request)
         if meters.isEmpty { return nil }
-        var met = AppliedQuotas(at: now)
+        var appliedQuotas = AppliedQuotas(at: now)
         for (index, meter) in meters.enumerated() {
             let amount = meter.amount(tokens)
             var answer = leavesHeadroom ? meter.refusalForHeadroom(amount, now: now) : nil
@@ -75,24 +75,24 @@ public final class QuotaRules: Sendable {
                 answer = await counter.take(amount, nowMilliseconds: now, deadline: deadline)
             }
             switch answer {
-            case .taken(let stand)?: met.note(stand, of: meter)
-            case .refused(let stand)?:
+            case .taken(let status)?: appliedQuotas.note(status, of: meter)
+            case .refused(let status)?:
                 for taken in meters[..<index] { taken.settle(nil, tokens, takenAt: now) }
                 count(refusalBy: meter)
-                throw QuotaRefusal(meter, stand, tokens, site: site, met: AppliedQuotas(meters, at: now))
+                throw QuotaRefusal(meter, status, tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
             // Only shared counters return nil, and those were asked above.
             case nil: break
             }
         }
-        return QuotaReservation(meters: meters, tokens: tokens, met: met)
+        return QuotaReservation(meters: meters, tokens: tokens, appliedQuotas: appliedQuotas)
     }
 
     /// Remembers the meters of work whose tokens are known only after it ends.
-    public func remember(_ hold: QuotaReservation?, for id: String) {
-        guard let hold else { return }
+    public func remember(_ reservation: QuotaReservation?, for id: String) {
+        guard let reservation else { return }
         later.withLock { later in
             if later.count >= Self.maxEntries { later.removeAll() }
-            later[id] = hold.meters
+            later[id] = reservation.meters
         }
     }
 
@@ -100,10 +100,10 @@ public final class QuotaRules: Sendable {
     ///
     /// - Parameter request: used to find the meters if they are not remembered, as after a restart.
     public func charge(_ tokens: Int, for id: String, otherwise request: @autoclosure () -> QuotaRequest, now: UInt64) {
-        let met = later.withLock { $0.removeValue(forKey: id) } ?? meters(of: request())
-        for case .counted(let counter, .tokens, _) in met.map(\.count) {
+        let appliedQuotas = later.withLock { $0.removeValue(forKey: id) } ?? meters(of: request())
+        for case .counted(let counter, .tokens, _) in appliedQuotas.map(\.count) {
             // Advance the counter to the current window, because settlements for another window are ignored.
-            _ = counter.stand(nowMilliseconds: now)
+            _ = counter.status(nowMilliseconds: now)
             counter.settle(tokens, nowMilliseconds: now)
         }
     }
@@ -179,7 +179,7 @@ public final class QuotaRules: Sendable {
     /// - Parameter now: milliseconds since 1970.
     public func spentToday(byKey id: String, of limit: Int, now: UInt64) -> Int {
         guard case .counted(let counter, _, _) = meter(ofKey: id, limit).count else { return 0 }
-        return max(0, limit - counter.stand(nowMilliseconds: now).remaining)
+        return max(0, limit - counter.status(nowMilliseconds: now).remaining)
     }
 
     private func inFlightCount(_ subject: Subject) -> InFlightCount {
@@ -222,11 +222,11 @@ final class QuotaMeter: Sendable {
     func tryTake(_ amount: Int, now: UInt64) -> QuotaDecision? {
         switch count {
         // An amount above the limit can never be granted, so do not ask.
-        case .counted(let counter, _, _) where amount > limit: return .refused(counter.stand(nowMilliseconds: now))
+        case .counted(let counter, _, _) where amount > limit: return .refused(counter.status(nowMilliseconds: now))
         case .counted(let counter, _, _): return counter.tryTake(amount, nowMilliseconds: now)
         case .inFlight(let running):
-            let stand = QuotaStatus(limit: limit, remaining: 0, resetSeconds: Self.concurrencyRetrySeconds)
-            return running.begin(limit: limit) ? .taken(stand) : .refused(stand)
+            let status = QuotaStatus(limit: limit, remaining: 0, resetSeconds: Self.concurrencyRetrySeconds)
+            return running.begin(limit: limit) ? .taken(status) : .refused(status)
         }
     }
 
@@ -237,8 +237,8 @@ final class QuotaMeter: Sendable {
     ///   nearly the whole limit.
     func refusalForHeadroom(_ amount: Int, now: UInt64) -> QuotaDecision? {
         guard case .counted(let counter, _, _) = count, amount <= limit else { return nil }
-        let stand = counter.stand(nowMilliseconds: now)
-        return stand.remaining < limit && stand.remaining - amount < limit / Self.headroomDivisor ? .refused(stand) : nil
+        let status = counter.status(nowMilliseconds: now)
+        return status.remaining < limit && status.remaining - amount < limit / Self.headroomDivisor ? .refused(status) : nil
     }
 
     /// - Parameters:
@@ -275,13 +275,13 @@ final class InFlightCount: Sendable {
 public struct QuotaReservation: Sendable {
     let meters: [QuotaMeter]
     let tokens: TokenEstimate
-    public let met: AppliedQuotas
+    public let appliedQuotas: AppliedQuotas
 
     /// Replaces the reserved estimate with the actual usage. Call this once, when the request has ended.
     ///
     /// - Parameter used: the tokens used, or nil if the request never ran and does not count.
     public func settle(_ used: Int?) {
-        for meter in meters { meter.settle(used, tokens, takenAt: met.at) }
+        for meter in meters { meter.settle(used, tokens, takenAt: appliedQuotas.at) }
     }
 }
 
@@ -298,20 +298,20 @@ public struct AppliedQuotas: Sendable {
     init(_ meters: [QuotaMeter], at: UInt64) {
         self.init(at: at)
         for meter in meters {
-            if case .counted(let counter, _, _) = meter.count { note(counter.stand(nowMilliseconds: at), of: meter) }
+            if case .counted(let counter, _, _) = meter.count { note(counter.status(nowMilliseconds: at), of: meter) }
         }
     }
 
-    mutating func note(_ stand: QuotaStatus, of meter: QuotaMeter) {
+    mutating func note(_ status: QuotaStatus, of meter: QuotaMeter) {
         guard case .counted(_, let unit, _) = meter.count else { return }
         switch unit {
-        case .requests: requests = nearest(requests, stand)
-        case .tokens: tokens = nearest(tokens, stand)
+        case .requests: requests = nearest(requests, status)
+        case .tokens: tokens = nearest(tokens, status)
         }
     }
 
-    private func nearest(_ known: QuotaStatus?, _ stand: QuotaStatus) -> QuotaStatus {
-        guard let known, known.share <= stand.share else { return stand }
+    private func nearest(_ known: QuotaStatus?, _ status: QuotaStatus) -> QuotaStatus {
+        guard let known, known.share <= status.share else { return status }
         return known
     }
 }

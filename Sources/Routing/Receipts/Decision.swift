@@ -95,13 +95,13 @@ extension Decision.Request {
 
 extension Decision {
     /// Whether a node could have written this decision. Input from elsewhere is untrusted.
-    public var isSound: Bool {
-        guard version == Self.currentVersion, steps.count <= ReceiptTrail.maxMarks, settings.isSound else { return false }
+    public var isInRange: Bool {
+        guard version == Self.currentVersion, steps.count <= ReceiptTrail.maxMarks, settings.isInRange else { return false }
         return steps.indices.allSatisfy { number in
             let (step, places) = (steps[number], among(number))
             return places.count <= 64 && step.loads.count == places.count && step.excluded.count == places.count
                 && step.picked.map { places.indices.contains($0.index) } ?? true
-                && step.loads.allSatisfy { $0?.isSound ?? true }
+                && step.loads.allSatisfy { $0?.isInRange ?? true }
         }
     }
 
@@ -112,7 +112,7 @@ extension Decision {
     ///
     /// - Returns: the pick of each step, or nil if nothing was left to try. Empty if the decision is invalid.
     public func replay() -> [AttemptPlan.Step?] {
-        guard isSound else { return [] }
+        guard isInRange else { return [] }
         let choice = Choice(settings: settings)
         var attemptPlan = AttemptPlan(limits: limits)
         var picks: [AttemptPlan.Step?] = []
@@ -139,7 +139,7 @@ extension Decision {
     }
 
     /// Whether the replay reproduces the recorded picks.
-    public var replaysTheSame: Bool { isSound && replay() == steps.map(\.picked) }
+    public var replaysTheSame: Bool { isInRange && replay() == steps.map(\.picked) }
 
     /// Each candidate's probability of a free slot at a step, or nil if it was excluded.
     public func scores(_ step: Step) -> [Double?] {
@@ -160,14 +160,14 @@ extension Decision {
 
 extension LiveLoad.Sample {
     /// Whether the values are in range, so that no sum overflows and no derived value is NaN.
-    fileprivate var isSound: Bool {
+    fileprivate var isInRange: Bool {
         [slots, running, waiting, sentSince, failures].allSatisfy { $0.magnitude < 1 << 40 }
             && [roundTripSeconds, meanFree, meanSquare, tokensPerSecond, lateSeconds].allSatisfy { $0.magnitude < 1e15 }
     }
 }
 
 extension Choice.Settings {
-    fileprivate var isSound: Bool {
+    fileprivate var isInRange: Bool {
         loadHalfLife > 0 && firstByteHalfLife > 0
             && [promptTokensPerSecond, answerTokensPerSecond].allSatisfy { $0 > 0 && $0 < 1e12 }
             && [

@@ -40,17 +40,17 @@ public final class ReceiptRing: Sendable {
     public let limits: Limits
     /// Each trail holds what its replay needs, even for candidates that have left the view.
     private let state: Locked<State>
-    private let kept: (@Sendable (ReceiptTrail) -> Void)?
+    private let onPersist: (@Sendable (ReceiptTrail) -> Void)?
 
     /// - Parameters:
     ///   - firstID: higher than all earlier IDs, including those before a restart.
-    ///   - kept: receives the trails that should outlive the ring. Must not block.
+    ///   - onPersist: receives the trails that should outlive the ring. Must not block.
     public init(
-        limits: Limits = Limits(), firstID: UInt64 = 1, kept: (@Sendable (ReceiptTrail) -> Void)? = nil
+        limits: Limits = Limits(), firstID: UInt64 = 1, onPersist: (@Sendable (ReceiptTrail) -> Void)? = nil
     ) {
         precondition(limits.count > 0, "the count limit must be positive")
         self.limits = limits
-        self.kept = kept
+        self.onPersist = onPersist
         state = Locked(
             State(
                 slots: ContiguousArray(repeating: nil, count: limits.count), oldest: firstID, next: firstID))
@@ -64,7 +64,7 @@ public final class ReceiptRing: Sendable {
         let (evicted, toKeep) = state.withLock { state -> (TrailSlot?, TrailSlot?) in
             let id = state.next
             slot.trail.id = id
-            let toKeep = kept != nil && (isNoteworthy || isSampled(id)) ? slot.copy() : nil
+            let toKeep = onPersist != nil && (isNoteworthy || isSampled(id)) ? slot.copy() : nil
             let evicted = id - state.oldest == UInt64(state.slots.count) ? state.removeOldest() : nil
             // Requests for one model share their candidate list until the view changes, so count it only once.
             if id > state.oldest, let newest = state.slots[state.index(id - 1)],
@@ -80,12 +80,12 @@ public final class ReceiptRing: Sendable {
             return (evicted, toKeep)
         }
         evicted?.trail.clear()
-        if let toKeep { keep(toKeep) }
+        if let toKeep { persist(toKeep) }
         return evicted
     }
 
     @inline(never)
-    private func keep(_ slot: TrailSlot) { kept?(slot.trail) }
+    private func persist(_ slot: TrailSlot) { onPersist?(slot.trail) }
 
     /// Samples the configured share evenly over all IDs, using the Weyl sequence of the golden ratio.
     private func isSampled(_ id: UInt64) -> Bool {

@@ -52,10 +52,10 @@ public struct ReceiptTrail: Sendable {
     public var requestID: String { request.description }
     /// Arrival time in nanoseconds since 1970, and in monotonic nanoseconds.
     public internal(set) var at: UInt64 = 0
-    var began: UInt64 = 0
+    var startedAt: UInt64 = 0
     public internal(set) var model = ""
     public internal(set) var user = ""
-    var entry = nobody
+    var entry = noNode
     var needs = RequestNeeds(model: "")
     var candidates: [Candidate] = []
     /// Later candidate lists, from a changed view or for continuing a broken response.
@@ -86,11 +86,11 @@ public struct ReceiptTrail: Sendable {
         requestID: RequestID, user: String, entry: NodeID, needs: RequestNeeds, candidates: [Candidate], at: UInt64,
         now: UInt64
     ) {
-        guard !hasBegun else { return goesOn(among: candidates) }
+        guard !hasBegun else { return startPlan(among: candidates) }
         hasBegun = true
         request = requestID
         self.at = at
-        began = now
+        startedAt = now
         model = needs.model
         self.user = user
         self.entry = entry
@@ -99,7 +99,7 @@ public struct ReceiptTrail: Sendable {
     }
 
     /// Starts a new attempt plan with other candidates.
-    mutating func goesOn(among candidates: [Candidate]) { laterCandidates.append(candidates) }
+    mutating func startPlan(among candidates: [Candidate]) { laterCandidates.append(candidates) }
 
     /// The candidates of one leg of the request.
     func among(_ leg: Int) -> [Candidate] { leg == 0 ? candidates : laterCandidates[leg - 1] }
@@ -111,10 +111,10 @@ public struct ReceiptTrail: Sendable {
         id = 0
         request = .empty
         at = 0
-        began = 0
+        startedAt = 0
         model = ""
         user = ""
-        entry = Self.nobody
+        entry = Self.noNode
         needs = Self.noNeeds
         candidates = []
         if !laterCandidates.isEmpty { laterCandidates = [] }
@@ -131,7 +131,7 @@ public struct ReceiptTrail: Sendable {
     }
 
     private static let noNeeds = RequestNeeds(model: "")
-    private static let nobody = NodeID(site: "", node: "")
+    private static let noNode = NodeID(site: "", node: "")
 
     /// Takes the next step of an attempt plan and records all its inputs.
     ///
@@ -231,7 +231,7 @@ extension ReceiptTrail {
             return candidates.map { candidate in
                 let load = candidate.load.sample()
                 let rule = choice.exclusion(of: candidate, for: needs)
-                return Receipt.Seen(candidate, load, choice, excluded: rule, now: began)
+                return Receipt.Seen(candidate, load, choice, excluded: rule, now: startedAt)
             }
         }
         let rules = rules(0, choice)
@@ -274,7 +274,7 @@ extension ReceiptTrail {
         let asked = Decision.Request(mark.needs)
         let isNew = number > 0 && mark.leg != marks[number - 1].leg
         return Decision.Step(
-            afterSeconds: Self.seconds(mark.now, since: began), now: mark.now, random: mark.random,
+            afterSeconds: Self.seconds(mark.now, since: startedAt), now: mark.now, random: mark.random,
             request: asked == request ? nil : asked, places: isNew ? places(mark.leg) : nil,
             loads: rules.indices.map { rules[$0] == nil ? samples[mark.firstSample + $0] : nil },
             excluded: rules.indices.map { (rules[$0] ?? passedOver[$0])?.description },

@@ -21,7 +21,7 @@ public final class EventRelay {
 
     /// Whether the client is known to have the last event.
     public var isOver: Bool { hasFailed || answer?.isFinished == true }
-    public var canGoOn: Bool { !hasFailed && answer?.canGoOn == true }
+    public var canResume: Bool { !hasFailed && answer?.canResume == true }
 
     /// Discards a partial event from the previous node.
     public func begin() { (held, boundaries) = ([], EventBoundaryScanner()) }
@@ -50,8 +50,8 @@ public final class EventRelay {
     /// - Parameter style: The `continuation` of `site` in `GET /v1/models/ID?continues=…`.
     public func continuation(of body: UnsafeRawBufferPointer, style: String, site: String) -> [UInt8]? {
         guard let answer, let style = PrefixStyle(rawValue: style) else { return nil }
-        defer { answer.goesOn(at: site) }
-        return answer.splices(style).made(in: body)
+        defer { answer.switchSite(at: site) }
+        return answer.splices(style).applied(in: body)
     }
 
     /// The final event of a stream that cannot continue.

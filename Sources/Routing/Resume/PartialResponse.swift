@@ -51,7 +51,7 @@ final class PartialResponse {
         self.init(plan)
     }
 
-    var canGoOn: Bool { !isUnresumable && !isFinished && continuations < Self.maxContinuations }
+    var canResume: Bool { !isUnresumable && !isFinished && continuations < Self.maxContinuations }
 
     /// Whether all text has arrived and only the end is missing.
     private var lacksEndOnly: Bool { hasFinishReason || plan.limit.map { tokens >= $0 } ?? false }
@@ -66,11 +66,11 @@ final class PartialResponse {
     func splices(_ style: PrefixStyle) -> [BodySplice] {
         let kept = text.count - Seam.trailingSpace(text).bytes
         return plan.splices(
-            text: Array(text[..<kept]), tokens: tokens - blankTokens, style: style, mostTokens: lacksEndOnly ? 1 : nil)
+            text: Array(text[..<kept]), tokens: tokens - blankTokens, style: style, tokenCap: lacksEndOnly ? 1 : nil)
     }
 
     /// Switches to a site that continues the response.
-    func goesOn(at site: String) {
+    func switchSite(at site: String) {
         let printable = String(site.unicodeScalars.filter { $0.value >= 32 && $0.value != 127 })
         announcement = ": continued at site \(printable)\n\n"
         seam = Seam(Seam.trailingSpace(text).space)
@@ -146,7 +146,7 @@ final class PartialResponse {
             identity = (value(chunk.id), value(chunk.created), value(chunk.model))
         }
         record(chunk, content: chunk.content.map { UnsafeRawBufferPointer(rebasing: data[$0]) })
-        if plan.wantsUsage || !UsageEvent.isOne(chunk) { output.append(contentsOf: bytes) }
+        if plan.wantsUsage || !UsageEvent.isUsageChunk(chunk) { output.append(contentsOf: bytes) }
         return nil
     }
 
@@ -154,7 +154,7 @@ final class PartialResponse {
     private func record(_ chunk: ChatChunk, content: UnsafeRawBufferPointer?) {
         if !chunk.isPlain { isUnresumable = true }
         if chunk.finishReason != nil { hasFinishReason = true }
-        if chunk.usage.isThere, chunk.choices == 0 { hasUsage = true }
+        if chunk.usage.isPresent, chunk.choices == 0 { hasUsage = true }
         guard let content, !content.isEmpty else { return }
         tokens += 1
         guard !isUnresumable, text.count + content.count <= Self.maxTextBytes else {
@@ -168,12 +168,12 @@ final class PartialResponse {
 
     private func takeLater(_ chunk: ChatChunk, _ data: UnsafeRawBufferPointer) -> ReportedStreamFault? {
         guard chunk.isPlain else { return markUnresumable("the server continued with something other than text") }
-        if !plan.wantsUsage, UsageEvent.isOne(chunk) { return nil }
+        if !plan.wantsUsage, UsageEvent.isUsageChunk(chunk) { return nil }
         var content = chunk.content.map { Array(data[$0]) } ?? []
         let isFinalChunk = chunk.finishReason != nil && !hasFinishReason
         if lacksEndOnly { content = [] } else { content = seam.join(content) }
         // Drop events with nothing new for the client: a repeated role, whitespace or end.
-        guard !content.isEmpty || isFinalChunk || chunk.usage.isThere || (chunk.choices == 0 && chunk.delta == nil) else {
+        guard !content.isEmpty || isFinalChunk || chunk.usage.isPresent || (chunk.choices == 0 && chunk.delta == nil) else {
             return nil
         }
         announce()
@@ -200,7 +200,7 @@ final class PartialResponse {
         splices += usage(chunk.usage, data)
         content.withUnsafeBytes { record(chunk, content: $0) }
         output += Array("data: ".utf8)
-        output += splices.sorted { $0.range.lowerBound < $1.range.lowerBound }.made(in: data)
+        output += splices.sorted { $0.range.lowerBound < $1.range.lowerBound }.applied(in: data)
         output += Array("\n\n".utf8)
         return nil
     }

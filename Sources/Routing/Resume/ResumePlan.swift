@@ -18,7 +18,7 @@ struct ResumePlan {
 
     /// Fields that prevent continuation: they ask for more than plain text, or mean something different for the rest of a response than for all
     /// of it. Each is allowed if it is null, false or empty.
-    static let unfit: Set<String> = [
+    static let unresumableFields: Set<String> = [
         "tools", "functions", "response_format", "logprobs", "top_logprobs", "prompt_logprobs", "guided_json",
         "guided_regex",
         "guided_choice", "guided_grammar", "structured_outputs", "structural_tag", "grammar", "json_schema", "regex", "ebnf",
@@ -30,7 +30,7 @@ struct ResumePlan {
     /// Fails if the response could not be continued elsewhere: more than one choice, or an unsupported field.
     init?(_ body: UnsafeRawBufferPointer) {
         var fields = Fields(bytes: body)
-        guard (try? JSONScanner.object(body, visitor: &fields)) != nil, fields.isFit, let messages = fields.messages,
+        guard (try? JSONScanner.object(body, visitor: &fields)) != nil, fields.isResumable, let messages = fields.messages,
             let brace = body.firstIndex(of: UInt8(ascii: "{"))
         else { return nil }
         start = brace + 1
@@ -50,8 +50,8 @@ struct ResumePlan {
     /// - Parameters:
     ///   - text: The delivered text, JSON-escaped and without quotes.
     ///   - tokens: Its token count.
-    ///   - mostTokens: An additional cap on the tokens requested; nil applies only what remains of the request's limit.
-    func splices(text: [UInt8], tokens: Int, style: PrefixStyle, mostTokens: Int? = nil) -> [BodySplice] {
+    ///   - tokenCap: An additional cap on the tokens requested; nil applies only what remains of the request's limit.
+    func splices(text: [UInt8], tokens: Int, style: PrefixStyle, tokenCap: Int? = nil) -> [BodySplice] {
         var splices: [BodySplice] = []
         var flags = ""
         if !text.isEmpty {
@@ -61,16 +61,16 @@ struct ResumePlan {
             message += Array(#""}"#.utf8)
             splices.append(BodySplice(messagesEnd..<messagesEnd, message))
         }
-        if limits.isEmpty, let mostTokens {
+        if limits.isEmpty, let tokenCap {
             if let noLimit {
-                splices.append(BodySplice(noLimit, Array("\(mostTokens)".utf8)))
+                splices.append(BodySplice(noLimit, Array("\(tokenCap)".utf8)))
             } else {
-                flags += "\"max_tokens\":\(mostTokens),"
+                flags += "\"max_tokens\":\(tokenCap),"
             }
         }
         if !flags.isEmpty { splices.append(BodySplice(at: start, flags)) }
         for limit in limits {
-            let left = min(max(limit.tokens - tokens, 1), mostTokens ?? .max)
+            let left = min(max(limit.tokens - tokens, 1), tokenCap ?? .max)
             splices.append(BodySplice(limit.range, Array("\(left)".utf8)))
         }
         return splices.sorted { $0.range.lowerBound < $1.range.lowerBound }
@@ -79,7 +79,7 @@ struct ResumePlan {
 
 private struct Fields: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
-    var isFit = true
+    var isResumable = true
     var messages: Range<Int>?
     /// Whether the last message is an assistant message to continue.
     var endsWithAssistant = false
@@ -98,7 +98,7 @@ private struct Fields: JSONFieldVisitor {
         guard key.count <= Self.longestKey else { return }
         let name = JSONScanner.text(bytes, in: key)
         // The added field would be a duplicate.
-        if ResumePlan.own.contains(name) { isFit = false }
+        if ResumePlan.own.contains(name) { isResumable = false }
         if kind == .null {
             if name == "max_tokens" || name == "max_completion_tokens" { noLimit = value }
             return
@@ -106,22 +106,22 @@ private struct Fields: JSONFieldVisitor {
         switch name {
         case "messages":
             // A duplicate field, or one that a message cannot be appended to.
-            guard messages == nil, kind == .array else { return isFit = false }
+            guard messages == nil, kind == .array else { return isResumable = false }
             messages = value
             switch try lastIsAssistants(value) {
             case .some(let isAssistants): endsWithAssistant = isAssistants
-            case .none: isFit = false
+            case .none: isResumable = false
             }
-            if endsWithAssistant { isFit = false }
+            if endsWithAssistant { isResumable = false }
         case "max_tokens", "max_completion_tokens":
-            guard kind == .number, let tokens = Int(text(value)), tokens > 0 else { return isFit = false }
+            guard kind == .number, let tokens = Int(text(value)), tokens > 0 else { return isResumable = false }
             limits.append((value, tokens))
-        case "n": if text(value) != "1" { isFit = false }
+        case "n": if text(value) != "1" { isResumable = false }
         case "stream_options":
             var options = Options(bytes: bytes)
             if kind == .object { try JSONScanner.object(bytes, in: value, visitor: &options) }
             wantsUsage = options.wantsUsage
-        default: if ResumePlan.unfit.contains(name), !Self.nothing.contains(text(value)) { isFit = false }
+        default: if ResumePlan.unresumableFields.contains(name), !Self.nothing.contains(text(value)) { isResumable = false }
         }
     }
 
@@ -190,7 +190,7 @@ extension [BodySplice] {
     }
 
     /// The body with all splices applied.
-    func made(in body: UnsafeRawBufferPointer) -> [UInt8] {
+    func applied(in body: UnsafeRawBufferPointer) -> [UInt8] {
         var made: [UInt8] = []
         var at = 0
         for splice in self {

@@ -21,7 +21,7 @@ extension Router {
         var broken = broken
         var gone = [origin.node]
         if answer.lacksDoneOnly { return await end(answer, request, broken, &progress) }
-        while answer.canGoOn, let next = await continueElsewhere(request, answer, routes, origin, &gone, &progress) {
+        while answer.canResume, let next = await continueElsewhere(request, answer, routes, origin, &gone, &progress) {
             switch next {
             case .ended(let failure): return failure
             case .broke(let again):
@@ -51,7 +51,7 @@ extension Router {
         var attempts = AttemptPlan()
         // A continuation repeats work, so it is charged to the retry budget.
         guard !eligible.candidates.isEmpty, retries.take(now: loop.now) else { return nil }
-        progress.receipt.goesOn(among: eligible.candidates)
+        progress.receipt.startPlan(among: eligible.candidates)
         while loop.now < request.deadline, checkBlocks(request) == nil {
             if request.isAbandoned { return .ended(Self.left) }
             var needs = request.needs
@@ -65,18 +65,18 @@ extension Router {
             guard let style = candidate.variant.prefixStyle else {
                 preconditionFailure("a candidate that cannot resume the response")
             }
-            request.wording.splices = answer.splices(style)
+            request.upstreamForm.splices = answer.splices(style)
             request.isContinuation = answer.hasText
-            answer.goesOn(at: candidate.node.siteName)
+            answer.switchSite(at: candidate.node.siteName)
             request.hasAlternative = hasAlternative(request, than: step.index, eligible.candidates, attempts, now: loop.now)
             progress.receipt.tries += 1
             progress.receipt.site = candidate.node.siteName
             progress.receipt.reason = .continued
-            let began = loop.now
+            let startedAt = loop.now
             let attempt: Attempt
             switch eligible.targets[step.index] {
             case .local(let model):
-                request.inFlight.goes(to: nil)
+                request.inFlight.setTarget(to: nil)
                 attempt = await runLocally(request, model, queues: step.queues) { _ in }
             case .peer(let upstream):
                 attempt = await send(
@@ -90,11 +90,13 @@ extension Router {
                 progress.receipt.outcome = "answered"
                 affinities.served(request.needs.affinity, by: candidate.tag)
                 counters.answered.increment()
-                if candidate.isLocal { counters.attachRun.increment() } else { counters.ranElsewhere.increment() }
+                if candidate.isLocal { counters.ranLocally.increment() } else { counters.ranElsewhere.increment() }
                 return .ended(nil)
             case .broken(let broken):
                 gone.append(candidate.node)
-                if !request.inFlight.isBlocked { blame(candidate, broken.message, now: loop.now, began: began) }
+                if !request.inFlight.isBlocked {
+                    recordCandidateFailure(candidate, broken.message, now: loop.now, startedAt: startedAt)
+                }
                 return .broke(broken)
             case .interrupted(let why):
                 // The client has already been notified.
@@ -117,7 +119,8 @@ extension Router {
                 if failure.kind.isPolicy || failure.kind == .userBlocked || failure.isStale || request.inFlight.isBlocked {
                     continue
                 }
-                blame(candidate, failure.isUnreached ? nil : failure.message, now: loop.now, began: began)
+                recordCandidateFailure(
+                    candidate, failure.isUnreached ? nil : failure.message, now: loop.now, startedAt: startedAt)
                 counters.failovers.increment()
                 if !failure.isUnreached, !retries.take(now: loop.now) { return nil }
             }
@@ -220,7 +223,7 @@ extension Relay {
             var fault: ReportedStreamFault?
             if whole > 0 {
                 var events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole])
-                if let good = watch?.look(events) { events = UnsafeRawBufferPointer(rebasing: events[..<good]) }
+                if let good = watch?.validate(events) { events = UnsafeRawBufferPointer(rebasing: events[..<good]) }
                 fault = answer.take(events) ?? watch?.fault.map { ReportedStreamFault(code: $0.code, message: $0.message) }
                 request.inFlight.scratch.consume(whole)
                 boundaries.consumed(whole)

@@ -12,7 +12,7 @@ public final class RelayBroker: Sendable {
     private let taken = Locked<[NodeID: UInt64]>([:])
     /// Number of active splices, by caller.
     private let splices = Locked<[NodeID: Int]>([:])
-    private let splicesEver = Atomic<Int>(0)
+    private let totalSplices = Atomic<Int>(0)
     private let bytes = Atomic<Int>(0)
     private let refusals = Atomic<Int>(0)
 
@@ -95,7 +95,7 @@ public final class RelayBroker: Sendable {
             table[caller] = own + 1
             return true
         }
-        if isTaken { splicesEver.increment() } else { refusals.increment() }
+        if isTaken { totalSplices.increment() } else { refusals.increment() }
         return isTaken
     }
 
@@ -114,7 +114,7 @@ public final class RelayBroker: Sendable {
         /// Number of idle reverse connections by node, sorted.
         public var idleConnections: [(node: NodeID, count: Int)]
         public var splices: Int
-        public var splicesEver: Int
+        public var totalSplices: Int
         public var bytes: Int
         public var refusals: Int
     }
@@ -125,7 +125,7 @@ public final class RelayBroker: Sendable {
         }
         return Figures(
             idleConnections: idleConnections, splices: splices.withLock { $0.values.reduce(0, +) },
-            splicesEver: splicesEver.load(ordering: .relaxed),
+            totalSplices: totalSplices.load(ordering: .relaxed),
             bytes: bytes.load(ordering: .relaxed), refusals: refusals.load(ordering: .relaxed))
     }
 }
@@ -177,7 +177,7 @@ final class ReverseConnection: Sendable {
     // MARK: For the owning task, on the connection's event loop
 
     /// Starts waiting with `wakeUp`. Returns false if the connection is already claimed.
-    func rest(with wakeUp: OneShotWaiter) -> Bool {
+    func beginWait(with wakeUp: OneShotWaiter) -> Bool {
         state.withLock {
             guard case .claimed = $0 else {
                 $0 = .waiting(wakeUp)
@@ -268,7 +268,7 @@ extension MeshPort {
                 try await exchange.sendInterim()
             } catch { return false }
             let wakeUp = OneShotWaiter()
-            guard link.rest(with: wakeUp) else { return true }
+            guard link.beginWait(with: wakeUp) else { return true }
             switch await wakeUp.wait(for: exchange.cancellation, deadline: exchange.worker.loop.now &+ keepAlive) {
             case .granted: return true
             case .clientGone: return false

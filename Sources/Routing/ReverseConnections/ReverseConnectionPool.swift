@@ -73,15 +73,15 @@ public final class ReverseConnectionPool: Sendable {
         var quickCalls = 0
         while true {
             let isRegistered = Flag()
-            let began = context.loop.now
+            let startedAt = context.loop.now
             do throws(TransportError) {
                 let stream = try await register(at: carrier, context, isRegistered)
                 recordState(carrier, isRegistered, isIdle: false, now: context.loop.now)
                 pause = Self.firstPause
                 if let socket = stream.release() { worker.serve(over: socket, service) } else { stream.close() }
                 // Throttle, because a relay that hands out bogus calls would cause endless handshakes.
-                quickCalls = context.loop.now &- began < Self.quickNanoseconds ? quickCalls + 1 : 0
-                if quickCalls >= Self.quickCallsInARow { await alarm.sleep(nanoseconds: Self.firstPause) }
+                quickCalls = context.loop.now &- startedAt < Self.quickNanoseconds ? quickCalls + 1 : 0
+                if quickCalls >= Self.maxConsecutiveQuickCalls { await alarm.sleep(nanoseconds: Self.firstPause) }
             } catch {
                 let wasRegistered = isRegistered.isUp
                 recordState(carrier, isRegistered, isIdle: false, now: context.loop.now)
@@ -93,9 +93,9 @@ public final class ReverseConnectionPool: Sendable {
         }
     }
 
-    /// The loop pauses after `quickCallsInARow` consecutive connections were claimed within this time.
+    /// The loop pauses after `maxConsecutiveQuickCalls` consecutive connections were claimed within this time.
     private static let quickNanoseconds: UInt64 = 200_000_000
-    private static let quickCallsInARow = 64
+    private static let maxConsecutiveQuickCalls = 64
 
     /// Whether one connection is counted as established.
     private final class Flag { var isUp = false }
@@ -107,7 +107,8 @@ public final class ReverseConnectionPool: Sendable {
         let me = me
         var node: NodeID?
         return try await context.pool.dialer.switched(
-            over: carriers[carrier], target: MeshPort.reverseConnectionPath.description, patience: settings.keepAlive * 3,
+            over: carriers[carrier], target: MeshPort.reverseConnectionPath.description,
+            interimTimeout: settings.keepAlive * 3,
             deadline: context.loop.now &+ Self.connectNanoseconds,
             checkPeer: { (stream) throws(TransportError) in
                 node = stream.peerIdentity as? NodeID

@@ -70,7 +70,7 @@ struct FirstByteWait {
     let promptTokens: Int
     let answerTokens: Int
     /// In monotonic nanoseconds: when the request was sent, the deadline while there is another candidate, and the final deadline.
-    let began: UInt64
+    let startedAt: UInt64
     private(set) var deadline: UInt64
     let last: UInt64
 
@@ -92,7 +92,7 @@ struct FirstByteWait {
         ended(now: now)
     }
 
-    private func seconds(_ now: UInt64) -> Double { Double(now - min(began, now)) * 1e-9 }
+    private func seconds(_ now: UInt64) -> Double { Double(now - min(startedAt, now)) * 1e-9 }
 }
 
 /// How long a site may take to send the first byte of a response before another site is tried.
@@ -125,7 +125,7 @@ struct FirstByteRule: Sendable, Equatable {
     ///   - line: How long the request may be queued, in nanoseconds.
     ///   - configured: The configured timeout, in nanoseconds.
     /// - Returns: Nanoseconds from the request's last byte.
-    func patience(_ measured: FirstByteEstimate, promptTokens: Int, line: UInt64, configured: UInt64) -> UInt64 {
+    func firstByteTimeout(_ measured: FirstByteEstimate, promptTokens: Int, line: UInt64, configured: UInt64) -> UInt64 {
         let tokens = Double(max(promptTokens, 1))
         let seconds =
             measured.count >= minSamples
@@ -181,32 +181,33 @@ extension Router {
         let tokens = request.needs.promptTokens
         var deadline = last
         if request.hasAlternative {
-            deadline = min(now &+ patience(with: time, request, line: queues ? timeouts.queue : 0), last)
+            deadline = min(now &+ firstByteTimeout(with: time, request, line: queues ? timeouts.queue : 0), last)
         }
         // A queued request says little about the server, and one from another node has no prompt estimate.
         let isStreamSample = request.isStream && !queues && tokens > 0
         let isWhole = !request.isStream && !queues && tokens > 0
         return FirstByteWait(
             time: isStreamSample ? time : nil, whole: isWhole ? time : nil, promptTokens: tokens,
-            answerTokens: request.needs.answerTokens, began: now, deadline: deadline, last: last)
+            answerTokens: request.needs.answerTokens, startedAt: now, deadline: deadline, last: last)
     }
 
     /// The first-byte timeout of a request at a candidate, in nanoseconds.
-    private func patience(with time: FirstByteTime, _ request: InferenceRequest, line: UInt64) -> UInt64 {
+    private func firstByteTimeout(with time: FirstByteTime, _ request: InferenceRequest, line: UInt64) -> UInt64 {
         request.isStream
-            ? FirstByteRule().patience(
+            ? FirstByteRule().firstByteTimeout(
                 time.measured, promptTokens: request.needs.promptTokens, line: line, configured: timeouts.firstByte)
-            : FirstByteRule.whole.patience(
+            : FirstByteRule.whole.firstByteTimeout(
                 time.measuredWhole, promptTokens: max(request.maxOutputTokens, request.needs.answerTokens), line: line,
                 configured: timeouts.firstByte)
     }
 
     /// After a client's deadline passed without a byte: whether the candidate was silent for longer than its own timeout. A short client deadline
     /// does not count against it.
-    func wasSilent(_ candidate: Candidate, _ request: InferenceRequest, began: UInt64, queues: Bool, now: UInt64)
+    func wasSilent(_ candidate: Candidate, _ request: InferenceRequest, startedAt: UInt64, queues: Bool, now: UInt64)
         -> Bool
     {
-        now &- min(began, now) > patience(with: candidate.load.firstByte, request, line: queues ? timeouts.queue : 0)
+        now &- min(startedAt, now)
+            > firstByteTimeout(with: candidate.load.firstByte, request, line: queues ? timeouts.queue : 0)
     }
 
     /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
@@ -237,7 +238,7 @@ extension Router {
     func givenUp(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
         wait.givenUp(now: now)
         counters.firstBytesLate.increment()
-        let seconds = Double((now - min(wait.began, now)) / 100_000_000) / 10
+        let seconds = Double((now - min(wait.startedAt, now)) / 100_000_000) / 10
         return RoutingFailure(.unreachable, status: 504, "site \(site) sent no first byte within \(seconds) s")
     }
 }

@@ -24,7 +24,7 @@ struct ResponseLength: Sendable, Equatable {
     }
 
     /// A token count that nearly all responses stay below: the mean plus three mean deviations; nil if there are too few samples.
-    var most: Int? { count < Self.minSamples ? nil : Int((mean + 3 * deviation).rounded(.up)) }
+    var upperEstimate: Int? { count < Self.minSamples ? nil : Int((mean + 3 * deviation).rounded(.up)) }
 }
 
 /// Response lengths of all users: a fixed-size table shared by all workers, in which newer entries replace older ones.
@@ -53,10 +53,10 @@ public final class ResponseLengthTable: Sendable {
     private static let seed = UInt64.random(in: .min ... .max)
 
     /// A token count that nearly all responses for this key stay below; nil if there are too few samples.
-    public func most(of key: UInt64) -> Int? {
+    public func upperEstimate(of key: UInt64) -> Int? {
         cells.withLock { cells in
             let cell = cells[Int(key >> 1 & mask)]
-            return cell.key == key ? cell.length.most : nil
+            return cell.key == key ? cell.length.upperEstimate : nil
         }
     }
 

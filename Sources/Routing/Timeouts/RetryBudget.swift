@@ -66,7 +66,7 @@ public final class SharedRetryBudget: Sendable {
     init() {}
 
     /// Counts a new request.
-    func began() { requests.increment() }
+    func recordStart() { requests.increment() }
 
     /// Requests since the start.
     var requestCount: Int { requests.load(ordering: .relaxed) }

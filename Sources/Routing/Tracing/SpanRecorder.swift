@@ -11,16 +11,16 @@ final class SpanRecorder {
     /// The id of the span that covers the whole request at this node.
     let root: UInt64
     private let parent: UInt64
-    private let began: UInt64
+    private let startedAt: UInt64
     private(set) var spans: [TraceSpan] = []
     private var generator: SplitMix64
-    /// The open span of the server call; `began` is in monotonic nanoseconds.
-    private var run: (id: UInt64, parent: UInt64, began: UInt64)?
+    /// The open span of the server call; `startedAt` is in monotonic nanoseconds.
+    private var run: (id: UInt64, parent: UInt64, startedAt: UInt64)?
 
-    init(_ context: TraceContext, parent: UInt64, began: UInt64, seed: UInt64) {
+    init(_ context: TraceContext, parent: UInt64, startedAt: UInt64, seed: UInt64) {
         self.context = context
         self.parent = parent
-        self.began = began
+        self.startedAt = startedAt
         generator = SplitMix64(seed: seed)
         root = generator.next() | 1
     }
@@ -39,19 +39,19 @@ final class SpanRecorder {
     ///
     /// - Parameter parent: The enclosing span.
     /// - Returns: The new span's id.
-    func runs(parent: UInt64, now: UInt64) -> UInt64 {
+    func beginServerSpan(parent: UInt64, now: UInt64) -> UInt64 {
         let id = newID()
         run = (id, parent, now)
         return id
     }
 
     /// Closes the span of the server call, whatever its outcome.
-    func ran(_ request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
+    func endServerSpan(_ request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
         guard let run else { return }
         self.run = nil
         let operation = request.route.operation
         var span = TraceSpan(
-            "\(operation) \(model.id)", id: run.id, parent: run.parent, began: run.began, ended: request.loop.now)
+            "\(operation) \(model.id)", id: run.id, parent: run.parent, startedAt: run.startedAt, ended: request.loop.now)
         span.kind = .client
         span.set("gen_ai.operation.name", operation)
         span.set("gen_ai.provider.name", model.variant.engine.value?.lowercased() ?? model.backend.kind)
@@ -75,7 +75,7 @@ final class SpanRecorder {
     /// Adds the root span when the request ends.
     func end(status: Int, isSecure: Bool, now: UInt64, requestID: String, route: InferenceRoute, user: String?) {
         let route = route.path.description
-        var span = TraceSpan("POST \(route)", id: root, parent: parent, began: began, ended: now)
+        var span = TraceSpan("POST \(route)", id: root, parent: parent, startedAt: startedAt, ended: now)
         span.kind = .server
         span.set("http.request.method", "POST")
         span.set("http.route", route)
@@ -139,19 +139,19 @@ public struct TraceSpan: Sendable {
     public var name: String
     public var kind = Kind.inner
     /// Monotonic nanoseconds.
-    public var began: UInt64
+    public var startedAt: UInt64
     public var ended: UInt64
     /// When the first chunk of the response arrived, in monotonic nanoseconds; 0 if not recorded.
     public var firstTokenAt: UInt64 = 0
     public var hasFailed = false
     public private(set) var attributes: [(name: String, value: Value)] = []
 
-    init(_ name: String, id: UInt64, parent: UInt64, began: UInt64, ended: UInt64) {
+    init(_ name: String, id: UInt64, parent: UInt64, startedAt: UInt64, ended: UInt64) {
         self.id = id
         self.parent = parent
         self.name = name
-        self.began = began
-        self.ended = max(began, ended)
+        self.startedAt = startedAt
+        self.ended = max(startedAt, ended)
     }
 
     mutating func set(_ name: String, _ text: String?) {
@@ -174,16 +174,16 @@ public struct RecordedTrace: Sendable {
 /// A request's routing as spans: each choice, including the wait before it, and each attempt.
 extension ReceiptTrail {
     func addSpans(to recorder: SpanRecorder) {
-        var since = began
+        var since = startedAt
         for (number, mark) in marks.enumerated() {
-            var choice = TraceSpan("choose", id: recorder.newID(), parent: recorder.root, began: since, ended: mark.now)
+            var choice = TraceSpan("choose", id: recorder.newID(), parent: recorder.root, startedAt: since, ended: mark.now)
             choice.set("gen_ai.request.model", model)
             choice.set("meshnode.candidates", among(mark.leg).count)
             recorder.add(choice)
             since = max(since, mark.endedAt)
             guard let node = mark.direct ?? mark.picked.map({ among(mark.leg)[$0.index].node }) else { continue }
             var span = TraceSpan(
-                "try", id: recorder.id(ofTry: number), parent: recorder.root, began: mark.now,
+                "try", id: recorder.id(ofTry: number), parent: recorder.root, startedAt: mark.now,
                 ended: max(mark.now, mark.endedAt))
             span.kind = node == entry || mark.direct != nil ? .inner : .client
             span.set("meshnode.site", node.siteName)

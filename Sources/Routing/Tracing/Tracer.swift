@@ -10,17 +10,17 @@ public final class Tracer: Sendable {
     private let threshold: UInt64
     /// Whether traces may contain user names.
     let includesUserNames: Bool
-    private let takes: @Sendable (RecordedTrace) -> Void
+    private let onTrace: @Sendable (RecordedTrace) -> Void
 
     private static let bits: UInt64 = 56
 
     /// - Parameters:
     ///   - ratio: The fraction of requests without a trace that is traced.
-    ///   - takes: Receives each trace. It is called on the request path and must not block.
-    public init(ratio: Double, includesUserNames: Bool = false, takes: @escaping @Sendable (RecordedTrace) -> Void) {
+    ///   - onTrace: Receives each trace. It is called on the request path and must not block.
+    public init(ratio: Double, includesUserNames: Bool = false, onTrace: @escaping @Sendable (RecordedTrace) -> Void) {
         threshold = UInt64((min(max(ratio, 0), 1) * Double(1 << Self.bits)).rounded())
         self.includesUserNames = includesUserNames
-        self.takes = takes
+        self.onTrace = onTrace
     }
 
     /// Begins a request's trace.
@@ -37,7 +37,7 @@ public final class Tracer: Sendable {
             ?? TraceContext(high: seed(), low: seed(), span: 1, isSampled: false)
         if given == nil { context.isSampled = context.low & (1 << Self.bits - 1) < threshold }
         guard context.isSampled else { return RequestTrace(context: context, recorder: nil, isNew: given == nil) }
-        let recorder = SpanRecorder(context, parent: given?.span ?? 0, began: startedAt, seed: seed())
+        let recorder = SpanRecorder(context, parent: given?.span ?? 0, startedAt: startedAt, seed: seed())
         context.span = recorder.root
         return RequestTrace(context: context, recorder: recorder, isNew: given == nil)
     }
@@ -45,7 +45,7 @@ public final class Tracer: Sendable {
     /// Passes on the spans of a finished request.
     func end(_ recorder: SpanRecorder) {
         let epoch = mesh_realtime_ns() &- mesh_monotonic_ns()
-        takes(RecordedTrace(traceID: recorder.context.traceID, spans: recorder.spans, epoch: epoch))
+        onTrace(RecordedTrace(traceID: recorder.context.traceID, spans: recorder.spans, epoch: epoch))
     }
 }
 
@@ -66,12 +66,12 @@ public struct RequestTrace {
     /// Records a wait for a local slot, whether or not it succeeded.
     func queued(since: UInt64, now: @autoclosure () -> UInt64) {
         guard let recorder else { return }
-        recorder.add(TraceSpan("queue", id: recorder.newID(), parent: context.span, began: since, ended: now()))
+        recorder.add(TraceSpan("queue", id: recorder.newID(), parent: context.span, startedAt: since, ended: now()))
     }
 
     /// Enters the server call, once the request has a local slot.
-    mutating func runs(now: @autoclosure () -> UInt64) {
-        if let recorder { context.span = recorder.runs(parent: context.span, now: now()) }
+    mutating func beginServerCall(now: @autoclosure () -> UInt64) {
+        if let recorder { context.span = recorder.beginServerSpan(parent: context.span, now: now()) }
     }
 }
 
@@ -179,17 +179,17 @@ public struct TraceContext: Sendable, Equatable {
                     position += 1
                 }
             }
-            func putDash() {
+            func writeDash() {
                 bytes[position] = Self.dash
                 position += 1
             }
             put(0, digits: 2)
-            putDash()
+            writeDash()
             put(high, digits: 16)
             put(low, digits: 16)
-            putDash()
+            writeDash()
             put(span, digits: 16)
-            putDash()
+            writeDash()
             put(isSampled ? 1 : 0, digits: 2)
             return body(UnsafeRawBufferPointer(bytes))
         }

@@ -98,7 +98,7 @@ public struct RoutingViewBuilder {
     private var upstreams: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:]
     private var loads: [LoadKey: LiveLoad] = [:]
     private var loadVersions: [NodeID: Version] = [:]
-    private var linkedHeard: [NodeID: UInt64] = [:]
+    private var linkedReceivedAt: [NodeID: UInt64] = [:]
 
     /// - Parameters:
     ///   - makeUpstream: makes the upstream for a node's location, given its previous upstream. Returns nil for an invalid address.
@@ -226,18 +226,18 @@ public struct RoutingViewBuilder {
             for model in node.load?.models ?? [] { models.insert(LoadKey(node: node.id, model: model.id)) }
         }
         for node in linked { for variant in node.models { models.insert(LoadKey(node: node.id, model: variant.id)) } }
-        linkedHeard = linkedHeard.filter { nodes.contains($0.key) }
+        linkedReceivedAt = linkedReceivedAt.filter { nodes.contains($0.key) }
         loads = loads.filter { models.contains($0.key) }
         directs = directs.filter { models.contains($0.key) }
     }
 
     /// Applies a linked federation's load report to the live loads.
     private mutating func applyLoad(_ node: LinkedNode) {
-        guard linkedHeard[node.id] != node.heardAt else { return }
-        linkedHeard[node.id] = node.heardAt
+        guard linkedReceivedAt[node.id] != node.lastContactAt else { return }
+        linkedReceivedAt[node.id] = node.lastContactAt
         for model in node.load {
             load(node.id, model.id).update(
-                slots: model.slots, running: model.running, waiting: model.waiting, now: node.heardAt)
+                slots: model.slots, running: model.running, waiting: model.waiting, now: node.lastContactAt)
         }
     }
 
@@ -245,12 +245,12 @@ public struct RoutingViewBuilder {
     private mutating func applyLoad(_ node: NodeView, now: UInt64) {
         guard let load = node.load, let version = node.loadVersion, loadVersions[node.id] != version else { return }
         loadVersions[node.id] = version
-        let heardAt = node.loadHeardAt?.nanoseconds ?? now
+        let lastContactAt = node.loadReceivedAt?.nanoseconds ?? now
         for model in load.models {
             let known = self.load(node.id, model.id)
-            known.update(slots: model.slots, running: model.running, waiting: model.waiting, now: heardAt)
+            known.update(slots: model.slots, running: model.running, waiting: model.waiting, now: lastContactAt)
             known.learn(
-                walltimeEnds: model.walltimeRemainingSeconds.map { heardAt &+ LiveLoad.nanoseconds($0) },
+                walltimeEnds: model.walltimeRemainingSeconds.map { lastContactAt &+ LiveLoad.nanoseconds($0) },
                 tokensPerSecond: model.tokensPerSecond)
         }
     }
@@ -273,7 +273,7 @@ public struct RoutingViewBuilder {
                 node: node.id, isLocal: false, nodeState: .alive, isDraining: false, variant: submitted,
                 load: model.gate.load,
                 vouching: vouching, api: node.identity?.api),
-            nodeState: node.state, heardAt: exchangedAt.nanoseconds, maximumAge: UInt64(offer.maxAgeSeconds * 1e9))
+            nodeState: node.state, lastContactAt: exchangedAt.nanoseconds, maximumAge: UInt64(offer.maxAgeSeconds * 1e9))
     }
 
     private mutating func load(_ node: NodeID, _ model: String) -> LiveLoad {
@@ -303,23 +303,24 @@ public struct DirectRoute: Sendable {
     /// The node's last known state.
     public let nodeState: NodeState
     /// Monotonic nanoseconds when this node last exchanged records with it.
-    public let heardAt: UInt64
-    /// How long after `heardAt` the site's rules may be applied here, in nanoseconds.
+    public let lastContactAt: UInt64
+    /// How long after `lastContactAt` the site's rules may be applied here, in nanoseconds.
     public let maximumAge: UInt64
 
     public init(
-        node: NodeID, model: LocalModel, candidate: Candidate, nodeState: NodeState, heardAt: UInt64, maximumAge: UInt64
+        node: NodeID, model: LocalModel, candidate: Candidate, nodeState: NodeState, lastContactAt: UInt64,
+        maximumAge: UInt64
     ) {
         self.node = node
         self.model = model
         self.candidate = candidate
         self.nodeState = nodeState
-        self.heardAt = heardAt
+        self.lastContactAt = lastContactAt
         self.maximumAge = maximumAge
     }
 
     /// Whether the site's rules are recent enough.
-    func isFresh(now: UInt64) -> Bool { now <= heardAt || now - heardAt <= maximumAge }
+    func isFresh(now: UInt64) -> Bool { now <= lastContactAt || now - lastContactAt <= maximumAge }
 }
 
 extension NodeView {

@@ -18,15 +18,15 @@ struct SimulatedAuthority: RecordAuthority {
     }
 
     func open(_ token: [UInt8], identity: Identity?) throws(RecordRefusal) -> Record {
-        try open(token, shown: identity?.certificate).record
+        try open(token, presented: identity?.certificate).record
     }
 
     func openShared(_ token: [UInt8], identity: SignedRecord?) throws(RecordRefusal) -> SignedRecord {
-        try open(token, shown: identity?.certificate)
+        try open(token, presented: identity?.certificate)
     }
 
-    /// - Parameter shown: the certificate in the origin's identity; nil if unknown.
-    private func open(_ token: [UInt8], shown: String?) throws(RecordRefusal) -> SignedRecord {
+    /// - Parameter presented: the certificate in the origin's identity; nil if unknown.
+    private func open(_ token: [UInt8], presented: String?) throws(RecordRefusal) -> SignedRecord {
         let opened = try registry.open(token)
         let signer = opened.token.certificate
         let signed = opened.signed
@@ -37,7 +37,7 @@ struct SimulatedAuthority: RecordAuthority {
         if case .identity(let claimed) = signed.record.body {
             guard claimed.certificate == signer.text, claimed.certificateExpires == signer.notAfter else { throw .malformed }
         } else {
-            guard shown == signer.text else { throw .unknownOrigin }
+            guard presented == signer.text else { throw .unknownOrigin }
         }
         return signed
     }

@@ -64,7 +64,7 @@ public struct Shrinker {
         var run = Run(candidate, seed: seed)
         let outcome = run.run()
         progress?(runs, best.steps.count)
-        guard let found = outcome.failure, found.kind == failure.kind, found.manner == failure.manner else { return false }
+        guard let found = outcome.failure, found.kind == failure.kind, found.mode == failure.mode else { return false }
         best = candidate
         failure = found
         return true
@@ -117,7 +117,7 @@ public struct Shrinker {
         guard let failedExpectation else { return false }
         if let mark = action.mark, failedExpectation.marks.contains(mark) { return true }
         if case .mark = action { return false }
-        if case .refused = failedExpectation { return action.makes == .hostility }
+        if case .refused = failedExpectation { return action.injectedFault == .hostility }
         guard let subject = failedExpectation.subject, subject != "all" else { return false }
         if action.groups.contains(subject) { return true }
         // The scenario may affect the same nodes through another group.
@@ -143,7 +143,7 @@ public struct Shrinker {
         guard !repairs.isEmpty, !isNeeded(action) else { return false }
         let faults = best.steps[..<index].filter { step in
             if case .network(let model) = step.action, model != best.network { return repairs.contains(.weather) }
-            return step.action.makes.map(repairs.contains) ?? false
+            return step.action.injectedFault.map(repairs.contains) ?? false
         }
         if !faults.contains(where: { overlap($0.action, action) }) { return true }
         return best.steps[(index + 1)...].contains { later in
@@ -202,12 +202,12 @@ public struct Shrinker {
 
 extension Step.Action {
     /// The kinds of fault that steps inject and repair. A repair can be dropped with its fault, but not on its own.
-    enum Sort: Hashable {
+    enum FaultKind: Hashable {
         case absence, standstill, slowness, clock, wiring, clog, weather, disk, hostility
     }
 
     /// The fault that the step injects.
-    var makes: Sort? {
+    var injectedFault: FaultKind? {
         switch self {
         case .crash, .leave: .absence
         case .pause: .standstill
@@ -222,7 +222,7 @@ extension Step.Action {
     }
 
     /// The faults that the step repairs.
-    func undoes(baseline network: NetworkModel) -> Set<Sort> {
+    func undoes(baseline network: NetworkModel) -> Set<FaultKind> {
         switch self {
         case .start: [.absence]
         case .resume: [.standstill]

@@ -51,15 +51,15 @@ extension World {
 
     /// Checks that a machine's stored data is within its limits.
     mutating func checkHoldings(_ node: Int) {
-        guard let life = nodes[node].life else { return }
-        tracker.maxRecordBytes = max(tracker.maxRecordBytes, life.recordBytes)
+        guard let process = nodes[node].process else { return }
+        tracker.maxRecordBytes = max(tracker.maxRecordBytes, process.recordBytes)
         let settings = scenario.settings
-        for (what, count, most) in [
-            ("bytes of records", life.recordBytes, settings.memoryBytes),
-            ("nodes", life.nodeCount, settings.maximumNodes),
-            ("tombstones", life.tombstoneCount, settings.maximumTombstones),
-        ] where count > most {
-            fail(.cap, "\(nodes[node].id) holds \(count) \(what); \(most) allowed")
+        for (what, count, maximum) in [
+            ("bytes of records", process.recordBytes, settings.memoryBytes),
+            ("nodes", process.nodeCount, settings.maximumNodes),
+            ("tombstones", process.tombstoneCount, settings.maximumTombstones),
+        ] where count > maximum {
+            fail(.cap, "\(nodes[node].id) holds \(count) \(what); \(maximum) allowed")
         }
     }
 
@@ -71,30 +71,30 @@ extension World {
         // Audit less often in a large mesh, where it is expensive.
         guard nodes.count <= World.encodedNodes || second % 10 == 0 else { return }
         let index = second / (nodes.count <= World.encodedNodes ? 1 : 10) % nodes.count
-        guard let life = nodes[index].life else { return }
+        guard let process = nodes[index].process else { return }
         var shown = 0
         for origin in nodes.indices {
-            let sighting = life.sighting(of: nodes[origin].id)
+            let nodeSnapshot = process.nodeSnapshot(of: nodes[origin].id)
             let known = observations[index, origin]
-            shown += sighting == nil ? 0 : 1
-            let bytes = life.recordBytes(of: nodes[origin].id)
+            shown += nodeSnapshot == nil ? 0 : 1
+            let bytes = process.recordBytes(of: nodes[origin].id)
             if bytes > scenario.settings.bytesPerOrigin {
                 fail(.cap, "\(nodes[index].id) holds \(bytes) B of \(nodes[origin].id)")
             }
-            guard sighting?.state == known.state else {
+            guard nodeSnapshot?.state == known.state else {
                 return fail(
                     .untold,
-                    "\(nodes[index].id) shows \(nodes[origin].id) as \(sighting?.state.rawValue ?? "unknown") but reported \(known.state?.rawValue ?? "unknown")"
+                    "\(nodes[index].id) shows \(nodes[origin].id) as \(nodeSnapshot?.state.rawValue ?? "unknown") but reported \(known.state?.rawValue ?? "unknown")"
                 )
             }
-            if let digest = sighting?.digest,
+            if let digest = nodeSnapshot?.digest,
                 digest.generation != known.generation || digest.identity != UInt64(known.identity)
                     || digest.catalog != UInt64(known.catalog) || digest.load != UInt64(known.load)
             {
                 return fail(.untold, "\(nodes[index].id) shows \(nodes[origin].id) in versions that it did not report")
             }
         }
-        if shown != life.nodeCount { fail(.forged, "\(nodes[index].id) holds nodes that do not exist") }
+        if shown != process.nodeCount { fail(.forged, "\(nodes[index].id) holds nodes that do not exist") }
     }
 }
 
@@ -119,7 +119,7 @@ struct ObservedNode {
     /// Whether the node is dead, left or unknown, which are equivalent when looking for nodes.
     var isGone: Bool { state == nil || state == .dead || state == .left }
 
-    /// Whether the node is considered usable. A suspicion is only the observer's doubt, not a verdict.
+    /// Whether the node is considered usable. A suspicion is not a verdict.
     var isAlive: Bool { state == .alive || state == .suspect }
 
     /// A hash for comparing views: whether the node is present, whether it is alive, and its record versions.
@@ -131,8 +131,8 @@ struct ObservedNode {
         return withLoad ? mix64(hash ^ UInt64(load)) : hash
     }
 
-    mutating func take(_ sighting: NodeSnapshot?, at deciseconds: UInt32) {
-        guard let sighting else {
+    mutating func take(_ nodeSnapshot: NodeSnapshot?, at deciseconds: UInt32) {
+        guard let nodeSnapshot else {
             generation = 0
             identity = 0
             catalog = 0
@@ -140,12 +140,12 @@ struct ObservedNode {
             state = nil
             return
         }
-        if sighting.state == .suspect, state != .suspect { suspectAt = deciseconds }
-        state = sighting.state
-        generation = sighting.digest.generation
-        identity = UInt32(truncatingIfNeeded: sighting.digest.identity)
-        catalog = UInt32(truncatingIfNeeded: sighting.digest.catalog)
-        load = UInt32(truncatingIfNeeded: sighting.digest.load)
+        if nodeSnapshot.state == .suspect, state != .suspect { suspectAt = deciseconds }
+        state = nodeSnapshot.state
+        generation = nodeSnapshot.digest.generation
+        identity = UInt32(truncatingIfNeeded: nodeSnapshot.digest.identity)
+        catalog = UInt32(truncatingIfNeeded: nodeSnapshot.digest.catalog)
+        load = UInt32(truncatingIfNeeded: nodeSnapshot.digest.load)
         if state == .dead || state == .left { buried = max(buried, generation) }
     }
 }

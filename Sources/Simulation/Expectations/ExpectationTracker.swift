@@ -32,11 +32,11 @@ struct ExpectationTracker {
 
     /// Handles a named mark, or the start of the run for nil.
     mutating func mark(_ name: String?, at now: UInt64, since lastStep: UInt64, traffics: () -> [Traffic]) {
-        for index in trials.indices where trials[index].begins(with: name) { trials[index].beganAt = now }
+        for index in trials.indices where trials[index].begins(with: name) { trials[index].startedAt = now }
         let idle = idleRate(before: now, since: lastStep)
         for index in windows.indices { windows[index].mark(name, at: now, total: traffic, idle: idle, traffics: traffics) }
         for index in falseDeaths.indices { falseDeaths[index].mark(name) }
-        look(at: now)
+        checkExpectations(at: now)
     }
 
     /// Registers the records published at a mark, to track which nodes have seen them.
@@ -58,13 +58,13 @@ struct ExpectationTracker {
     /// Called after all changes from one event at a node have been reported.
     mutating func settle(_ observer: Int, at now: UInt64) {
         convergence.settle(observer, at: now)
-        look(at: now)
+        checkExpectations(at: now)
     }
 
     /// Updates whether a node is present and whether its view is compared.
     mutating func set(_ node: Int, isVoter: Bool, isPresent: Bool, at now: UInt64) {
         convergence.set(node, isVoter: isVoter, isPresent: isPresent, at: now)
-        look(at: now)
+        checkExpectations(at: now)
     }
 
     /// Resets the state of a restarted node.
@@ -74,7 +74,7 @@ struct ExpectationTracker {
     }
 
     /// Checks whether any open expectation is now met.
-    mutating func look(at now: UInt64) {
+    mutating func checkExpectations(at now: UInt64) {
         for index in trials.indices where trials[index].isOpen {
             let holds =
                 trials[index].isConvergence
@@ -103,22 +103,22 @@ struct TimedExpectation {
     private(set) var members: [Int] = []
     private let isMember: [Bool]
     /// For each observer, the number of expected items in its view.
-    private var shown: [Int]
+    private var observed: [Int]
     private var isShown: [[Bool]] = []
     private var items: [(origin: Int, kind: RecordKind, version: Version)] = []
-    var beganAt: UInt64?
+    var startedAt: UInt64?
     var metAt: UInt64?
 
     init(_ kind: Expectation.Kind, groups: [String: [Int]], nodes: Int) {
         self.kind = kind
         var isMember = Array(repeating: false, count: nodes)
-        shown = Array(repeating: 0, count: nodes)
+        observed = Array(repeating: 0, count: nodes)
         if case .detected(let group, let states, _, _, _) = kind {
             members = groups[group] ?? []
             for member in members { isMember[member] = true }
             let atFirst = states.contains(.dead) || states.contains(.left)
             isShown = members.map { _ in Array(repeating: atFirst, count: nodes) }
-            if atFirst { shown = Array(repeating: members.count, count: nodes) }
+            if atFirst { observed = Array(repeating: members.count, count: nodes) }
         }
         self.isMember = isMember
     }
@@ -133,7 +133,7 @@ struct TimedExpectation {
         }
     }
 
-    var isOpen: Bool { beganAt != nil && metAt == nil }
+    var isOpen: Bool { startedAt != nil && metAt == nil }
 
     func begins(with mark: String?) -> Bool {
         switch kind {
@@ -148,7 +148,7 @@ struct TimedExpectation {
 
     mutating func add(_ item: (origin: Int, kind: RecordKind, version: Version)) {
         items.append(item)
-        isShown.append(Array(repeating: false, count: shown.count))
+        isShown.append(Array(repeating: false, count: observed.count))
         // Its origin has it from the start.
         set(items.count - 1, item.origin, true)
     }
@@ -186,7 +186,7 @@ struct TimedExpectation {
         var agreeing = 0
         for observer in voters.indices where voters[observer] && !isMember[observer] {
             asked += 1
-            agreeing += shown[observer] == isShown.count ? 1 : 0
+            agreeing += observed[observer] == isShown.count ? 1 : 0
         }
         return asked > 0 && Double(agreeing) >= share * Double(asked)
     }
@@ -194,7 +194,7 @@ struct TimedExpectation {
     private mutating func set(_ index: Int, _ observer: Int, _ isNow: Bool) {
         guard isShown[index][observer] != isNow else { return }
         isShown[index][observer] = isNow
-        shown[observer] += isNow ? 1 : -1
+        observed[observer] += isNow ? 1 : -1
     }
 }
 
@@ -207,7 +207,7 @@ struct Convergence {
     private(set) var isPresent: [Bool]
     private var presentCount = 0
     /// The hash of each node's view.
-    private var shown: [UInt64]
+    private var observed: [UInt64]
     /// The number of nodes that each node considers alive, including itself.
     private var alive: [Int]
     /// The hash under which each voter is counted.
@@ -221,19 +221,20 @@ struct Convergence {
         self.withLoad = withLoad
         voters = Array(repeating: false, count: nodes)
         isPresent = voters
-        shown = Array(repeating: 0, count: nodes)
+        observed = Array(repeating: 0, count: nodes)
         alive = Array(repeating: 0, count: nodes)
         counted = Array(repeating: nil, count: nodes)
     }
 
     mutating func note(_ observer: Int, _ origin: Int, _ old: ObservedNode, _ new: ObservedNode) {
-        shown[observer] ^= old.fingerprint(of: origin, withLoad: withLoad) ^ new.fingerprint(of: origin, withLoad: withLoad)
+        observed[observer] ^=
+            old.fingerprint(of: origin, withLoad: withLoad) ^ new.fingerprint(of: origin, withLoad: withLoad)
         alive[observer] += (new.isAlive ? 1 : 0) - (old.isAlive ? 1 : 0)
     }
 
     mutating func settle(_ observer: Int, at now: UInt64) {
-        if voters[observer], counted[observer] != shown[observer] {
-            count(observer, as: shown[observer])
+        if voters[observer], counted[observer] != observed[observer] {
+            count(observer, as: observed[observer])
         }
         evaluate(at: now)
     }
@@ -246,13 +247,13 @@ struct Convergence {
         if voters[node] != isVoter {
             voters[node] = isVoter
             voterCount += isVoter ? 1 : -1
-            count(node, as: isVoter ? shown[node] : nil)
+            count(node, as: isVoter ? observed[node] : nil)
         }
         evaluate(at: now)
     }
 
     mutating func clear(_ observer: Int, at now: UInt64) {
-        shown[observer] = 0
+        observed[observer] = 0
         alive[observer] = 0
         settle(observer, at: now)
     }

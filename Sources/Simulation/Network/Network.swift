@@ -78,7 +78,7 @@ extension NetworkModel {
     }
 }
 
-/// Persistent connections. Each is used only in the direction in which it was dialled.
+/// Persistent connections. Each is used only in the direction in which it was dialed.
 struct Links {
     private struct Link {
         var usedAt: UInt64

@@ -48,9 +48,9 @@ struct InferenceSite {
     /// Maximum requests per second, given the mean seconds of work per request.
     func capacity(meanWork: Double) -> Double { Double(slots) * speed(slots) / meanWork }
 
-    /// The expected wait in seconds for one more request, behind those queued and `coming` others in transit.
-    func expectedWait(meanWork: Double, coming: Int) -> Double {
-        let behind = running.count + waitingCount + coming + 1 - slots
+    /// The expected wait in seconds for one more request, behind those queued and `inTransit` others in transit.
+    func expectedWait(meanWork: Double, inTransit: Int) -> Double {
+        let behind = running.count + waitingCount + inTransit + 1 - slots
         return behind <= 0 ? 0 : Double(behind) / capacity(meanWork: meanWork)
     }
 
@@ -134,8 +134,8 @@ struct PrefixCache: Sendable {
     }
 
     /// Caches at least the given number of a conversation's tokens.
-    mutating func insert(_ conversation: Int, tokens least: Double) {
-        var count = least
+    mutating func insert(_ conversation: Int, tokens minTokens: Double) {
+        var count = minTokens
         if let index = held.lastIndex(where: { $0.conversation == conversation }) {
             let before = held.remove(at: index).tokens
             tokens -= before

@@ -21,7 +21,7 @@ struct StudySetting {
     /// One-way seconds between sites.
     private(set) var paths: [[Double]] = []
     /// Mean seconds of work per request, by site.
-    private(set) var meanWorks: [Double] = []
+    private(set) var meanWorkSeconds: [Double] = []
     /// Requests a second that each site can serve.
     private(set) var capacities: [Double] = []
     private(set) var requests: [Request] = []
@@ -98,8 +98,8 @@ struct StudySetting {
         }
         let input = lengths.reduce(0) { $0 + $1.input } / Double(total)
         let output = lengths.reduce(0) { $0 + $1.output } / Double(total)
-        meanWorks = sites.map { $0.work(input: input, output: output) }
-        capacities = zip(sites, meanWorks).map { $0.capacity(meanWork: $1) }
+        meanWorkSeconds = sites.map { $0.work(input: input, output: output) }
+        capacities = zip(sites, meanWorkSeconds).map { $0.capacity(meanWork: $1) }
         // 2. Sample arrival times and entry sites. A site's demand is independent of its size.
         var weights = sites.indices.map { 1 / pow(Double($0 + 1), study.skew) }
         weights.shuffle(using: &random)

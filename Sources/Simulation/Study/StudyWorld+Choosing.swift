@@ -6,8 +6,8 @@ extension StudyWorld {
     mutating func choose(_ request: Int) {
         if placement == .best { return chooseAsNode(request) }
         let entry = setting.requests[request].entry
-        let failures = ways[request].attempts.failures
-        guard failures <= ways[request].attempts.limits.failovers, let site = place(request, entry) else {
+        let failures = requestProgress[request].attempts.failures
+        guard failures <= requestProgress[request].attempts.limits.failovers, let site = place(request, entry) else {
             return fail(request)
         }
         send(request, to: site, queues: true)
@@ -19,11 +19,11 @@ extension StudyWorld {
         let loads = candidates[entry].loads
         let needs = needs(of: request)
         guard
-            let step = ways[request].attempts.next(
+            let step = requestProgress[request].attempts.next(
                 choice, candidates[entry], loads.span, for: needs, now: moment(now), random: &random)
         else { return fail(request) }
         let probed = choice.claimProbes(
-            beside: step, of: ways[request].attempts, candidates[entry], for: needs, now: moment(now))
+            beside: step, of: requestProgress[request].attempts, candidates[entry], for: needs, now: moment(now))
         for site in sites.indices where probed & 1 << UInt64(site) != 0 {
             schedule(.probe(site: site, entry: entry), at: now + setting.paths[entry][site])
         }
@@ -31,7 +31,7 @@ extension StudyWorld {
     }
 
     private mutating func place(_ request: Int, _ entry: Int) -> Int? {
-        let failed = ways[request].attempts.failed
+        let failed = requestProgress[request].attempts.failed
         switch placement {
         case .best: return nil
         case .home:
@@ -40,8 +40,8 @@ extension StudyWorld {
         case .first: return sites.indices.first { isEligible($0, failed) }
         case .random: return weightedRandom(failed)
         case .roundRobin: return nextInTurn(failed)
-        case .leastLoaded: return least(sites.indices.filter { isEligible($0, failed) }, entry)
-        case .powerOfTwo: return least([weightedRandom(failed), weightedRandom(failed)].compactMap { $0 }, entry)
+        case .leastLoaded: return leastLoadedSite(sites.indices.filter { isEligible($0, failed) }, entry)
+        case .powerOfTwo: return leastLoadedSite([weightedRandom(failed), weightedRandom(failed)].compactMap { $0 }, entry)
         case .loadInterpretation: return interpreted(entry, failed)
         case .probing: return probed(entry, failed)
         case .oracle: return oracleChoice(request, entry, failed)
@@ -79,7 +79,7 @@ extension StudyWorld {
     }
 
     /// The least loaded site by the last gossiped load. Ties are broken at random.
-    private mutating func least(_ among: [Int], _ entry: Int) -> Int? {
+    private mutating func leastLoadedSite(_ among: [Int], _ entry: Int) -> Int? {
         var best: Int?
         var bestLoad = Double.infinity
         var ties = 0
@@ -167,6 +167,7 @@ extension StudyWorld {
     }
 
     private func cost(_ entry: Int, _ site: Int) -> Double {
-        sites[site].expectedWait(meanWork: setting.meanWorks[site], coming: coming[site]) + 2 * setting.paths[entry][site]
+        sites[site].expectedWait(meanWork: setting.meanWorkSeconds[site], inTransit: inTransit[site]) + 2
+            * setting.paths[entry][site]
     }
 }

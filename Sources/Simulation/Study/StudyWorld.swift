@@ -20,16 +20,16 @@ struct StudyWorld {
     let view: Double
     let setting: StudySetting
     var sites: [InferenceSite]
-    var ways: [RequestProgress]
-    var agenda = Heap<StudyEvent>()
-    var made = 0
+    var requestProgress: [RequestProgress]
+    var eventQueue = Heap<StudyEvent>()
+    var eventCount = 0
     var now = 0.0
     /// Used only for site selection.
     var random: SeededGenerator
     /// For each site, the serial number of its latest scheduled completion.
     var plans: [Int]
     /// Number of requests in transit to each site.
-    var coming: [Int]
+    var inTransit: [Int]
     var left: Int
     /// Each site's current weight for `roundRobin`.
     var turns: [Double]
@@ -49,15 +49,15 @@ struct StudyWorld {
         self.view = view
         setting = StudySetting(study, seed: seed)
         sites = setting.sites
-        ways = Array(repeating: RequestProgress(), count: setting.requests.count)
+        requestProgress = Array(repeating: RequestProgress(), count: setting.requests.count)
         plans = Array(repeating: 0, count: sites.count)
-        coming = plans
-        left = ways.count
+        inTransit = plans
+        left = requestProgress.count
         turns = Array(repeating: 0, count: sites.count)
         statuses = Array(repeating: .running, count: sites.count)
         random = SeededGenerator(seed: mix64(seed ^ 0x5157))
         prepareViews()
-        prepareAgenda(seed)
+        prepareEventQueue(seed)
     }
 
     private mutating func prepareViews() {
@@ -74,7 +74,7 @@ struct StudyWorld {
         for site in sites.indices { publishJobEnd(of: site) }
     }
 
-    private mutating func prepareAgenda(_ seed: UInt64) {
+    private mutating func prepareEventQueue(_ seed: UInt64) {
         var random = SeededGenerator(seed: mix64(seed ^ 0x71e3))
         for site in sites.indices {
             schedule(.report(site: site), at: random.unit() * view)
@@ -91,12 +91,12 @@ struct StudyWorld {
     }
 
     mutating func schedule(_ kind: StudyEvent.Kind, at: Double, request: Int = -1, attempt: Int = 0) {
-        agenda.push(StudyEvent(at: at, order: made, kind: kind, request: request, attempt: attempt))
-        made += 1
+        eventQueue.push(StudyEvent(at: at, order: eventCount, kind: kind, request: request, attempt: attempt))
+        eventCount += 1
     }
 
     mutating func run() -> StudyOutcome {
-        while left > 0, let next = agenda.pop() {
+        while left > 0, let next = eventQueue.pop() {
             now = next.at
             switch next.kind {
             case .arrival: arrive(next.request)
@@ -108,7 +108,7 @@ struct StudyWorld {
             case .end(let site): ended(next.request, at: site)
             case .broke(let site, let isUnreached): broke(next.request, at: site, isUnreached: isUnreached)
             case .report(let site): report(site)
-            case .heard(let site, let load): heard(site, load)
+            case .loadReceived(let site, let load): loadReceived(site, load)
             case .probe(let site, let entry): answerProbe(of: entry, at: site)
             case .probeAnswer(let site, let entry, let load):
                 views[entry][site].probeAnswered(
@@ -116,7 +116,7 @@ struct StudyWorld {
             case .death(let site): die(site)
             case .jobEnd(let site): endJob(site)
             case .jobStart(let site): startJob(site)
-            case .known(let site, let status): know(site, status)
+            case .known(let site, let status): publishStatus(site, status)
             }
         }
         outcome.waits.sort()
@@ -148,7 +148,7 @@ struct StudyEvent: Comparable {
         case broke(site: Int, isUnreached: Bool)
         /// A site reports its load.
         case report(site: Int)
-        case heard(site: Int, StudyLoad)
+        case loadReceived(site: Int, StudyLoad)
         /// An entry node's load probe has reached a site, or its reply has reached the entry node.
         case probe(site: Int, entry: Int)
         case probeAnswer(site: Int, entry: Int, StudyLoad)
@@ -187,7 +187,7 @@ enum StudySiteStatus {
 /// Event handling at a request's entry node.
 extension StudyWorld {
     mutating func arrive(_ request: Int) {
-        if request + 1 < ways.count {
+        if request + 1 < requestProgress.count {
             schedule(.arrival, at: setting.requests[request + 1].arrivedAt, request: request + 1)
         }
         choose(request)
@@ -196,9 +196,9 @@ extension StudyWorld {
     /// Sends a request to a site, which may be the entry itself.
     mutating func send(_ request: Int, to site: Int, queues: Bool) {
         let entry = setting.requests[request].entry
-        if site != entry { views[entry][site].began(now: moment(now)) }
-        coming[site] += 1
-        ways[request].attempt += 1
+        if site != entry { views[entry][site].recordStart(now: moment(now)) }
+        inTransit[site] += 1
+        requestProgress[request].attempt += 1
         schedule(.reach(site: site, queues: queues), at: now + setting.paths[entry][site], request: request)
     }
 
@@ -209,12 +209,12 @@ extension StudyWorld {
     }
 
     mutating func finish(_ request: Int) {
-        ways[request].isOver = true
+        requestProgress[request].isOver = true
         left -= 1
     }
 
     mutating func refused(_ request: Int, by site: Int, _ load: StudyLoad) {
-        guard !ways[request].isOver else { return }
+        guard !requestProgress[request].isOver else { return }
         let entry = setting.requests[request].entry
         if setting.requests[request].isCounted { outcome.refusals += 1 }
         if site != entry {
@@ -222,14 +222,14 @@ extension StudyWorld {
             views[entry][site].ended(reported: false)
             views[entry][site].refused(now: moment(now))
         }
-        ways[request].attempts.refused(site)
+        requestProgress[request].attempts.refused(site)
         choose(request)
     }
 
     mutating func receivedHead(_ request: Int, from site: Int, _ load: StudyLoad) {
-        guard !ways[request].isOver else { return }
+        guard !requestProgress[request].isOver else { return }
         let entry = setting.requests[request].entry
-        ways[request].isAnswered = true
+        requestProgress[request].isAnswered = true
         if placement == .best { affinities[entry].served(affinity(request), by: candidates[entry][site].tag) }
         guard site != entry else { return }
         learn(entry, site, load)
@@ -237,29 +237,29 @@ extension StudyWorld {
     }
 
     mutating func ended(_ request: Int, at site: Int) {
-        guard !ways[request].isOver else { return }
+        guard !requestProgress[request].isOver else { return }
         let drawn = setting.requests[request]
-        if site != drawn.entry { views[drawn.entry][site].ended(reported: ways[request].isAnswered) }
+        if site != drawn.entry { views[drawn.entry][site].ended(reported: requestProgress[request].isAnswered) }
         finish(request)
         guard drawn.isCounted else { return }
-        outcome.waits.append(ways[request].startedAt + setting.paths[drawn.entry][site] - drawn.arrivedAt)
+        outcome.waits.append(requestProgress[request].startedAt + setting.paths[drawn.entry][site] - drawn.arrivedAt)
         outcome.completions.append(now - drawn.arrivedAt)
         if site != drawn.entry { outcome.awayFromHome += 1 }
     }
 
     /// Before the first byte, retries at another site. After it, the response counts as interrupted.
     mutating func broke(_ request: Int, at site: Int, isUnreached: Bool) {
-        guard !ways[request].isOver else { return }
+        guard !requestProgress[request].isOver else { return }
         let entry = setting.requests[request].entry
         if site != entry {
-            views[entry][site].ended(reported: ways[request].isAnswered)
+            views[entry][site].ended(reported: requestProgress[request].isAnswered)
             views[entry][site].failed(now: moment(now))
         }
-        if ways[request].isAnswered {
+        if requestProgress[request].isAnswered {
             finish(request)
             if setting.requests[request].isCounted { outcome.interrupted += 1 }
         } else {
-            ways[request].attempts.failed(site, isUnreached: isUnreached)
+            requestProgress[request].attempts.failed(site, isUnreached: isUnreached)
             choose(request)
         }
     }
@@ -271,11 +271,11 @@ extension StudyWorld {
             // A site that is down sends no reports.
             return schedule(.report(site: site), at: now + view)
         }
-        schedule(.heard(site: site, load(of: site)), at: now + study.viewDelaySeconds)
+        schedule(.loadReceived(site: site, load(of: site)), at: now + study.viewDelaySeconds)
         schedule(.report(site: site), at: now + view)
     }
 
-    mutating func heard(_ site: Int, _ load: StudyLoad) {
+    mutating func loadReceived(_ site: Int, _ load: StudyLoad) {
         for entry in sites.indices where entry != site {
             views[entry][site].update(
                 slots: load.slots, running: load.running, waiting: load.waiting, now: moment(load.at))
@@ -289,7 +289,7 @@ extension StudyWorld {
     }
 
     /// Makes a site's status known to all nodes.
-    mutating func know(_ site: Int, _ status: StudySiteStatus) {
+    mutating func publishStatus(_ site: Int, _ status: StudySiteStatus) {
         guard statuses[site] != .dead else { return }
         if status == .draining, sites[site].isDown { return }
         statuses[site] = status
@@ -351,7 +351,7 @@ extension StudyWorld {
 
     mutating func reach(_ request: Int, _ site: Int, queues: Bool) {
         let path = setting.paths[setting.requests[request].entry][site]
-        coming[site] -= 1
+        inTransit[site] -= 1
         if sites[site].isDown {
             lose(request, at: site, onArrival: true)
         } else if sites[site].hasRoom {
@@ -377,15 +377,15 @@ extension StudyWorld {
         }
         let input = drawn.input - cached
         sites[site].start(request, work: sites[site].work(input: input, output: drawn.output), now: now)
-        ways[request].startedAt = now
+        requestProgress[request].startedAt = now
         schedule(
             .answers(site: site), at: now + input / sites[site].prefillTokensPerSecond, request: request,
-            attempt: ways[request].attempt)
+            attempt: requestProgress[request].attempt)
         plan(site)
     }
 
     mutating func answers(_ request: Int, at site: Int, attempt: Int) {
-        guard attempt == ways[request].attempt, !sites[site].isDown else { return }
+        guard attempt == requestProgress[request].attempt, !sites[site].isDown else { return }
         let path = setting.paths[setting.requests[request].entry][site]
         schedule(.head(site: site, load(of: site)), at: now + path, request: request)
     }
@@ -428,7 +428,7 @@ extension StudyWorld {
     /// Stops a site, losing its running and queued requests.
     private mutating func stop(_ site: Int) {
         for request in sites[site].stop() {
-            ways[request].attempt += 1
+            requestProgress[request].attempt += 1
             lose(request, at: site)
         }
         plans[site] += 1
@@ -438,7 +438,8 @@ extension StudyWorld {
     /// Kills a site and its node. Requests that entered there get no response at all.
     mutating func die(_ site: Int) {
         stop(site)
-        for request in ways.indices where setting.requests[request].entry == site && !ways[request].isOver {
+        for request in requestProgress.indices
+        where setting.requests[request].entry == site && !requestProgress[request].isOver {
             if setting.requests[request].arrivedAt > now { break }
             finish(request)
             if setting.requests[request].isCounted { outcome.orphaned += 1 }
@@ -450,12 +451,12 @@ extension StudyWorld {
     mutating func endJob(_ site: Int) {
         guard statuses[site] != .dead else { return }
         stop(site)
-        know(site, .starting)
+        publishStatus(site, .starting)
     }
 
     mutating func startJob(_ site: Int) {
         guard statuses[site] != .dead, setting.deaths[site].map({ $0 > now }) ?? true else { return }
         sites[site].restart(now: now)
-        know(site, .running)
+        publishStatus(site, .running)
     }
 }

@@ -4,7 +4,7 @@ import Gossip
 struct SimulatedNode {
     let id: NodeID
     let address: String
-    var life: NodeProcess?
+    var process: NodeProcess?
     /// Incremented on each start.
     var epoch: UInt32 = 0
     var isRunning = false
@@ -144,7 +144,7 @@ final class NodeProcess {
         return directives
     }
 
-    func sighting(of id: NodeID) -> NodeSnapshot? { NodeProcess.inPlace(&machine) { $0.sighting(of: id) } }
+    func nodeSnapshot(of id: NodeID) -> NodeSnapshot? { NodeProcess.inPlace(&machine) { $0.nodeSnapshot(of: id) } }
 
     func heldRecord(_ kind: RecordKind, of id: NodeID) -> SignedRecord? {
         NodeProcess.inPlace(&machine) { $0.heldRecord(kind, of: id) }

@@ -51,7 +51,7 @@ extension World {
 
     private mutating func sendToken(_ token: [UInt8]?, from node: Int, to target: Int) {
         guard let token, let item = item(token) else { return }
-        sendMessage(target, Message(.delta(Delta(items: [item], isNews: true))), by: node)
+        sendMessage(target, Message(.delta(Delta(items: [item], isAnnounced: true))), by: node)
     }
 
     /// Wraps a token in a delta item with its own claimed header; nil if it cannot be parsed.
@@ -85,7 +85,9 @@ extension World {
             return registry.make(record, by: own, key: key, byteCount: scenario.records.identityBytes).bytes
         default:
             // Flip a bit in a genuine token.
-            guard var token = nodes[victim].life?.machine.ownRecord(.identity)?.token, token.count > 80 else { return nil }
+            guard var token = nodes[victim].process?.machine.ownRecord(.identity)?.token, token.count > 80 else {
+                return nil
+            }
             let place = token.count - 1 - Int(random.next() % UInt64(token.count / 4))
             token[place] ^= 1
             return token
@@ -125,7 +127,7 @@ extension World {
     private mutating func equivocate(_ node: Int, _ others: [Int]) {
         nodes[node].catalogNumber += 1
         publishCatalog(node)
-        guard var record = nodes[node].life?.machine.ownRecord(.catalog)?.record else { return }
+        guard var record = nodes[node].process?.machine.ownRecord(.catalog)?.record else { return }
         record.body = .catalog(Catalog(models: [.simulated("other\(nodes[node].catalogNumber)")]))
         let certificate = nodes[node].certificate
         let key = registry.secrets.key(of: certificate.node, number: certificate.key)
@@ -149,7 +151,7 @@ extension World {
 
     /// The node's next identity, falsely marked as draining.
     private func identityRecord(of node: Int, certificate: Certificate) -> Record {
-        let latest = nodes[node].life?.machine.ownRecord(.identity)?.record.version ?? Version(generation: 1, sequence: 0)
+        let latest = nodes[node].process?.machine.ownRecord(.identity)?.record.version ?? Version(generation: 1, sequence: 0)
         var identity = Identity(
             api: "", mesh: nodes[node].address, certificate: certificate.text, certificateExpires: certificate.notAfter,
             software: "simulated")

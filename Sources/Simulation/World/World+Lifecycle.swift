@@ -7,7 +7,7 @@ extension World {
     mutating func boot(_ node: Int) {
         if nodes[node].epoch == 0, !nodes[node].isHeld { start(node, .kept) }
         tracker.unstartedCount -= 1
-        tracker.look(at: now)
+        tracker.checkExpectations(at: now)
     }
 
     /// Starts a node that does not run, or has left. One that runs is left alone.
@@ -36,7 +36,7 @@ extension World {
             seeds: seeds.map(SimulatedNode.address), remembered: found.remembered,
             random: mix64(seed ^ UInt64(node) << 32 ^ UInt64(nodes[node].epoch)),
             now: Instant(nanoseconds: now), wallSeconds: nodes[node].clock.seconds(at: now))
-        nodes[node].life = NodeProcess(machine)
+        nodes[node].process = NodeProcess(machine)
         observeSelf(node)
         updatePresence(node)
         // 3. Publish its records.
@@ -60,8 +60,8 @@ extension World {
     /// Records a node's view of itself, which the machine creates without reporting a change.
     private mutating func observeSelf(_ node: Int) {
         let old = observations[node, node]
-        let sighting = nodes[node].life?.sighting(of: nodes[node].id)
-        observations[node, node].take(sighting, at: UInt32(truncatingIfNeeded: now / 100_000_000))
+        let nodeSnapshot = nodes[node].process?.nodeSnapshot(of: nodes[node].id)
+        observations[node, node].take(nodeSnapshot, at: UInt32(truncatingIfNeeded: now / 100_000_000))
         tracker.note(node, node, old, observations[node, node])
         tracker.settle(node, at: now)
     }
@@ -76,13 +76,13 @@ extension World {
     mutating func stop(_ node: Int, isSilent: Bool) {
         nodes[node].isHeld = true
         guard nodes[node].isRunning else { return }
-        if let counters = nodes[node].life?.machine.counters {
+        if let counters = nodes[node].process?.machine.counters {
             for cause in RecordRefusal.allCases {
                 if let count = counters.refusals[cause] { nodes[node].pastRefusals[cause, default: 0] += count }
             }
         }
         rememberMesh(node)
-        nodes[node].life = nil
+        nodes[node].process = nil
         nodes[node].isRunning = false
         nodes[node].isSilent = isSilent
         nodes[node].hasLeft = false
@@ -188,7 +188,7 @@ extension World {
                 publishLoad(node)
                 kind = .load
             }
-            if let own = nodes[node].life?.machine.ownRecord(kind) { items.append((node, kind, own.record.version)) }
+            if let own = nodes[node].process?.machine.ownRecord(kind) { items.append((node, kind, own.record.version)) }
         }
         if let mark { tracker.publish(items, mark: mark) }
     }

@@ -12,12 +12,12 @@ extension World {
         var measured = measures[broken].measured.map { "\(rounded($0)) \(measures[broken].unit)" } ?? "it never was"
         if tracker.trials[broken].isConvergence, let difference { measured += "; in the end \(difference)" }
         failure = Failure(
-            kind: .expectation(broken), manner: manner(of: broken), text: "expected \(measures[broken].text): \(measured)",
+            kind: .expectation(broken), mode: mode(of: broken), text: "expected \(measures[broken].text): \(measured)",
             step: lastStep,
             seconds: VirtualTime.seconds(now))
     }
 
-    private func manner(of index: Int) -> Failure.Manner {
+    private func mode(of index: Int) -> Failure.Mode {
         let measure = measures[index]
         let subject = Set(scenario.expectations[index].kind.subject.map { members($0) } ?? [])
         guard nodes.indices.contains(where: { tracker.convergence.voters[$0] && !subject.contains($0) }) else {
@@ -25,7 +25,7 @@ extension World {
         }
         guard let measured = measure.measured else { return .never }
         guard tracker.trials[index].isTimed else { return .beyond }
-        return measured > measure.aim ? .late : .passing
+        return measured > measure.target ? .late : .passing
     }
 
     var outcome: Outcome {
@@ -50,19 +50,20 @@ extension World {
 
     private func measure(_ index: Int) -> Measure {
         let kind = scenario.expectations[index].kind
-        let text = kind.words
-        func within(_ aim: Double, isHeldAtEnd: Bool = true) -> Measure {
+        let text = kind.phrase
+        func within(_ target: Double, isHeldAtEnd: Bool = true) -> Measure {
             let trial = tracker.trials[index]
-            let seconds = trial.metAt.flatMap { met in trial.beganAt.map { VirtualTime.seconds(met - $0) } }
+            let seconds = trial.metAt.flatMap { met in trial.startedAt.map { VirtualTime.seconds(met - $0) } }
             return Measure(
-                text: text, measured: seconds, aim: aim, unit: "s",
-                isHeld: isHeldAtEnd && seconds.map { $0 <= aim } ?? false)
+                text: text, measured: seconds, target: target, unit: "s",
+                isHeld: isHeldAtEnd && seconds.map { $0 <= target } ?? false)
         }
-        func atMost(_ measured: Double?, _ aim: Double, _ unit: String) -> Measure {
-            Measure(text: text, measured: measured, aim: aim, unit: unit, isHeld: measured.map { $0 <= aim } ?? false)
+        func atMost(_ measured: Double?, _ target: Double, _ unit: String) -> Measure {
+            Measure(
+                text: text, measured: measured, target: target, unit: unit, isHeld: measured.map { $0 <= target } ?? false)
         }
-        func atLeast(_ measured: Double, _ aim: Double, _ unit: String) -> Measure {
-            Measure(text: text, measured: measured, aim: aim, unit: unit, isHeld: measured >= aim)
+        func atLeast(_ measured: Double, _ target: Double, _ unit: String) -> Measure {
+            Measure(text: text, measured: measured, target: target, unit: unit, isHeld: measured >= target)
         }
         let window = tracker.windows[index]
         switch kind {
@@ -92,7 +93,7 @@ extension World {
     private var difference: String? {
         let voters = nodes.indices.filter { tracker.convergence.voters[$0] }
         guard let first = voters.first else { return "no node was running" }
-        func words(_ observer: Int, _ origin: Int) -> String {
+        func describeView(_ observer: Int, _ origin: Int) -> String {
             let observation = observations[observer, origin]
             let versions = "\(observation.generation).\(observation.identity).\(observation.catalog).\(observation.load)"
             return "\(nodes[observer].id) has \(nodes[origin].id) \(observation.state?.rawValue ?? "not at all") \(versions)"
@@ -103,11 +104,11 @@ extension World {
             where observations[first, origin].fingerprint(of: origin, withLoad: withLoad)
                 != observations[other, origin].fingerprint(of: origin, withLoad: withLoad)
             {
-                return "\(words(first, origin)), \(words(other, origin))"
+                return "\(describeView(first, origin)), \(describeView(other, origin))"
             }
         }
         let wrong = nodes.indices.first { observations[first, $0].isAlive != tracker.convergence.isPresent[$0] }
-        return wrong.map { "all agree that \(words(first, $0))" }
+        return wrong.map { "all agree that \(describeView(first, $0))" }
     }
 
     /// Counts the cases in which a node outside the group sees a member in an unexpected state.
@@ -126,7 +127,7 @@ extension World {
     }
 
     private func refusals(_ cause: RecordRefusal) -> UInt64 {
-        nodes.reduce(0) { $0 + ($1.pastRefusals[cause] ?? 0) + ($1.life?.machine.counters.refusals[cause] ?? 0) }
+        nodes.reduce(0) { $0 + ($1.pastRefusals[cause] ?? 0) + ($1.process?.machine.counters.refusals[cause] ?? 0) }
     }
 
     /// The smallest share of the others that has a member of the group greylisted.
@@ -135,7 +136,7 @@ extension World {
         let others = nodes.indices.filter { tracker.convergence.voters[$0] && !isMember.contains($0) }
         guard !others.isEmpty, !group.isEmpty else { return 0 }
         return group.map { member in
-            let agreeing = others.filter { nodes[$0].life?.machine.isGreylisted(nodes[member].id) ?? false }
+            let agreeing = others.filter { nodes[$0].process?.machine.isGreylisted(nodes[member].id) ?? false }
             return Double(agreeing.count) / Double(others.count)
         }.min() ?? 0
     }
@@ -150,9 +151,9 @@ extension World {
     /// probe.
     static let graceNanoseconds: UInt64 = 10_000_000_000
 
-    mutating func judgeVerdict(_ observer: Int, _ origin: Int, from: NodeState?, to: NodeState, _ old: ObservedNode) {
+    mutating func checkVerdict(_ observer: Int, _ origin: Int, from: NodeState?, to: NodeState, _ old: ObservedNode) {
         guard observer != origin, to == .unreachable || to == .dead, from != .unreachable else { return }
-        guard isActive(origin), !nodes[observer].hasLeft, old.generation >= nodes[origin].life?.generation ?? 0 else {
+        guard isActive(origin), !nodes[observer].hasLeft, old.generation >= nodes[origin].process?.generation ?? 0 else {
             return
         }
         let since =

@@ -38,8 +38,8 @@ struct World: ~Copyable {
     /// The largest mesh in which every message is encoded and decoded. Larger meshes only count its length.
     static let encodedNodes = 64
     /// Number of events at one instant, plus an allowance per node, after which the simulation counts as stalled.
-    static let eventsAtOnce = 200_000
-    static let eventsAtOnceEach = 20
+    static let maxEventsPerInstant = 200_000
+    static let maxEventsPerInstantPerNode = 20
 
     init(_ scenario: Scenario, seed: UInt64, trace: ((borrowing TraceLine) -> Void)? = nil) {
         let names = (0..<scenario.nodes).map { scenario.nodeID($0) }
@@ -81,7 +81,7 @@ struct World: ~Copyable {
         var atOnce = 0
         while failure == nil, let event = queue.pop(until: end) {
             atOnce = event.at > now ? 0 : atOnce + 1
-            if atOnce > World.eventsAtOnce + World.eventsAtOnceEach * nodes.count {
+            if atOnce > World.maxEventsPerInstant + World.maxEventsPerInstantPerNode * nodes.count {
                 fail(.timeStands, "time stands still: \(event.kind) of \(event.subject) keeps repeating")
             }
             now = max(now, event.at)
@@ -158,8 +158,8 @@ extension World {
     /// Runs a handler of a node's machine and carries out its directives.
     mutating func act(_ node: Int, _ handler: (inout GossipMachine, EventContext) -> [Directive]) {
         let moment = moment(of: node)
-        guard let life = nodes[node].life else { return }
-        let directives = life.handle { handler(&$0, moment) }
+        guard let process = nodes[node].process else { return }
+        let directives = process.handle { handler(&$0, moment) }
         var hasChanged = false
         for directive in directives {
             switch directive {
@@ -180,7 +180,7 @@ extension World {
     }
 
     private mutating func scheduleTick(_ node: Int) {
-        guard let next = nodes[node].life?.nextTick, next < nodes[node].tickAt else { return }
+        guard let next = nodes[node].process?.nextTick, next < nodes[node].tickAt else { return }
         nodes[node].tickAt = next
         queue.push(Event(.tick, at: max(next, now), subject: node, tag: nodes[node].epoch))
     }
@@ -195,12 +195,12 @@ extension World {
             return postpone(event, to: nodes[node].busyUntil, isServed: true)
         }
         nodes[node].tickAt = VirtualTime.never
-        guard let next = nodes[node].life?.nextTick, next <= now else { return scheduleTick(node) }
-        let rounds = nodes[node].life?.rounds
+        guard let next = nodes[node].process?.nextTick, next <= now else { return scheduleTick(node) }
+        let rounds = nodes[node].process?.rounds
         act(node) { machine, moment in
             machine.onTick(now: moment.now, wallSeconds: moment.wallSeconds, authority: moment.authority)
         }
-        if nodes[node].life?.rounds != rounds { guards.endRound(node) }
+        if nodes[node].process?.rounds != rounds { guards.endRound(node) }
     }
 
     /// Records a change in a node's view and checks the invariants.
@@ -216,16 +216,16 @@ extension World {
             return fail(.forged, "\(nodes[observer].id) shows \(id), which does not exist")
         }
         let old = observations[observer, origin]
-        let sighting = nodes[observer].life?.sighting(of: id)
-        observations[observer, origin].take(sighting, at: UInt32(truncatingIfNeeded: now / 100_000_000))
+        let nodeSnapshot = nodes[observer].process?.nodeSnapshot(of: id)
+        observations[observer, origin].take(nodeSnapshot, at: UInt32(truncatingIfNeeded: now / 100_000_000))
         let new = observations[observer, origin]
         if let broken = checkObservation(observer, origin, old, new) { fail(broken.kind, broken.text) }
-        if case .record(_, let kind) = change, let held = nodes[observer].life?.heldRecord(kind, of: id),
+        if case .record(_, let kind) = change, let held = nodes[observer].process?.heldRecord(kind, of: id),
             let text = checkRecord(held, of: origin, at: observer)
         {
             fail(.forged, text)
         }
-        if case .nodeState(_, let from, let to) = change { judgeVerdict(observer, origin, from: from, to: to, old) }
+        if case .nodeState(_, let from, let to) = change { checkVerdict(observer, origin, from: from, to: to, old) }
         tracker.note(observer, origin, old, new)
     }
 
@@ -257,7 +257,7 @@ extension World {
         case .publish(let group, let publication, let mark):
             if let mark { self.mark(mark, since: before) }
             publish(publication, by: members(group), mark: mark)
-            tracker.look(at: now)
+            tracker.checkExpectations(at: now)
         case .storm(let group, let every, let duration): beginStorm(index, members(group), every, duration)
         case .partition(let groups):
             wiring.split(groups.map { members($0) })

@@ -12,7 +12,7 @@ public struct AuditSettings: Sendable, Equatable {
     /// Entries per file. A full file is archived as `audit-FIRST-LAST.db`, and the chain continues in a new one.
     public var entriesInFile: UInt64 = 100_000
     /// Number of archives to retain. Older ones are deleted, and the deletion is itself logged.
-    public var filesKept = 50
+    public var retainedFiles = 50
 
     public init() {}
 }

@@ -99,9 +99,9 @@ actor AuditStore {
     private func removeOldest() -> [String] {
         let files = AuditArchive.list(directory)
         var notices: [String] = []
-        for file in files.prefix(max(0, files.count - settings.filesKept)) where unlink(file.path) == 0 {
+        for file in files.prefix(max(0, files.count - settings.retainedFiles)) where unlink(file.path) == 0 {
             notices.append(
-                "the entries \(file.first) to \(file.last) were removed: \(settings.filesKept) older files are kept")
+                "the entries \(file.first) to \(file.last) were removed: \(settings.retainedFiles) older files are kept")
         }
         return notices
     }

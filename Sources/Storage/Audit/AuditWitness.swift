@@ -9,13 +9,13 @@ public struct AuditWitness: Sendable, Equatable {
     public var node: String
     public var head: ChainHead
     /// Milliseconds since 1970.
-    public var heardAt: UInt64
+    public var lastContactAt: UInt64
 
-    public init(site: String, node: String, head: ChainHead, heardAt: UInt64) {
+    public init(site: String, node: String, head: ChainHead, lastContactAt: UInt64) {
         self.site = site
         self.node = node
         self.head = head
-        self.heardAt = heardAt
+        self.lastContactAt = lastContactAt
     }
 
     /// Maximum heads stored per node. Beyond that, `evictionIndex` selects one to delete.
@@ -52,7 +52,7 @@ public struct AuditWitness: Sendable, Equatable {
                 AuditWitness(
                     site: statement.text(0) ?? "", node: statement.text(1) ?? "",
                     head: ChainHead(sequence: UInt64(clamping: statement.integer(2)), hash: hash),
-                    heardAt: UInt64(clamping: statement.integer(4))))
+                    lastContactAt: UInt64(clamping: statement.integer(4))))
         }
         return found
     }
@@ -63,7 +63,7 @@ public struct AuditWitness: Sendable, Equatable {
         try statement.bind(2, node)
         try statement.bind(3, Int64(clamping: head.sequence))
         try statement.bind(4, head.hash.hex)
-        try statement.bind(5, Int64(clamping: heardAt))
+        try statement.bind(5, Int64(clamping: lastContactAt))
         try statement.run()
     }
 
@@ -113,11 +113,11 @@ struct WitnessedHeads: Sendable {
     mutating func admit(_ witness: AuditWitness) -> Bool {
         let name = "\(witness.site)/\(witness.node)"
         if let last = heads[name] {
-            guard last.head != witness.head, witness.heardAt >= last.at + Self.pauseMilliseconds else { return false }
+            guard last.head != witness.head, witness.lastContactAt >= last.at + Self.pauseMilliseconds else { return false }
         } else if heads.count >= AuditWitness.maxNodes {
             return false
         }
-        heads[name] = Last(head: witness.head, at: witness.heardAt)
+        heads[name] = Last(head: witness.head, at: witness.lastContactAt)
         return true
     }
 }
@@ -126,7 +126,7 @@ extension AuditLog {
     /// Stores another node's chain head asynchronously; never blocks. A head that contradicts that node's earlier heads is recorded in the audit
     /// log.
     public func witness(site: String, node: String, head: ChainHead) {
-        let witness = AuditWitness(site: site, node: node, head: head, heardAt: mesh_realtime_ns() / 1_000_000)
+        let witness = AuditWitness(site: site, node: node, head: head, lastContactAt: mesh_realtime_ns() / 1_000_000)
         guard witnessed.withLock({ $0.admit(witness) }) else { return }
         Task {
             do throws(StorageError) {

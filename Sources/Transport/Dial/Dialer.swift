@@ -32,7 +32,7 @@ public final class Dialer {
     private func raw(_ upstream: Upstream, for client: RequestCancellation?, deadline: UInt64) async throws(TransportError)
         -> Stream
     {
-        switch upstream.way {
+        switch upstream.dialPath {
         case .direct: return try await connect(loop, to: upstream.target, for: client, deadline: deadline)
         case .over(let other): return try await other.dial(with: self, for: client, deadline: deadline)
         case .proxy(let proxy):
@@ -71,15 +71,15 @@ extension Dialer {
     ///
     /// - Parameters:
     ///   - target: the target of the request, a POST without a body.
-    ///   - patience: maximum nanoseconds between interim responses, if the server may take long; if nil, `deadline` covers everything.
+    ///   - interimTimeout: maximum nanoseconds between interim responses, if the server may take long; if nil, `deadline` covers everything.
     ///   - checkPeer: inspects the connection before anything is sent, and throws to reject the peer.
     ///   - interim: called for each interim response.
-    ///   - deadline: monotonic nanoseconds for connecting and, without `patience`, for the rest.
+    ///   - deadline: monotonic nanoseconds for connecting and, without `interimTimeout`, for the rest.
     /// - Throws: also `.connectionLost` with the server's reason if it refuses the upgrade.
     public func switched(
         over upstream: Upstream, target: String, fields: [(StaticString, String)] = [],
         for client: RequestCancellation? = nil,
-        patience: UInt64? = nil, deadline: UInt64,
+        interimTimeout: UInt64? = nil, deadline: UInt64,
         checkPeer: (Stream) throws(TransportError) -> Void, interim: (Stream) -> Void = { _ in }
     ) async throws(TransportError) -> Stream {
         guard let tls = upstream.security.tls else {
@@ -97,8 +97,8 @@ extension Dialer {
             connection.endFields()
             try await stream.flush()
             let status = try await connection.readHead(
-                switching: true, patience: patience, interim: { interim(stream) },
-                deadline: patience.map { loop.now &+ $0 } ?? deadline)
+                switching: true, interimTimeout: interimTimeout, interim: { interim(stream) },
+                deadline: interimTimeout.map { loop.now &+ $0 } ?? deadline)
             guard status == 101 else { throw try await refusal(status, connection) }
             try await stream.endTLS(deadline: loop.now &+ Self.tlsShutdownNanoseconds)
             return stream
@@ -145,7 +145,7 @@ public protocol StreamDialer: Sendable {
 
 extension Upstream {
     /// Whether connections go through a relay, which can fail while both ends are healthy. A request that got no response bytes is then retried.
-    public var isRelayed: Bool { if case .over = way { true } else { false } }
+    public var isRelayed: Bool { if case .over = dialPath { true } else { false } }
 }
 
 /// Counts outbound TLS handshakes since startup. Those made on the request path add latency.

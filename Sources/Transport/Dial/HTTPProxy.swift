@@ -28,7 +28,7 @@ public final class HTTPProxy: Sendable {
     public var name: String { "http://\(address)" }
 
     /// How to reach a host: through this proxy or directly.
-    public func way(to host: String) -> DialPath { covers(host) ? .proxy(self) : .direct }
+    public func dialPath(to host: String) -> DialPath { covers(host) ? .proxy(self) : .direct }
 
     /// Whether connections to a host name or address use the proxy. Names are not resolved.
     public func covers(_ host: String) -> Bool { !bypass.contains { $0.matches(host) } }

@@ -21,7 +21,7 @@ public final class ConnectionPool {
     private var isSweeping = false
     var pace = HandshakePacer()
     /// Total number of connections dialed.
-    public private(set) var dialled = 0
+    public private(set) var dialCount = 0
 
     /// For use on `loop` only.
     public init(loop: Loop) {
@@ -41,12 +41,13 @@ public final class ConnectionPool {
         if let reason = client?.reason { throw reason }
         if !fresh, let connection = acquireIdle(upstream, for: client) { return connection }
         let security = upstream.security
-        dialled += 1
+        dialCount += 1
         let limit = min(deadline, loop.now &+ upstream.settings.connectTimeout)
         let stream = try await dialer.open(upstream, tls: security.tls, for: client, deadline: limit)
         if let session = stream.tls { pace.onHandshake(nanoseconds: session.handshakeNanoseconds) }
         let connection = HTTPClientConnection(
-            stream: stream, upstream: upstream, generation: security.generation, retireAt: loop.now &+ upstream.settings.life
+            stream: stream, upstream: upstream, generation: security.generation,
+            retireAt: loop.now &+ upstream.settings.lifetime
         )
         let entry = entry(of: upstream)
         connection.poolEntry = entry
@@ -77,7 +78,7 @@ public final class ConnectionPool {
     /// connections that are no longer trusted.
     private func grace(of entry: UpstreamConnections, _ security: TLSSource.Current) -> UInt64 {
         guard entry.upstream.settings.isKeptWarm, security.since &+ Self.graceNanoseconds > loop.now,
-            !entry.idle.contains(where: { $0.isOf(generation: security.generation) })
+            !entry.idle.contains(where: { $0.belongsTo(generation: security.generation) })
         else { return 0 }
         return 1
     }
@@ -118,14 +119,14 @@ public final class ConnectionPool {
             let security = entry.upstream.security
             let grace = grace(of: entry, security)
             entry.idle.removeAll { connection in
-                let expired = connection.idleSince &+ entry.upstream.settings.idleLife <= loop.now
+                let expired = connection.idleSince &+ entry.upstream.settings.idleLifetime <= loop.now
                 guard
                     expired || !connection.canServe(generation: security.generation, grace: grace, now: loop.now)
                 else { return false }
                 connection.stream.close()
                 return true
             }
-            if entry.idle.isEmpty, entry.living == 0 { entries[key] = nil }
+            if entry.idle.isEmpty, entry.openCount == 0 { entries[key] = nil }
         }
         if !entries.isEmpty { armSweeper() }
     }
@@ -210,18 +211,18 @@ extension ConnectionPool {
     ///
     /// - Parameter ping: performs a small request, which also verifies the peer.
     /// - Throws: if no connection could be made ready.
-    public func tend(
-        _ upstream: Upstream, _ warmth: KeepWarmPolicy, deadline: UInt64,
+    public func keepWarm(
+        _ upstream: Upstream, _ keepWarmPolicy: KeepWarmPolicy, deadline: UInt64,
         ping: (HTTPClientConnection) async throws(TransportError) -> Void
     ) async throws(TransportError) {
-        for connection in takeConnectionsToPing(upstream, warmth) {
+        for connection in takeConnectionsToPing(upstream, keepWarmPolicy) {
             do throws(TransportError) {
                 connection.begin(isReused: true)
                 try await ping(connection)
                 release(connection)
             } catch { connection.stream.close() }
         }
-        guard !hasReady(upstream, warmth) else { return }
+        guard !hasReady(upstream, keepWarmPolicy) else { return }
         try await awaitTurn(for: upstream, deadline: deadline)
         let connection = try await acquire(upstream, fresh: true, deadline: deadline)
         do throws(TransportError) {
@@ -234,15 +235,15 @@ extension ConnectionPool {
     }
 
     /// Takes the connections to keep warm that have been idle long enough to need a ping.
-    private func takeConnectionsToPing(_ upstream: Upstream, _ warmth: KeepWarmPolicy) -> [HTTPClientConnection] {
+    private func takeConnectionsToPing(_ upstream: Upstream, _ keepWarmPolicy: KeepWarmPolicy) -> [HTTPClientConnection] {
         let entry = entry(of: upstream)
-        let kept = min(max(1, entry.peak(now: loop.now)), warmth.maxWarmConnections)
+        let kept = min(max(1, entry.peak(now: loop.now)), keepWarmPolicy.maxWarmConnections)
         let generation = upstream.security.generation
         var taken: [HTTPClientConnection] = []
         // The list is oldest first. Connections beyond the warm count are left to expire.
         for connection in entry.idle.suffix(kept)
-        where connection.idleSince &+ warmth.pingAfter <= loop.now
-            && connection.canServe(generation: generation, now: loop.now &+ warmth.ahead)
+        where connection.idleSince &+ keepWarmPolicy.pingAfter <= loop.now
+            && connection.canServe(generation: generation, now: loop.now &+ keepWarmPolicy.ahead)
         {
             taken.append(connection)
         }
@@ -251,10 +252,10 @@ extension ConnectionPool {
     }
 
     /// Whether there is an idle connection with enough remaining lifetime.
-    private func hasReady(_ upstream: Upstream, _ warmth: KeepWarmPolicy) -> Bool {
+    private func hasReady(_ upstream: Upstream, _ keepWarmPolicy: KeepWarmPolicy) -> Bool {
         let generation = upstream.security.generation
         return entry(of: upstream).idle.contains {
-            $0.canServe(generation: generation, now: loop.now &+ warmth.ahead)
+            $0.canServe(generation: generation, now: loop.now &+ keepWarmPolicy.ahead)
         }
     }
 }
@@ -266,7 +267,7 @@ final class UpstreamConnections {
     /// Idle connections, most recently used last.
     var idle: [HTTPClientConnection] = []
     /// Number of open connections, idle or in use.
-    var living = 0
+    var openCount = 0
 
     private var recentPeak = 0
     private var peakBefore = 0
@@ -279,7 +280,7 @@ final class UpstreamConnections {
     /// Updates the peak after a connection is acquired.
     func noteUse(now: UInt64) {
         rotate(now: now)
-        recentPeak = max(recentPeak, living - idle.count)
+        recentPeak = max(recentPeak, openCount - idle.count)
     }
 
     /// The peak number of connections in use over the last five to ten minutes.

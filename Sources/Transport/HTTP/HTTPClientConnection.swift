@@ -35,7 +35,7 @@ public final class HTTPClientConnection {
     private let retireAt: UInt64
     var idleSince: UInt64 = 0
     /// The pool entry that counts this connection; nil if it is not pooled.
-    var poolEntry: UpstreamConnections? { didSet { poolEntry?.living += 1 } }
+    var poolEntry: UpstreamConnections? { didSet { poolEntry?.openCount += 1 } }
 
     private enum Body { case none, length(Int), chunked, untilClose, complete }
     private var body = Body.none
@@ -55,7 +55,7 @@ public final class HTTPClientConnection {
         self.retireAt = retireAt
     }
 
-    deinit { poolEntry?.living -= 1 }
+    deinit { poolEntry?.openCount -= 1 }
 
     /// - Parameters:
     ///   - generation: the current TLS generation.
@@ -65,7 +65,7 @@ public final class HTTPClientConnection {
             && self.generation &+ grace >= generation && now < retireAt
     }
 
-    func isOf(generation: UInt64) -> Bool { self.generation == generation }
+    func belongsTo(generation: UInt64) -> Bool { self.generation == generation }
 
     /// Resets the state for a new request.
     func begin(isReused: Bool) {
@@ -141,12 +141,12 @@ public final class HTTPClientConnection {
     ///   - toHead: the request was HEAD, so the response has no body.
     ///   - stopAtContinue: also return on `100 Continue`.
     ///   - switching: also return on `101`, because an upgrade was requested.
-    ///   - patience: each interim response resets the deadline to this many nanoseconds from now.
+    ///   - interimTimeout: each interim response resets the deadline to this many nanoseconds from now.
     ///   - interim: called for each interim response.
     ///   - deadline: monotonic nanoseconds for the whole head.
     /// - Returns: the status.
     public func readHead(
-        toHead: Bool = false, stopAtContinue: Bool = false, switching: Bool = false, patience: UInt64? = nil,
+        toHead: Bool = false, stopAtContinue: Bool = false, switching: Bool = false, interimTimeout: UInt64? = nil,
         interim: () -> Void = {}, deadline: UInt64
     ) async throws(TransportError) -> Int {
         stream.readDeadline = deadline
@@ -155,7 +155,7 @@ public final class HTTPClientConnection {
             if !stream.input.isEmpty, try parse() {
                 if let status = try handleHead(toHead, stopAtContinue, switching) { return status }
                 interim()
-                if let patience { stream.readDeadline = stream.now &+ patience }
+                if let interimTimeout { stream.readDeadline = stream.now &+ interimTimeout }
                 continue
             }
             if try await stream.fill() == 0 { throw prematureCloseError }

@@ -312,7 +312,7 @@ extension HTTPExchange {
 
     func releaseBudget() {
         guard budgetTaken > 0 else { return }
-        service.bodyBudget.give(budgetTaken)
+        service.bodyBudget.release(budgetTaken)
         budgetTaken = 0
     }
 

@@ -134,7 +134,7 @@ public final class BodyBudget: Sendable {
         return false
     }
 
-    public func give(_ count: Int) { held.subtract(count, ordering: .relaxed) }
+    public func release(_ count: Int) { held.subtract(count, ordering: .relaxed) }
     public var inUse: Int { held.load(ordering: .relaxed) }
 }
 

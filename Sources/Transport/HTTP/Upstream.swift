@@ -7,10 +7,10 @@ public final class Upstream: Sendable {
         /// Maximum idle connections per worker.
         public var idleConnections = 1024
         /// Nanoseconds after which an idle connection is closed.
-        public var idleLife: UInt64 = 60_000_000_000
+        public var idleLifetime: UInt64 = 60_000_000_000
         /// Nanoseconds after which a connection takes no new request.
-        public var life: UInt64 = 3_600_000_000_000
-        /// Whether connections are opened in advance (`ConnectionPool.tend`), so that no request waits for one.
+        public var lifetime: UInt64 = 3_600_000_000_000
+        /// Whether connections are opened in advance (`ConnectionPool.keepWarm`), so that no request waits for one.
         public var isKeptWarm = false
         public init() {}
     }
@@ -23,7 +23,7 @@ public final class Upstream: Sendable {
     public let secured: TLSSource
 
     /// How connections are dialed.
-    public let way: DialPath
+    public let dialPath: DialPath
     /// Counts this upstream's TLS handshakes, if set.
     public let handshakes: HandshakeCounters?
 
@@ -32,10 +32,10 @@ public final class Upstream: Sendable {
 
     public init(
         target: HostPort, securedBy source: TLSSource, serverName: String? = nil, settings: Settings = Settings(),
-        way: DialPath = .direct, handshakes: HandshakeCounters? = nil
+        dialPath: DialPath = .direct, handshakes: HandshakeCounters? = nil
     ) {
         self.target = target
-        self.way = way
+        self.dialPath = dialPath
         self.handshakes = handshakes
         self.serverName = serverName ?? target.host
         self.settings = settings
@@ -45,9 +45,9 @@ public final class Upstream: Sendable {
 
     public convenience init(
         target: HostPort, tls: TLSContext?, serverName: String? = nil, settings: Settings = Settings(),
-        way: DialPath = .direct
+        dialPath: DialPath = .direct
     ) {
-        self.init(target: target, securedBy: TLSSource(tls), serverName: serverName, settings: settings, way: way)
+        self.init(target: target, securedBy: TLSSource(tls), serverName: serverName, settings: settings, dialPath: dialPath)
     }
 
     var security: TLSSource.Current { secured.current }

@@ -39,7 +39,7 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     private var unsent: [Stream] = []
 
     /// Connections with authenticated peers, tracked so that they can be closed when a peer is no longer trusted.
-    var proven: [ObjectIdentifier: any AuthenticatedConnection] = [:]
+    var authenticatedConnections: [ObjectIdentifier: any AuthenticatedConnection] = [:]
 
     private let inbox = Locked<[UnownedJob]>([])
     private let sleeping = Atomic<Bool>(false)
@@ -236,7 +236,7 @@ extension Loop {
     func endConnections(_ error: TransportError, where peer: (any Sendable) -> Bool) -> Int {
         assertCurrent()
         var ended = 0
-        for connection in Array(proven.values) where connection.peerIdentity.map(peer) == true {
+        for connection in Array(authenticatedConnections.values) where connection.peerIdentity.map(peer) == true {
             connection.giveUp(error)
             ended += 1
         }
@@ -251,7 +251,7 @@ extension Loop {
     func endExpired(_ error: TransportError, now: Int64) -> Int {
         assertCurrent()
         var ended = 0
-        for case let stream as Stream in Array(proven.values) where !stream.hasFailed {
+        for case let stream as Stream in Array(authenticatedConnections.values) where !stream.hasFailed {
             let limit = stream.tls?.context.role == .server ? now - Self.dialerLeadSeconds : now
             guard let end = stream.certificatesExpireAt, end <= limit else { continue }
             stream.fail(error)

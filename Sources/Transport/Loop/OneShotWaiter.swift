@@ -13,12 +13,12 @@ public final class OneShotWaiter: Sendable {
     }
 
     private final class Timer: TimerNode {
-        let parking: OneShotWaiter
-        init(_ parking: OneShotWaiter) {
-            self.parking = parking
+        let owner: OneShotWaiter
+        init(_ owner: OneShotWaiter) {
+            self.owner = owner
             super.init()
         }
-        override func expired() { _ = parking.end(.timedOut) }
+        override func expired() { _ = owner.end(.timedOut) }
     }
 
     private let phase = Locked(Phase.fresh)

@@ -24,7 +24,7 @@ public final class Resolver: Sendable {
         var addresses: [[UInt8]] = []
         var expires: UInt64 = 0
         /// When the pending lookup was requested; nil if there is none.
-        var askedAt: UInt64?
+        var requestedAt: UInt64?
         var waiters: [ObjectIdentifier: OneShotWaiter] = [:]
     }
 
@@ -76,9 +76,9 @@ public final class Resolver: Sendable {
     private func enqueue(_ host: String, _ wakeUp: OneShotWaiter, now: UInt64) -> Result<UInt64?, TransportError> {
         state.withLock { state in
             if let entry = state.entries[host], entry.expires > now { return .success(nil) }
-            if state.entries[host]?.askedAt == nil {
+            if state.entries[host]?.requestedAt == nil {
                 if state.entries.count >= Self.maximumNames {
-                    state.entries = state.entries.filter { $0.value.askedAt != nil }
+                    state.entries = state.entries.filter { $0.value.requestedAt != nil }
                 }
                 if state.threads < Self.maximumThreads, start({ self.work() }) { state.threads += 1 }
                 guard state.threads > 0, state.entries.count < Self.maximumNames else {
@@ -86,22 +86,22 @@ public final class Resolver: Sendable {
                     return isKnown
                         ? .success(nil) : .failure(TransportError(.system, "no thread is free to look up \(host)"))
                 }
-                state.entries[host, default: Entry()].askedAt = now
+                state.entries[host, default: Entry()].requestedAt = now
                 state.queue.append(host)
             }
             state.entries[host]?.waiters[ObjectIdentifier(wakeUp)] = wakeUp
             guard let entry = state.entries[host], !entry.addresses.isEmpty else { return .success(.max) }
-            return .success((entry.askedAt ?? now) + Self.refreshWait)
+            return .success((entry.requestedAt ?? now) + Self.refreshWait)
         }
     }
 
     private func work() {
         while let host = nextHost() {
             let found = lookUp(host)
-            let life = found?.isEmpty == false ? cacheNanoseconds : cacheNanoseconds / 6
+            let lifetime = found?.isEmpty == false ? cacheNanoseconds : cacheNanoseconds / 6
             let waiters = state.withLock { state in
                 let old = state.entries[host] ?? Entry()
-                state.entries[host] = Entry(addresses: found ?? old.addresses, expires: mesh_monotonic_ns() + life)
+                state.entries[host] = Entry(addresses: found ?? old.addresses, expires: mesh_monotonic_ns() + lifetime)
                 return old.waiters
             }
             for waiter in waiters.values { waiter.grant() }

@@ -23,7 +23,7 @@ public struct ChatChunk: Sendable {
         public fileprivate(set) var promptTokens: Range<Int>?
         public fileprivate(set) var completionTokens: Range<Int>?
         public fileprivate(set) var totalTokens: Range<Int>?
-        public var isThere: Bool { promptTokens != nil || completionTokens != nil || totalTokens != nil }
+        public var isPresent: Bool { promptTokens != nil || completionTokens != nil || totalTokens != nil }
     }
 
     fileprivate init() {}

@@ -130,7 +130,7 @@ final class SpliceEnd: Source, AuthenticatedConnection {
             Glibc.close(descriptor)
             return nil
         }
-        if peerIdentity != nil { loop.proven[ObjectIdentifier(self)] = self }
+        if peerIdentity != nil { loop.authenticatedConnections[ObjectIdentifier(self)] = self }
     }
 
     override func ready(_ events: UInt32) { splice?.wake() }
@@ -139,7 +139,7 @@ final class SpliceEnd: Source, AuthenticatedConnection {
 
     func close() {
         splice = nil
-        loop.proven[ObjectIdentifier(self)] = nil
+        loop.authenticatedConnections[ObjectIdentifier(self)] = nil
         loop.remove(self)
         Glibc.close(descriptor)
     }

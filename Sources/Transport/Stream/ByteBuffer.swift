@@ -92,7 +92,7 @@ public struct ByteBuffer: ~Copyable {
     }
 
     private static func free(_ memory: UnsafeMutableRawPointer, capacity: Int) {
-        if capacity == BlockCache.blockBytes { BlockCache.give(memory) } else { memory.deallocate() }
+        if capacity == BlockCache.blockBytes { BlockCache.release(memory) } else { memory.deallocate() }
     }
 
     @inline(never)
@@ -209,7 +209,7 @@ enum BlockCache {
         return top
     }
 
-    static func give(_ block: UnsafeMutableRawPointer) {
+    static func release(_ block: UnsafeMutableRawPointer) {
         let top = pthread_getspecific(key)
         let count = top?.load(as: FreeBlock.self).count ?? 0
         block.storeBytes(of: FreeBlock(next: top, count: count + 1), as: FreeBlock.self)

@@ -71,14 +71,14 @@ extension Stream {
         defer { readDeadline = .max }
         while true {
             ERR_clear_error()
-            let began = mesh_monotonic_ns()
+            let startedAt = mesh_monotonic_ns()
             let result = SSL_do_handshake(session.ssl)
-            session.handshakeNanoseconds &+= mesh_monotonic_ns() &- began
+            session.handshakeNanoseconds &+= mesh_monotonic_ns() &- startedAt
             if result == 1 {
                 guard !context.requiresApplicationProtocol || !applicationProtocol.isEmpty else {
                     throw TransportError(.tls, "the peer offers no supported application protocol (ALPN)")
                 }
-                if session.outcome.peer != nil { loop.proven[ObjectIdentifier(self)] = self }
+                if session.outcome.peer != nil { loop.authenticatedConnections[ObjectIdentifier(self)] = self }
                 return
             }
             try await wait(for: SSL_get_error(session.ssl, result))
@@ -93,10 +93,10 @@ extension Stream {
     ///
     /// - Parameter round: increases whenever the trust data changes.
     public func isStillTrusted(asOf round: UInt64) -> Bool {
-        guard let tls, let shown = tls.outcome.shown else { return true }
+        guard let tls, let presented = tls.outcome.presented else { return true }
         if let last = tls.outcome.lastCheck, last.round == round { return last.isGood }
         var isGood = true
-        do { try tls.context.reverify(shown) } catch { isGood = false }
+        do { try tls.context.reverify(presented) } catch { isGood = false }
         tls.outcome.lastCheck = (round, isGood)
         return isGood
     }
@@ -109,8 +109,8 @@ extension Stream {
 
     /// The peer's leaf certificate in DER; nil if it presented none.
     public var peerCertificate: [UInt8]? {
-        guard let tls, let shown = SSL_get0_peer_certificate(tls.ssl) else { return nil }
-        return der(shown)
+        guard let tls, let presented = SSL_get0_peer_certificate(tls.ssl) else { return nil }
+        return der(presented)
     }
 
     /// When the first of the two sides' certificates expires, in seconds since 1970. The authentication is only valid until then.

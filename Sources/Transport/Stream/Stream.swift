@@ -43,7 +43,7 @@ public final class Stream: Source {
     var timedOutWriting = false
     var writeDeadline = UInt64.max
     /// The other of two streams that one task waits on.
-    unowned(unsafe) var rival: Stream?
+    unowned(unsafe) var pairedStream: Stream?
 
     /// Monotonic nanoseconds after which a wait for data ends with `.timedOut`; the owner sets it.
     public var readDeadline = UInt64.max
@@ -123,10 +123,10 @@ public final class Stream: Source {
     private func wakeReader() {
         guard let waiter = readWaiter else { return }
         readWaiter = nil
-        if let rival {
-            rival.readWaiter = nil
-            rival.rival = nil
-            self.rival = nil
+        if let pairedStream {
+            pairedStream.readWaiter = nil
+            pairedStream.pairedStream = nil
+            self.pairedStream = nil
         }
         waiter.resume()
     }
@@ -177,7 +177,7 @@ public final class Stream: Source {
         sendDeferred()
         isOpen = false
         closeSecure()
-        loop.proven[ObjectIdentifier(self)] = nil
+        loop.authenticatedConnections[ObjectIdentifier(self)] = nil
         loop.remove(self)
         Glibc.close(descriptor)
         input.release()
@@ -190,7 +190,7 @@ public final class Stream: Source {
     public func release() -> OwnedSocket? {
         guard isOpen, failure == nil, tls == nil, input.isEmpty, output.isEmpty else { return nil }
         isOpen = false
-        loop.proven[ObjectIdentifier(self)] = nil
+        loop.authenticatedConnections[ObjectIdentifier(self)] = nil
         loop.remove(self)
         let socket = OwnedSocket(descriptor: descriptor, peer: formerPeer)
         hangUpAction = nil
@@ -481,8 +481,8 @@ extension Stream {
         await withUnsafeContinuation { waiter in
             first.readWaiter = waiter
             second.readWaiter = waiter
-            first.rival = second
-            second.rival = first
+            first.pairedStream = second
+            second.pairedStream = first
             first.rearm()
             second.rearm()
         }

@@ -105,7 +105,7 @@ public final class TLSContext: @unchecked Sendable {
     /// Verifies a peer's certificates again, against the current trust data.
     ///
     /// - Throws: the reason for rejecting them.
-    func reverify(_ shown: PeerCertificates) throws { _ = try verifier.check?(shown) }
+    func reverify(_ presented: PeerCertificates) throws { _ = try verifier.check?(presented) }
 
     private func configure(_ settings: Settings) {
         _ = mesh_SSL_CTX_set_min_proto_version(context, settings.requiresTLS13 ? TLS1_3_VERSION : TLS1_2_VERSION)
@@ -171,7 +171,7 @@ final class HandshakeOutcome {
     var refusal: String?
     var peer: (any Sendable)?
     /// The presented certificates, retained for reverification, and the latest result.
-    var shown: PeerCertificates?
+    var presented: PeerCertificates?
     var lastCheck: (round: UInt64, isGood: Bool)?
     /// The issuer of a certificate that was rejected because its issuer is unknown.
     var unknownIssuer: String?
@@ -194,9 +194,9 @@ private let verifyPeer: @convention(c) (OpaquePointer?, UnsafeMutableRawPointer?
         }
     }
     do {
-        let shown = PeerCertificates(leaf: der(leaf), intermediates: intermediates)
-        outcome.peer = try check(shown)
-        outcome.shown = shown
+        let presented = PeerCertificates(leaf: der(leaf), intermediates: intermediates)
+        outcome.peer = try check(presented)
+        outcome.presented = presented
         X509_STORE_CTX_set_error(store, X509_V_OK)
         return 1
     } catch {

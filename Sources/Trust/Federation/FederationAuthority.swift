@@ -25,7 +25,7 @@ public struct FederationAuthority: Sendable {
     /// The source and storage of the root key.
     public enum Root: Sendable {
         /// A new key in the directory, encrypted with the passphrase. Without one it is unencrypted, for single-machine federations.
-        case made(passphrase: [UInt8]?)
+        case generated(passphrase: [UInt8]?)
         /// A new root certificate for an external key (PKCS #11 or another OpenSSL store).
         case held(PrivateKey)
         /// An existing authority: its self-signed certificate and its key.
@@ -38,7 +38,7 @@ public struct FederationAuthority: Sendable {
     /// - Throws: `.alreadyExists` if any of its files exists, since a federation is never overwritten; `.malformedName`; `.file`;
     ///   `.unusableCertificate` for an authority that cannot sign an issuer.
     public static func create(
-        federation: String, directory: String, root: Root = .made(passphrase: nil),
+        federation: String, directory: String, root: Root = .generated(passphrase: nil),
         validDays: Int = FederationAuthority.validDays, now: Int64 = FederationAuthority.currentSeconds()
     ) throws(TrustError) -> FederationAuthority {
         try check(federation: federation, validDays: validDays)
@@ -47,7 +47,7 @@ public struct FederationAuthority: Sendable {
         let rootKey: PrivateKey
         let certificate: Certificate
         switch root {
-        case .made(let passphrase):
+        case .generated(let passphrase):
             rootKey = try PrivateKey.generate()
             certificate = try selfSigned(federation, rootKey, now: now, until: until)
             if let passphrase {

@@ -40,10 +40,10 @@ public struct RenewalSchedule: Sendable, Equatable {
         self.init(issuedAt: issued < certificate.notAfter ? issued : certificate.notBefore, endsAt: certificate.notAfter)
     }
 
-    private var life: Double { Double(endsAt - issuedAt) }
+    private var lifetime: Double { Double(endsAt - issuedAt) }
 
     /// The elapsed fraction of the lifetime: 0 when issued, 1 at expiry.
-    public func spent(now: Int64) -> Double { life > 0 ? Double(now - issuedAt) / life : 1 }
+    public func spent(now: Int64) -> Double { lifetime > 0 ? Double(now - issuedAt) / lifetime : 1 }
 
     public func urgency(now: Int64) -> Urgency {
         let spent = spent(now: now)
@@ -55,14 +55,14 @@ public struct RenewalSchedule: Sendable, Equatable {
     ///
     /// - Parameter spread: this node's jitter, from 0 to 1.
     public func firstTry(spread: Double) -> Double {
-        Double(issuedAt) + life * (Self.dueFraction + Self.jitterFraction * min(max(spread, 0), 1))
+        Double(issuedAt) + lifetime * (Self.dueFraction + Self.jitterFraction * min(max(spread, 0), 1))
     }
 
     /// Seconds from a failed attempt to the next.
     ///
     /// - Parameter spread: jitter from 0 to 1, drawn for each retry.
     public func retry(spread: Double) -> Double {
-        let base = min(max(life * Self.retryFraction, Self.retrySeconds.lowerBound), Self.retrySeconds.upperBound)
+        let base = min(max(lifetime * Self.retryFraction, Self.retrySeconds.lowerBound), Self.retrySeconds.upperBound)
         return base * (0.75 + 0.5 * min(max(spread, 0), 1))
     }
 }

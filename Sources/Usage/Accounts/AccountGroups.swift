@@ -257,7 +257,7 @@ struct AccountGroups {
 struct AccountSums {
     private struct SumKey: Hashable {
         var day: UInt64
-        var isAsked: Bool
+        var isInRange: Bool
         var scope: Int64
         var model: String
         var user: String
@@ -283,11 +283,11 @@ struct AccountSums {
     /// The most recently used key: consecutive records often share it.
     private var last: (name: SumKey, sumIndex: Int)?
 
-    /// - Parameter isAsked: whether the record is within the queried time range; see `AccountTables.recent`.
-    mutating func add(_ record: AccountGroup.Record, isAsked: Bool = true) {
+    /// - Parameter isInRange: whether the record is within the queried time range; see `AccountTables.recent`.
+    mutating func add(_ record: AccountGroup.Record, isInRange: Bool = true) {
         let row = record.row
         let name = SumKey(
-            day: row.at / AccountTables.dayMilliseconds, isAsked: isAsked, scope: record.scope, model: row.model,
+            day: row.at / AccountTables.dayMilliseconds, isInRange: isInRange, scope: record.scope, model: row.model,
             user: row.user,
             subject: row.subject, key: row.key, project: row.project, entry: row.entry, server: row.server)
         let sumIndex: Int
@@ -326,7 +326,7 @@ struct AccountSums {
                 sum.requests, sum.failures, sum.inputTokens, sum.outputTokens, sum.cachedTokens, sum.milliseconds,
             ]
             for (index, number) in numbers.enumerated() { try insert.bind(11 + index, Int64(number)) }
-            if sql == AccountTables.addRecent { try insert.bind(17, name.isAsked ? 1 : 0) }
+            if sql == AccountTables.addRecent { try insert.bind(17, name.isInRange ? 1 : 0) }
             try insert.run()
             insert.reset()
         }

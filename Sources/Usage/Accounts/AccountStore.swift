@@ -69,7 +69,7 @@ package actor AccountStore {
     /// - Parameters:
     ///   - now: milliseconds since 1970.
     ///   - change: how this write affects the period for which the records are complete.
-    func keep(entries: [AccountEntry], now: UInt64, _ change: AccountSpan.Change = .extend) throws(StorageError) {
+    func save(entries: [AccountEntry], now: UInt64, _ change: AccountSpan.Change = .extend) throws(StorageError) {
         let (me, limits, before) = (me, limits, span)
         span = try transaction { (groups, database) throws(StorageError) in
             try Self.insert(try groups.append(entries, database), database, me: me)
@@ -285,8 +285,8 @@ extension AccountStore {
     /// - Parameter now: milliseconds since 1970.
     func note(_ times: [JobTime], now: UInt64) throws(StorageError) {
         try database.transaction { (database) throws(StorageError) in
-            let began = UInt64(clamping: try database.integer("SELECT min(startedAt) FROM spans") ?? 0)
-            let age = Int(clamping: now > began ? (now - began) / 1000 : 0)
+            let startedAt = UInt64(clamping: try database.integer("SELECT min(startedAt) FROM spans") ?? 0)
+            let age = Int(clamping: now > startedAt ? (now - startedAt) / 1000 : 0)
             for time in times { try Self.note(time, age: age, now: now, database) }
             let oldest = now > Self.jobRetentionMilliseconds ? now - Self.jobRetentionMilliseconds : 0
             try database.execute("DELETE FROM jobs WHERE seenAt < \(oldest)")
@@ -300,17 +300,17 @@ extension AccountStore {
         try find.bind(1, time.job)
         try find.bind(2, time.model)
         let known = try find.step() ? Int(find.integer(0)) : max(0, time.elapsedSeconds - age)
-        var keep = try database.prepare(
+        var upsert = try database.prepare(
             """
             INSERT INTO jobs VALUES(?1, ?2, ?3, ?4)
             ON CONFLICT(id, model) DO UPDATE SET
                 elapsedSeconds = max(elapsedSeconds, excluded.elapsedSeconds), seenAt = excluded.seenAt
             """)
-        try keep.bind(1, time.job)
-        try keep.bind(2, time.model)
-        try keep.bind(3, Int64(time.elapsedSeconds))
-        try keep.bind(4, Int64(clamping: now))
-        try keep.run()
+        try upsert.bind(1, time.job)
+        try upsert.bind(2, time.model)
+        try upsert.bind(3, Int64(time.elapsedSeconds))
+        try upsert.bind(4, Int64(clamping: now))
+        try upsert.run()
         let seconds = Double(max(0, time.elapsedSeconds - known)) * time.nodes
         guard seconds > 0 else { return }
         var add = try database.prepare(

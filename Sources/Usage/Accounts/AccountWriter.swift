@@ -94,7 +94,7 @@ package final class AccountWriter: Sendable {
         let noted = failureState.withLock { $0.dropped }
         let change: AccountSpan.Change = !isAll ? .none : dropped > noted ? .begin : .extend
         var labels = LabelMemo<AccountEntry.Labels>()
-        try store.keep(entries: records.map { AccountEntry($0, &labels) }, now: Self.now, change)
+        try store.save(entries: records.map { AccountEntry($0, &labels) }, now: Self.now, change)
         wrote(change == .begin ? dropped : noted)
         return true
     }
@@ -222,7 +222,7 @@ extension AccountWriter {
 }
 
 extension AccountWriter: PersonalStore {
-    package var holds: String { "accounts" }
+    package var storeName: String { "accounts" }
 
     package func purge(user: String) async throws -> Int {
         try await settle()

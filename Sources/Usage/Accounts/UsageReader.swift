@@ -34,7 +34,7 @@ actor UsageReader {
             (group) throws(StorageError) in
             try group.read(database) { record in
                 let at = record.row.at
-                if at >= first, at < end { sums.add(record, isAsked: at >= query.since && at < query.until) }
+                if at >= first, at < end { sums.add(record, isInRange: at >= query.since && at < query.until) }
             }
         }
         try database.execute(AccountTables.recent)

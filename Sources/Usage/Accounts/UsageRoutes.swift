@@ -14,7 +14,7 @@ extension UsageCapability {
             .init(
                 .mesh, "Usage recorded by this node, highest first",
                 text: "`entered`: what came to this node; `served`: what ran here. `more`: there are more rows.",
-                query: [.init(name: "scope", text: "default `entered`", schema: .words(AccountScope.self))] + .usage,
+                query: [.init(name: "scope", text: "default `entered`", schema: .enumeration(AccountScope.self))] + .usage,
                 answer: .usage))
         registry.route(
             "ownUsage", .get, "/v1/usage", role: .user, handler: showOwnUsage,
@@ -102,13 +102,13 @@ extension UsageCapability {
         // Fetch one extra row to detect whether there are more.
         var wanted = question
         wanted.limit += 1
-        let sums = try await books { (usage) throws(StorageError) in try await usage.sums(wanted) }
+        let sums = try await queryAccounts { (usage) throws(StorageError) in try await usage.sums(wanted) }
         // Encode off the event loops: there may be thousands of rows.
         await call.json(await Task.detached { Self.written(sums, question) }.value)
     }
 
     /// Runs a query against this node's accounts.
-    func books<Found: Sendable>(
+    func queryAccounts<Found: Sendable>(
         _ find: (AccountWriter) async throws(StorageError) -> Found
     ) async throws(APIError) -> Found {
         do throws(StorageError) {
@@ -151,7 +151,7 @@ extension UsageCapability {
     /// `GET /mesh/usage/disputes?limit=N`: requests on which two nodes do not agree.
     func showDisputes(_ call: HTTPCall) async throws(APIError) {
         let limit = try number("limit", Self.usageRowsAllowed, call.exchange) ?? 1000
-        let disputes = try await books { (usage) throws(StorageError) in try await usage.disputes(limit: limit) }
+        let disputes = try await queryAccounts { (usage) throws(StorageError) in try await usage.disputes(limit: limit) }
         await call.json(
             JSONWriter.object { root in
                 root.key("disputes")
@@ -185,7 +185,7 @@ extension UsageCapability {
     /// `GET /mesh/usage/statements?limit=N`: other nodes' signed statements of the usage between them and this node.
     func showStatements(_ call: HTTPCall) async throws(APIError) {
         let limit = try number("limit", Self.usageRowsAllowed, call.exchange) ?? 1000
-        let statements = try await books { (usage) throws(StorageError) in try await usage.statements(limit: limit) }
+        let statements = try await queryAccounts { (usage) throws(StorageError) in try await usage.statements(limit: limit) }
         await call.json(
             JSONWriter.object { root in
                 root.key("statements")
@@ -224,7 +224,7 @@ extension Schema {
         "disputes": [
             [
                 "foundAt": .time, "at": .time, "requestId": .text, "model": .text, "entry": .text, "server": .text,
-                "reason": .words(AccountDispute.Reason.self), "ours": .maybe(disputedTokens),
+                "reason": .enumeration(AccountDispute.Reason.self), "ours": .maybe(disputedTokens),
                 "theirs": .maybe(disputedTokens),
             ]
         ]

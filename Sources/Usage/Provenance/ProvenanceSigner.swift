@@ -112,7 +112,7 @@ struct ReceiptHistory: PersonalStore {
     let ring: ReceiptRing
     let writer: ReceiptWriter?
 
-    var holds: String { "receipts" }
+    var storeName: String { "receipts" }
 
     func purge(user: String) async throws -> Int {
         var ids = Set(ring.purge(user: user))

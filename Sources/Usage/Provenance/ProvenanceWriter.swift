@@ -145,7 +145,7 @@ package final class ProvenanceWriter: Sendable {
 }
 
 extension ProvenanceWriter: PersonalStore {
-    package var holds: String { "provenance" }
+    package var storeName: String { "provenance" }
 
     package func purge(user: String) async throws -> Int {
         await settle()

@@ -239,7 +239,7 @@ extension [OperationDescription.Parameter] {
         .init(name: "limit", text: "maximum number of receipts; default 50", schema: .count(1...1000)),
         .init(name: "model", text: "only this model"),
         .init(name: "site", text: "only requests attempted at this site"),
-        .init(name: "reason", text: "only requests with this routing reason", schema: .words(RouteReason.self)),
+        .init(name: "reason", text: "only requests with this routing reason", schema: .enumeration(RouteReason.self)),
         .init(name: "outcome", text: "only requests with this outcome", schema: .word(Receipt.outcomes)),
         .init(name: "since", text: "a time such as `2026-11-25T14:00:00Z`, or how long ago: `90s`, `30m`, `24h`, `7d`"),
     ]

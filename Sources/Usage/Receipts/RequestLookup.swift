@@ -81,7 +81,7 @@ package struct RequestLookup {
         else {
             return none(answer.status == 404 ? "its version does not support this query" : "it answered \(answer.status)")
         }
-        let rows = lookupResponse.accounts.filter { $0.requestID == requestID && $0.isSound(between: name, and: me) }
+        let rows = lookupResponse.accounts.filter { $0.requestID == requestID && $0.isValid(between: name, and: me) }
         // Parse and re-encode the receipt, so that another node's text cannot alter the structure of our response.
         let receipt = lookupResponse.receipt.flatMap { try? Receipt(json: $0.utf8) }.flatMap {
             $0.requestID == requestID ? $0.json : nil

@@ -189,7 +189,7 @@ extension AccountStore {
     /// Maximum number of statements stored (about 100 MB); the oldest are deleted.
     private static let maxStatements = 100_000
 
-    func keep(_ statement: UsageStatement) throws(StorageError) {
+    func save(_ statement: UsageStatement) throws(StorageError) {
         var insert = try database.prepare(
             """
             INSERT INTO statements(peer, at, requests, inputTokens, outputTokens, cachedTokens, jws)

@@ -13,7 +13,7 @@ final class AccountReconciler: Sendable {
     /// The path on the mesh port. The response has one result per row.
     static let path: StaticString = "/meshnode/v1/accounts"
     /// Maximum number of rows in one message.
-    static let mostRows = 500
+    static let maxRowsPerMessage = 500
     static let messageBytes = 2 << 20
     private static let answerSeconds = 20.0
     /// Time after the end of a request in which both nodes may still be writing its accounts.
@@ -68,16 +68,16 @@ final class AccountReconciler: Sendable {
         var last: Int64 = 0
         while true {
             let open = try await writer.store.rowsToReport(
-                "\(peer)", served: served, entered: entered, after: last, limit: Self.mostRows)
+                "\(peer)", served: served, entered: entered, after: last, limit: Self.maxRowsPerMessage)
             guard !open.rows.isEmpty else { return }
             last = open.last
             do {
                 let answer = try await ask(peer, at: address, open.rows)
-                try await writer.store.keep(answer.message.kept)
+                try await writer.store.save(answer.message.storedForm)
                 note(
                     try await writer.store.settle(
                         open.rows, by: answer.answers, now: AccountWriter.now,
-                        patience: UInt64(settings.disputeSeconds * 1000)), with: peer)
+                        disputeMilliseconds: UInt64(settings.disputeSeconds * 1000)), with: peer)
             } catch let error as StorageError {
                 throw error
             } catch {
@@ -100,15 +100,15 @@ final class AccountReconciler: Sendable {
         let reply = try open(Array(answer.body), from: peer)
         let (peerName, ownName) = (peer.description, me.description)
         guard let answers = AccountsJSON.replies(reply.content), answers.count == rows.count,
-            zip(rows, answers).allSatisfy({ Self.isSound($1, to: $0, peer: peerName, me: ownName) })
+            zip(rows, answers).allSatisfy({ Self.isValid($1, to: $0, peer: peerName, me: ownName) })
         else { throw TransportError(.protocolViolation, "its response does not match the rows that were sent") }
         return (reply, answers)
     }
 
-    private static func isSound(_ answer: ReconciliationReply, to row: AccountRow, peer: String, me: String) -> Bool {
+    private static func isValid(_ answer: ReconciliationReply, to row: AccountRow, peer: String, me: String) -> Bool {
         guard let theirs = answer.row else { return answer.verdict != .known }
         return theirs.requestID == row.requestID && theirs.entry == row.entry && theirs.server == row.server
-            && theirs.isSound(between: peer, and: me)
+            && theirs.isValid(between: peer, and: me)
     }
 
     // MARK: Receiving
@@ -130,14 +130,15 @@ final class AccountReconciler: Sendable {
     private func answer(_ call: MeshCall) async throws -> MeshResponse {
         let message = try open(call.body, from: call.peer)
         let (peerName, ownName) = (call.peer.description, me.description)
-        guard let rows = AccountsJSON.rows(message.content), rows.count <= Self.mostRows,
-            rows.allSatisfy({ $0.isSound(between: peerName, and: ownName) })
+        guard let rows = AccountsJSON.rows(message.content), rows.count <= Self.maxRowsPerMessage,
+            rows.allSatisfy({ $0.isValid(between: peerName, and: ownName) })
         else { throw TrustError(.malformedEncoding, "some rows are not for requests between the two nodes") }
         // Write the finished requests before comparing.
         try await writer.settle()
         let now = AccountWriter.now
-        let found = try await writer.store.answer(rows, now: now, patience: UInt64(settings.disputeSeconds * 1000))
-        try await writer.store.keep(message.kept)
+        let found = try await writer.store.answer(
+            rows, now: now, disputeMilliseconds: UInt64(settings.disputeSeconds * 1000))
+        try await writer.store.save(message.storedForm)
         note(found.tally, with: call.peer)
         let reply = try SignedMessage.seal(
             AccountsJSON.encode(found.answers), .accounts, of: found.answers.compactMap(\.row),
@@ -200,7 +201,7 @@ final class AccountReconciler: Sendable {
 
 extension SignedMessage {
     /// The statement in its stored form.
-    var kept: UsageStatement {
+    var storedForm: UsageStatement {
         UsageStatement(
             peer: statement.from, at: statement.at, requests: statement.requests ?? 0,
             inputTokens: statement.inputTokens ?? 0,

@@ -58,14 +58,14 @@ extension AccountStore {
 
     /// Applies a peer's replies to the reported rows.
     func settle(
-        _ reported: [AccountRow], by answers: [ReconciliationReply], now: UInt64, patience: UInt64
+        _ reported: [AccountRow], by answers: [ReconciliationReply], now: UInt64, disputeMilliseconds: UInt64
     ) throws(StorageError) -> AccountTally {
         let me = me
         return try transaction(matching: reported) { (grouped, database) throws(StorageError) in
             var tally = AccountTally()
             for (row, answer) in zip(reported, answers) {
                 let age = now - min(now, row.at + UInt64(row.milliseconds))
-                if answer.verdict == .later, age <= 2 * row.patience(patience) { continue }
+                if answer.verdict == .later, age <= 2 * row.waitMilliseconds(disputeMilliseconds) { continue }
                 if answer.verdict == .known, let theirs = answer.row,
                     try grouped.agree(with: theirs, now: now, database) != nil
                 {
@@ -188,9 +188,9 @@ extension AccountStore {
     /// - Parameters:
     ///   - reported: the reported rows, already validated as requests between the two nodes.
     ///   - now: milliseconds since 1970.
-    ///   - patience: how long after its reported end a request may still be in flight here, in milliseconds.
+    ///   - disputeMilliseconds: how long after its reported end a request may still be in flight here, in milliseconds.
     func answer(
-        _ reported: [AccountRow], now: UInt64, patience: UInt64
+        _ reported: [AccountRow], now: UInt64, disputeMilliseconds: UInt64
     ) throws(StorageError) -> (answers: [ReconciliationReply], tally: AccountTally) {
         let (me, spans) = (me, try spans())
         return try transaction(matching: reported) { (grouped, database) throws(StorageError) in
@@ -212,7 +212,7 @@ extension AccountStore {
                 } else if let adopted = try Self.adopt(row, spans, database, me: me) {
                     answers.append(ReconciliationReply(.known, adopted))
                     tally.adopted += 1
-                } else if row.at + UInt64(row.milliseconds) + row.patience(patience) > now {
+                } else if row.at + UInt64(row.milliseconds) + row.waitMilliseconds(disputeMilliseconds) > now {
                     answers.append(ReconciliationReply(.later))
                 } else {
                     try Self.dispute(nil, row, .notInOurs, database, now: now)
@@ -288,10 +288,10 @@ extension AccountStore {
     /// node is down.
     static func mayBeLost(_ row: AccountRow, _ spans: [AccountSpan]) -> Bool {
         let ended = row.at + UInt64(row.milliseconds) + clockSkewMilliseconds
-        let began = row.at - min(row.at, clockSkewMilliseconds)
+        let startedAt = row.at - min(row.at, clockSkewMilliseconds)
         for (before, after) in zip(spans, spans.dropFirst())
         where before.end != .inOrder && ended >= before.aliveAt
-            && began <= min(after.startedAt, before.latestLossAt ?? .max)
+            && startedAt <= min(after.startedAt, before.latestLossAt ?? .max)
         {
             return true
         }
@@ -427,7 +427,7 @@ extension AccountRow {
     static let maxReportedMilliseconds = 31 * 86_400_000
 
     /// Whether this is a valid row for `peer` to report about a request between it and this node.
-    func isSound(between peer: String, and me: String) -> Bool {
+    func isValid(between peer: String, and me: String) -> Bool {
         let isOfBoth = entry == peer && server == me || entry == me && server == peer
         let texts = [requestID, user, subject, project ?? "", model, variant, route, outcome]
         let numbers = [inputTokens, outputTokens, cachedTokens]
@@ -445,7 +445,7 @@ extension AccountRow {
 
     /// How long after the request's end the peer may still have no record of it, in milliseconds. One node records a batch file when it starts,
     /// the other when it ends.
-    func patience(_ defaultWait: UInt64) -> UInt64 { isFile ? 8 * AccountTables.dayMilliseconds : defaultWait }
+    func waitMilliseconds(_ defaultWait: UInt64) -> UInt64 { isFile ? 8 * AccountTables.dayMilliseconds : defaultWait }
 
     /// The row with its user named as on this node. On other nodes, static token holders are qualified by their site.
     func seen(from me: String) -> AccountRow {

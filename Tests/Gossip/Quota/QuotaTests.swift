@@ -228,7 +228,7 @@ struct QuotaTests {
             for me in users {
                 var members = QuotaMembers(me: me, isAlone: true, settings: QuotaSettings(), now: Instant(nanoseconds: 0))
                 let others = Set(users).union(random.pick(Int.random(in: 0...10, using: &random), of: all)).subtracting([me])
-                for other in others { members.meet(other, used: QuotaWindows(), now: Instant(nanoseconds: 0)) }
+                for other in others { members.addMember(other, used: QuotaWindows(), now: Instant(nanoseconds: 0)) }
                 sum += members.share(key.placement, limit: limit, key, 5)
             }
             #expect(sum <= limit)
@@ -246,8 +246,8 @@ struct QuotaTests {
         let again = machine.onQuery(question, from: peer, wall: 60_001)
         #expect(first?.leases.map(\.amount) == [100])
         #expect(again == first)
-        let stand = machine.stand(of: quota.key, limit: 1000, wall: 60_001)
-        #expect(stand.remaining == 900)
+        let status = machine.status(of: quota.key, limit: 1000, wall: 60_001)
+        #expect(status.remaining == 900)
 
         var long = want
         long.key.subject = String(repeating: "x", count: QuotaKey.textBytes)

@@ -155,7 +155,7 @@ private let wrong: [(String, String)] = [
         ])
     func expectations(fields: String, words: String) throws {
         let study = try decode(expectation(fields))
-        #expect(try #require(study.expectations.first).words(in: study) == words)
+        #expect(try #require(study.expectations.first).summary(in: study) == words)
     }
 
     @Test("each rule", arguments: wrong)

@@ -22,7 +22,7 @@ import Transport
         let key = try PrivateKey.generate()
         let certificate = try CertificateBuilder.leaf("a/a1", from: 1000, until: 1100).sign(
             key: key, issuer: nil, signer: key)
-        let finding = Doctor.life(of: certificate, now: 1000 + percent, "node.pem")
+        let finding = Doctor.checkAge(of: certificate, now: 1000 + percent, "node.pem")
         #expect(finding.level == level)
         #expect((finding.advice == nil) == (level == .ok))
     }
@@ -32,7 +32,7 @@ import Transport
             as [(Double, Finding.Level)])
     func clocksThatDiffer(seconds: Double, level: Finding.Level) {
         let answer = MeshProbe.Answer(
-            peer: NodeID(site: "a", node: "a1"), roundTripSeconds: 0.01, aheadSeconds: seconds, dialledBack: nil, status: 200
+            peer: NodeID(site: "a", node: "a1"), roundTripSeconds: 0.01, aheadSeconds: seconds, dialedBack: nil, status: 200
         )
         #expect(Doctor.skew(answer).map(\.level) == [level])
     }
@@ -45,7 +45,7 @@ import Transport
     func dialledBack(result: DialBack.Result?, status: Int, level: Finding.Level?) {
         let answer = MeshProbe.Answer(
             peer: NodeID(site: "a", node: "a1"), roundTripSeconds: 0.01, aheadSeconds: 0,
-            dialledBack: result.map { ($0, "10.0.0.7:8201") }, status: status)
+            dialedBack: result.map { ($0, "10.0.0.7:8201") }, status: status)
         #expect(Doctor.dialBack(answer)?.level == level)
     }
 
@@ -70,7 +70,7 @@ import Transport
     func servers(probe: ServerProbe, level: Finding.Level) {
         let server = InferenceServer(
             upstream: Upstream(target: HostPort(host: "h", port: 1), tls: nil), basePath: "", kind: "openai")
-        let findings = Doctor.judge(probe, server, wanted: ["m"])
+        let findings = Doctor.evaluate(probe, server, wanted: ["m"])
         #expect(findings.map(\.level) == [level])
         #expect((findings[0].advice == nil) == (level == .ok))
     }

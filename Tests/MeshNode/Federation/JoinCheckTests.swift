@@ -37,7 +37,7 @@ import Trust
         let failure = try #require(throws: JoinFailure.self) { try check(expected: "b1", stated: "b2", certified: "b2") }
         #expect(failure.message.contains("a certificate for beta/b2 instead of beta/b1"))
         #expect(failure.message.contains("--node b2"))
-        #expect(!failure.isWorthARetry)
+        #expect(!failure.isRetryable)
     }
 
     @Test func acceptsTheNameOfAnEarlierAttemptIfNoneIsExpected() throws {

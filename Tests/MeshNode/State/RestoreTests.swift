@@ -157,7 +157,7 @@ private func account(_ requests: [String], in directory: String, from minute: UI
         row.outputTokens = 1
         return row
     }
-    try await store.keep(entries: rows.map { AccountEntry($0) }, now: now)
+    try await store.save(entries: rows.map { AccountEntry($0) }, now: now)
 }
 
 private func outputTokens(in directory: String) async throws -> [Int] {

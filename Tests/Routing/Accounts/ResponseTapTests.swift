@@ -52,11 +52,11 @@ import Testing
     func whatServersTell(parts: [String], reportedUsage: ResponseTap.ReportedUsage) {
         let notes = ResponseTap()
         #expect(!notes.hasAnswer)
-        for part in parts { Array(part.utf8).withUnsafeBytes { notes.saw($0, now: 1) } }
+        for part in parts { Array(part.utf8).withUnsafeBytes { notes.observe($0, now: 1) } }
         #expect(notes.hasAnswer && notes.reportedUsage == reportedUsage)
         // However it was cut on its way.
         let cut = ResponseTap()
-        for byte in parts.joined().utf8 { withUnsafeBytes(of: byte) { cut.saw($0, now: 1) } }
+        for byte in parts.joined().utf8 { withUnsafeBytes(of: byte) { cut.observe($0, now: 1) } }
         #expect(cut.reportedUsage == reportedUsage)
     }
 
@@ -85,9 +85,9 @@ extension ResponseTapTests {
     func partsOfAnySize(size: Int) {
         let (tap, whole) = (ResponseTap(), ResponseTap())
         Self.answer.withUnsafeBytes { bytes in
-            whole.saw(whole: bytes, now: 1)
+            whole.observe(whole: bytes, now: 1)
             for start in stride(from: 0, to: bytes.count, by: size) {
-                tap.saw(UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(size)), now: 1)
+                tap.observe(UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(size)), now: 1)
             }
         }
         #expect(whole.reportedUsage == ResponseTap.ReportedUsage(inputTokens: 31, outputTokens: 812, finish: "stop"))
@@ -101,7 +101,9 @@ extension ResponseTapTests {
         for _ in 0..<2 {
             tap.begin()
             func see(_ text: String, isText: Bool) {
-                Array(text.utf8).withUnsafeBytes { if isText { tap.saw(text: $0, now: 1) } else { tap.saw($0, now: 1) } }
+                Array(text.utf8).withUnsafeBytes {
+                    if isText { tap.observe(text: $0, now: 1) } else { tap.observe($0, now: 1) }
+                }
             }
             see(#"data: {"message":{"usage":{"input_tokens":25}}}"#, isText: false)
             for number in 0..<chunks { see(Self.chunk + String(repeating: " ", count: number * 37 % 3000), isText: true) }

@@ -29,7 +29,7 @@ import Transport
     private func asked(_ body: String) throws -> String? {
         try Array(body.utf8).withUnsafeBytes { bytes in
             let scan = try InferenceBody.scan(bytes)
-            return InferenceRequest.usageSplice(scan, bytes).map { String(decoding: [$0].made(in: bytes), as: UTF8.self) }
+            return InferenceRequest.usageSplice(scan, bytes).map { String(decoding: [$0].applied(in: bytes), as: UTF8.self) }
         }
     }
 

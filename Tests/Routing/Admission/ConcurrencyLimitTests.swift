@@ -23,9 +23,9 @@ private func run(
     for second in start..<(start + seconds) {
         for step in 0..<20 as Range<UInt64> {
             let running = min(limit.limit, demand)
-            let began = UInt64(second) * 1_000_000_000 + step * 50_000_000
+            let startedAt = UInt64(second) * 1_000_000_000 + step * 50_000_000
             let took = UInt64(backend.firstToken(running: running) * 1e9)
-            limit.sample(began: began, now: began + took, promptTokens: 0, running: running)
+            limit.sample(startedAt: startedAt, now: startedAt + took, promptTokens: 0, running: running)
         }
         limits.append(limit.limit)
     }
@@ -67,7 +67,7 @@ private func run(
             // Reading takes its time in proportion; hours of short prompts before.
             let prompt = index < 2000 ? 100 : Int(random.next() % 32_000)
             let took = UInt64((0.1 + 0.2 * Double(prompt) / 2048) * 1e9)
-            limit.sample(began: index * 100_000_000, now: index * 100_000_000 + took, promptTokens: prompt, running: 3)
+            limit.sample(startedAt: index * 100_000_000, now: index * 100_000_000 + took, promptTokens: prompt, running: 3)
         }
         #expect(limit.limit == 8)
     }
@@ -92,8 +92,8 @@ private func run(
         var limit = ConcurrencyLimit()
         for prompt in [Int.min, -1, 0, Int.max] {
             for now in [0, 5, UInt64.max] as [UInt64] {
-                limit.sample(began: 10, now: now, promptTokens: prompt, running: 1)
-                limit.sample(began: now, now: now, promptTokens: prompt, running: Int.max / 8)
+                limit.sample(startedAt: 10, now: now, promptTokens: prompt, running: 1)
+                limit.sample(startedAt: now, now: now, promptTokens: prompt, running: Int.max / 8)
             }
         }
         #expect(limit.limit >= 1)

@@ -21,7 +21,7 @@ private func withClient<Result: Sendable>(
         }
         acceptor.start()
         defer { _ = acceptor.close() }
-        guard let dialled = try? await connect(context.loop, to: socket.address, deadline: .max) else {
+        guard let dialCount = try? await connect(context.loop, to: socket.address, deadline: .max) else {
             return nil as Result?
         }
         let alarm = Alarm(loop: context.loop)
@@ -30,9 +30,9 @@ private func withClient<Result: Sendable>(
         guard let stream = accepted.stream else { return nil }
         let client = RequestCancellation(loop: context.loop)
         stream.receiver = client
-        let result = await body(client, dialled)
+        let result = await body(client, dialCount)
         stream.close()
-        dialled.close()
+        dialCount.close()
         return result
     }
     return try #require(result)
@@ -139,7 +139,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
     @Test func waitingEndsWhenItIsCalledOff() async throws {
         let gate = makeGate(slots: 1, queueLimit: 1)
         #expect(gate.tryEnter())
-        let (refusal, isThere) = try await withClient { client, _ in
+        let (refusal, isPresent) = try await withClient { client, _ in
             let caller = Interrupter(client)
             client.loop.arm(caller, at: client.loop.now + 1_000_000)
             do throws(Gate.Refusal) {
@@ -147,7 +147,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
                 return ("entered", true)
             } catch { return ("\(error)", !client.receiverIsGone && client.interruption?.code == .revoked) }
         }
-        #expect(refusal == "clientGone" && isThere)
+        #expect(refusal == "clientGone" && isPresent)
         #expect(gate.counts == (1, 1, 0))
     }
 
@@ -233,15 +233,16 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         settings.feedback = .whereUnknown
         let gate = Gate(slots: nil, settings: settings)
         #expect(gate.counts.slots == 4 && gate.load.sample().slots == 4)
-        for began in 1...40 as ClosedRange<UInt64> {
+        for startedAt in 1...40 as ClosedRange<UInt64> {
             _ = gate.tryEnter()
-            gate.sawFirstToken(began: began * 100_000_000, promptTokens: 0, now: began * 100_000_000 + 50_000_000)
+            gate.sawFirstToken(
+                startedAt: startedAt * 100_000_000, promptTokens: 0, now: startedAt * 100_000_000 + 50_000_000)
         }
         let found = gate.counts.slots
         #expect(found > 4 && found <= 256 && gate.load.sample().slots == found)
         gate.resize(slots: 5)
         #expect(gate.counts.slots == 5 && gate.load.sample().slots == 5)
-        gate.sawFirstToken(began: 1, promptTokens: 0, now: 2)
+        gate.sawFirstToken(startedAt: 1, promptTokens: 0, now: 2)
         #expect(gate.counts.slots == 5)
     }
 
@@ -250,7 +251,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(gate.tryEnter())
         #expect(!gate.tryEnter() && !gate.tryEnter(rejectWhenFull: false))
         let snapshot = gate.snapshot
-        #expect(snapshot.statistics.enteredAtOnce == 1 && snapshot.statistics.refused == [.full: 1])
+        #expect(snapshot.statistics.admittedImmediately == 1 && snapshot.statistics.refused == [.full: 1])
         #expect(snapshot.slots == 1 && snapshot.running == 1 && snapshot.expectedSeconds == nil)
     }
 

@@ -48,7 +48,7 @@ func aUserIsKnownByNameOrSubject(_ subject: String, _ isForThisProcess: Bool) {
 func aBlockEndsByTheClock(_ kind: BlockKind) {
     let subjects: [BlockKind: String] = [.peer: "beta", .user: "ci", .key: "ci", .model: "m", .isolation: ""]
     let blocks = set(kind, subjects[kind] ?? "", until: now + 10)
-    func isInForce(at time: UInt64) -> Bool {
+    func isActive(at time: UInt64) -> Bool {
         switch kind {
         case .peer: blocks.peer(peer, nowSeconds: time) != nil
         case .user: blocks.user(robot, nowSeconds: time) != nil
@@ -57,10 +57,10 @@ func aBlockEndsByTheClock(_ kind: BlockKind) {
         case .isolation: blocks.isolation(nowSeconds: time) != nil
         }
     }
-    #expect(isInForce(at: now))
-    #expect(isInForce(at: now + 9))
-    #expect(!isInForce(at: now + 10))
-    #expect(!isInForce(at: .max))
+    #expect(isActive(at: now))
+    #expect(isActive(at: now + 9))
+    #expect(!isActive(at: now + 10))
+    #expect(!isActive(at: .max))
 }
 
 @Test func aSitesBlockThatEndedDoesNotHideItsNodes() {
@@ -89,11 +89,11 @@ private let cases: [Case] = [
 func whatABlockStandsAgainst(_ index: Int) {
     let one = cases[index]
     let blocks = BlockSet([one.block])
-    let own = blocks.against(user: robot, key: nil, model: "m", from: nil, nowSeconds: now)
-    let served = blocks.against(user: robot, key: nil, model: "m", from: peer, nowSeconds: now)
+    let own = blocks.matchingBlock(user: robot, key: nil, model: "m", from: nil, nowSeconds: now)
+    let served = blocks.matchingBlock(user: robot, key: nil, model: "m", from: peer, nowSeconds: now)
     #expect(own?.kind.failure == one.own)
     #expect(served?.kind.failure == one.served)
-    #expect(blocks.against(sendingTo: peer, nowSeconds: now)?.kind.failure == one.sent)
+    #expect(blocks.matchingBlock(sendingTo: peer, nowSeconds: now)?.kind.failure == one.sent)
 }
 
 @Test func theChoiceLeavesOutWhatIsBlocked() {

@@ -34,7 +34,7 @@ import Transport
         broker.endSplice(for: a)
         #expect(broker.beginSplice(for: b))
         #expect(broker.figures().splices == 3)
-        #expect(broker.figures().splicesEver == 4)
+        #expect(broker.figures().totalSplices == 4)
     }
 
     /// What died while it waited is passed over; without any, the caller is told at once.
@@ -52,10 +52,10 @@ import Transport
     @Test func aClaimIsSeenWheneverItComes() async {
         let link = ReverseConnection(node: a)
         let parking = OneShotWaiter()
-        #expect(link.rest(with: parking))
+        #expect(link.beginWait(with: parking))
         async let claimed = link.claim()
         while link.stopWaiting() { await Task.yield() }
-        #expect(!link.rest(with: OneShotWaiter()))
+        #expect(!link.beginWait(with: OneShotWaiter()))
         // Nobody can claim what is claimed.
         #expect(await link.claim() == nil)
         link.end(nil)

@@ -160,8 +160,8 @@ private let rules: [HardRule] = [
 
     @Test func whatWasSentSinceCounts() {
         let site = candidate("a", slots: 2)
-        site.load.began()
-        site.load.began()
+        site.load.recordStart()
+        site.load.recordStart()
         #expect(Choice().chance(site.load.sample(), now: 2_000) < 0.05)
         site.load.ended(reported: false)
         #expect(Choice().chance(site.load.sample(), now: 2_000) > 0.95)
@@ -215,7 +215,7 @@ private let rules: [HardRule] = [
 
     @Test func endedNeverGoesBelowZero() {
         let load = LiveLoad()
-        load.began()
+        load.recordStart()
         load.update(slots: 4, running: 0, waiting: 0, now: 10)
         load.ended(reported: true)
         load.ended(reported: false)
@@ -229,7 +229,7 @@ private let rules: [HardRule] = [
             for _ in 0..<8 {
                 group.addTask {
                     for _ in 0..<1000 {
-                        load.began()
+                        load.recordStart()
                         load.ended(reported: false)
                     }
                 }

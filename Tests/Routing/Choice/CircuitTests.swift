@@ -29,11 +29,11 @@ import Testing
     /// A site that is back a moment later would be left alone for a minute, because it was well used when it died.
     @Test func whatOneDeathTakesIsOneFailure() {
         let site = Case.site("a")
-        for _ in 0..<20 { site.load.failed(now: Case.at(1000), began: Case.at(990)) }
+        for _ in 0..<20 { site.load.failed(now: Case.at(1000), startedAt: Case.at(990)) }
         // Those in line there fail one after the other.
-        for second in 0..<10 { site.load.failed(now: Case.at(1000.1 + Double(second)), began: Case.at(999.9)) }
+        for second in 0..<10 { site.load.failed(now: Case.at(1000.1 + Double(second)), startedAt: Case.at(999.9)) }
         #expect(rests(site, at: 1001.9) && !rests(site, at: 1002))
-        site.load.failed(now: Case.at(1002.1), began: Case.at(1002))
+        site.load.failed(now: Case.at(1002.1), startedAt: Case.at(1002))
         #expect(rests(site, at: 1006) && !rests(site, at: 1006.1), "who asked since then has found something out")
     }
 
@@ -41,7 +41,7 @@ import Testing
         let site = Case.site("a")
         for second in [1000.0, 1002] { site.load.failed(now: Case.at(second)) }
         #expect(!rests(site, at: 1006))
-        site.load.began(now: Case.at(1006))
+        site.load.recordStart(now: Case.at(1006))
         #expect(rests(site, at: 1006.5), "another would fail as well")
         #expect(!rests(site, at: 1008), "but a lost one does not shut it out for ever")
         site.load.succeeded(now: Case.at(1006.7))
@@ -78,7 +78,7 @@ import Testing
             let picked = Case.pick([liar, honest], RequestNeeds(model: "m"), at: now, seed: UInt64(step))
             guard picked?.index == 0 else { continue }
             asked += 1
-            liar.load.began(now: Case.at(now))
+            liar.load.recordStart(now: Case.at(now))
             liar.load.update(slots: 10, running: 0, waiting: 0, now: Case.at(now))
             liar.load.refused(now: Case.at(now))
             liar.load.ended(reported: false)

@@ -21,7 +21,7 @@ private func needs(_ user: UserIdentity?, _ classes: [String] = []) -> RequestNe
     needs.user = user.map { RequestUser($0) }
     needs.nowSeconds = 100
     let policy = DataPolicy(classes: [DataClass(name: "phi", paths: [.onSite])])
-    needs.data = (try? policy.demands(of: user, asked: classes, nowSeconds: 100)) ?? .none
+    needs.data = (try? policy.demands(of: user, requested: classes, nowSeconds: 100)) ?? .none
     return needs
 }
 

@@ -24,10 +24,10 @@ struct ColdNode {
     /// - Parameters:
     ///   - keepAlive: nanoseconds.
     ///   - patience: seconds that a client waits for a model that is being started.
-    ///   - way: how the server at an address is called.
+    ///   - dialPath: how the server at an address is called.
     init(
         _ servers: [Answering], keepAlive: UInt64 = 30_000_000, patience: Double = 30,
-        way: (SocketAddress) -> DialPath = { _ in .direct }
+        dialPath: (SocketAddress) -> DialPath = { _ in .direct }
     ) async throws {
         workers = [try Worker(index: 0), try Worker(index: 0)]
         client = try Worker(index: 0)
@@ -43,7 +43,7 @@ struct ColdNode {
                         InferenceServer(
                             upstream: Upstream(
                                 target: HostPort(host: "127.0.0.1", port: socket.address.port), tls: nil,
-                                way: way(socket.address)),
+                                dialPath: dialPath(socket.address)),
                             basePath: "", kind: "openai")),
                     gate: Gate(slots: 4), declaredSlots: 4))
         }
@@ -89,7 +89,7 @@ struct ColdNode {
             id: RequestID("r"),
             user: "u", startedAt: exchange.startedAt, deadline: now + 30_000_000_000)
         request.isStream = scan.stream
-        request.patience = now + UInt64(patience * 1e9)
+        request.startDeadline = now + UInt64(patience * 1e9)
         request.resumes = exchange.text(named: "mesh-resume") != nil
         let failure = await router.run(request, at: routes) { sink, origin in
             sink.field("X-Entry", "home")

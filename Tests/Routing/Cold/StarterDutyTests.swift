@@ -25,8 +25,8 @@ import Testing
         mayStart: Bool = true
     ) -> Starter.MaintenanceAction {
         let seen = starter.seen(Observation(state: raw), now: at(seconds))
-        return starter.duty(
-            after: Starter.Look(raw: raw, state: seen.state, isBusy: busy, entered: entered, mayStart: mayStart),
+        return starter.maintenanceAction(
+            after: Starter.Poll(raw: raw, state: seen.state, isBusy: busy, entered: entered, mayStart: mayStart),
             now: at(seconds))
     }
 

@@ -88,8 +88,10 @@ import Testing
         let starter = starter { $0.walltimeSeconds = 3600 }
         _ = ask(starter, from: nil, at: 10)
         #expect(starter.seen(Observation(state: .running), now: at(20)).walltimeRemainingSeconds == 3600)
-        let stopped = Starter.Look(raw: .stopped, state: .stopped, isBusy: false, entered: 0, mayStart: true)
-        for second in 0..<Starter.stoppedPolls { _ = starter.duty(after: stopped, now: at(3700 + Double(second))) }
+        let stopped = Starter.Poll(raw: .stopped, state: .stopped, isBusy: false, entered: 0, mayStart: true)
+        for second in 0..<Starter.stoppedPolls {
+            _ = starter.maintenanceAction(after: stopped, now: at(3700 + Double(second)))
+        }
         #expect(starter.seen(Observation(state: .running), now: at(4000)).walltimeRemainingSeconds == nil)
     }
 

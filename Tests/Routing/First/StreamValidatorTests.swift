@@ -11,7 +11,7 @@ private func watch(_ text: String, piece: Int = .max) -> (good: String, fault: S
     while !events.isEmpty {
         let now = Array(events.prefix(piece).joined().utf8)
         events.removeFirst(min(piece, events.count))
-        let count = now.withUnsafeBytes { watch.look($0) }
+        let count = now.withUnsafeBytes { watch.validate($0) }
         good += String(decoding: now[..<count], as: UTF8.self)
         if watch.fault != nil { break }
     }

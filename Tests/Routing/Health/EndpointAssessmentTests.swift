@@ -90,9 +90,9 @@ private let cases: [JudgementCase] = [
 @Suite struct EndpointJudgementTests {
     @Test(arguments: cases)
     func stateFollows(_ row: JudgementCase) {
-        let judgement = EndpointAssessment(
+        let assessment = EndpointAssessment(
             endpoint: row.endpoint, report: row.report, consoleNodes: row.consoleNodes, history: row.own, now: now)
-        #expect(judgement.observation.state == row.expected)
+        #expect(assessment.observation.state == row.expected)
     }
 
     @Test func eachFailedJobDoublesThePauseUpToALimit() {

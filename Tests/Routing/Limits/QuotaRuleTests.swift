@@ -66,6 +66,6 @@ private let cases: [SubjectCase] = [
 }
 
 @Test func whatIsOnlyGuessedFitsIntoAnyLimit() {
-    let guessed = TokenEstimate(expected: 1100, least: 100)
+    let guessed = TokenEstimate(expected: 1100, minimum: 100)
     #expect(guessed.within(2000) == 1100 && guessed.within(500) == 500 && guessed.within(50) == 100)
 }

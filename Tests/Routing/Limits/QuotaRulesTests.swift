@@ -16,7 +16,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         _ rules: QuotaRules, _ request: QuotaRequest? = nil, _ tokens: Int = 100
     ) async throws(QuotaRefusal) -> QuotaReservation? {
         try await rules.take(
-            request ?? self.request(), TokenEstimate(expected: tokens, least: tokens), now: now, deadline: .max)
+            request ?? self.request(), TokenEstimate(expected: tokens, minimum: tokens), now: now, deadline: .max)
     }
 
     private func refusal(_ rules: QuotaRules, _ tokens: Int = 100) async -> QuotaRefusal? {
@@ -27,10 +27,10 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
     }
 
     /// What is left now of the least of the counts in a unit that a request met.
-    private func left(_ hold: QuotaReservation, _ unit: QuotaKey.Unit) -> Int? {
-        hold.meters.compactMap { meter in
+    private func left(_ reservation: QuotaReservation, _ unit: QuotaKey.Unit) -> Int? {
+        reservation.meters.compactMap { meter in
             guard case .counted(let counter, unit, _) = meter.count else { return nil }
-            return counter.stand(nowMilliseconds: now).remaining
+            return counter.status(nowMilliseconds: now).remaining
         }.min()
     }
 
@@ -39,7 +39,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         let rules = QuotaRules(
             [QuotaRule(name: "user", each: .user, requestsPerMinute: 8)], site: "alpha", ledger: QuotaLedger())
         func takes(leavesHeadroom: Bool) async -> Bool {
-            let tokens = TokenEstimate(expected: 1, least: 1)
+            let tokens = TokenEstimate(expected: 1, minimum: 1)
             return
                 (try? await rules.take(request(), tokens, leavesHeadroom: leavesHeadroom, now: now, deadline: .max)) != nil
         }
@@ -52,7 +52,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
     /// A line that needs more than it may leave is not put off for ever.
     @Test func aLineOfABatchMayTakeAllOfAnUntouchedLimit() async throws {
         let rules = QuotaRules([QuotaRule(name: "all", tokensPerMinute: 100)], site: "alpha", ledger: QuotaLedger())
-        let tokens = TokenEstimate(expected: 90, least: 90)
+        let tokens = TokenEstimate(expected: 90, minimum: 90)
         #expect(try await rules.take(request(), tokens, leavesHeadroom: true, now: now, deadline: .max) != nil)
     }
 
@@ -77,8 +77,9 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         }
         #expect(left(first, .requests) == 9)
         #expect(
-            first.met.tokens == QuotaStatus(limit: 150, remaining: 50, resetSeconds: first.met.tokens?.resetSeconds ?? -1))
-        #expect(first.met.requests?.limit == 10 && first.met.requests?.remaining == 9)
+            first.appliedQuotas.tokens
+                == QuotaStatus(limit: 150, remaining: 50, resetSeconds: first.appliedQuotas.tokens?.resetSeconds ?? -1))
+        #expect(first.appliedQuotas.requests?.limit == 10 && first.appliedQuotas.requests?.remaining == 9)
         // It used less than was thought: others may have the rest.
         first.settle(40)
         #expect(left(first, .tokens) == 110)
@@ -107,7 +108,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         try #require(try await take(rules)).settle(100)
         rules.replace(with: [QuotaRule(name: "all", requestsPerMinute: 2)])
         try #require(try await take(rules)).settle(100)
-        #expect(await refusal(rules)?.met.requests?.limit == 2)
+        #expect(await refusal(rules)?.appliedQuotas.requests?.limit == 2)
         rules.replace(with: [])
         #expect(rules.isEmpty)
         #expect(try await take(rules) == nil)
@@ -181,8 +182,8 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         for isShared in [false, true] {
             let rules = QuotaRules(
                 [QuotaRule(name: "r", tokensPerMinute: 1000, isShared: isShared)], site: "alpha", ledger: QuotaLedger())
-            let hold = try #require(try await take(rules))
-            guard case .counted(let counter, _, _)? = hold.meters.first?.count else {
+            let reservation = try #require(try await take(rules))
+            guard case .counted(let counter, _, _)? = reservation.meters.first?.count else {
                 Issue.record("nothing was counted")
                 return
             }
@@ -202,7 +203,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         await #expect(throws: QuotaRefusal.self) { _ = try await take(rules, assertedRequest(groups)) }
         // Out of the group, out of its limit.
         #expect(try await take(rules, assertedRequest(groups.dropLast())) == nil)
-        for hold in held { hold?.settle(1) }
+        for reservation in held { reservation?.settle(1) }
         #expect(try await take(rules, assertedRequest(groups)) != nil)
     }
 

@@ -11,7 +11,7 @@ private func node(_ text: String, state: NodeState = .alive, via: [String]? = ni
             api: "", mesh: "https://\(id.site):1", certificate: "", certificateExpires: 0, software: "",
             via: via.map { $0.compactMap(NodeID.init(text:)) }),
         catalog: nil, load: nil, identityVersion: nil, catalogVersion: nil, loadVersion: nil,
-        heardAt: Instant(nanoseconds: 0), loadHeardAt: nil, exchangedAt: nil, roundTripSeconds: nil,
+        lastContactAt: Instant(nanoseconds: 0), loadReceivedAt: nil, exchangedAt: nil, roundTripSeconds: nil,
         stateSince: Instant(nanoseconds: 0))
 }
 

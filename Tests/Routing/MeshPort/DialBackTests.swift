@@ -56,12 +56,12 @@ import Testing
         let tls = try TLSContext(TLSContext.Settings(role: .client, verification: .authorities(file: nil)))
         let dialBack = DialBack(securedBy: TLSSource(tls), limits: limits)
         for port in [silent.address.port, closed] {
-            let began = mesh_monotonic_ns()
+            let startedAt = mesh_monotonic_ns()
             let result = await worker.run {
                 await dialBack.dial(HostPort(host: "127.0.0.1", port: port), expecting: NodeID(site: "a", node: "a1"), $0)
             }
             #expect(result == .refused)
-            #expect(mesh_monotonic_ns() - began > limits.timeout, "how long it took tells too")
+            #expect(mesh_monotonic_ns() - startedAt > limits.timeout, "how long it took tells too")
         }
     }
 }

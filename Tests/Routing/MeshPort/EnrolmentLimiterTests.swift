@@ -30,7 +30,7 @@ import Testing
     }
 
     @Test func allTogetherAreHeldBack() {
-        let limiter = limiter { $0.burstOfAll = 10 }
+        let limiter = limiter { $0.totalBurst = 10 }
         let refused = (0..<20).filter { limiter.refuses("a\($0)", now: 0) != nil }
         #expect(refused.count == 10)
         #expect(limiter.refuses("z", now: Self.second) == nil)
@@ -40,7 +40,7 @@ import Testing
     @Test func oneDoesNotStarveTheOthers() {
         let limiter = limiter {
             $0.burst = 2
-            $0.burstOfAll = 5
+            $0.totalBurst = 5
         }
         for _ in 0..<100 { _ = limiter.refuses("greedy", now: 0) }
         for index in 0..<3 { #expect(limiter.refuses("a\(index)", now: 0) == nil) }

@@ -50,7 +50,7 @@ private func fields(_ lines: String...) throws -> PeerFields {
     }
 
     @Test func namesAreBounded() {
-        let long = String(repeating: "n", count: PeerFields.longestText)
+        let long = String(repeating: "n", count: PeerFields.maxTextBytes)
         #expect(throws: Never.self) { try fields("Meshnode-User: \(long)") }
         for name in ["User", "Model", "Request-Id"] {
             #expect(throws: PeerFieldError.self) { try fields("Meshnode-\(name): \(long)x") }

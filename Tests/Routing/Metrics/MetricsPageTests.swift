@@ -58,7 +58,7 @@ struct MetricsPageTests {
         page.family(.gauge, "running", "Running.") { series in
             for number in 1...5000 { series.add(["model": "m\(number)"], 2) }
         }
-        page.family(.gauge, "ends", "Ends.", beyond: .least) { series in
+        page.family(.gauge, "ends", "Ends.", beyond: .minimum) { series in
             for number in 1...5000 { series.add(["node": "n\(number)"], 10_000 - number) }
         }
         let lines = page.document.split(separator: "\n").filter { !$0.hasPrefix("#") }

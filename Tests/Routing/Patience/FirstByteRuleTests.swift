@@ -15,27 +15,30 @@ struct FirstByteRuleTests {
         return estimate
     }
 
-    private func patience(_ estimate: FirstByteEstimate, tokens: Int = 100, line: UInt64 = 0) -> Double {
-        let patience = FirstByteRule().patience(estimate, promptTokens: tokens, line: line, configured: configured)
-        return Double(patience) / 1e9
+    private func firstByteTimeout(_ estimate: FirstByteEstimate, tokens: Int = 100, line: UInt64 = 0) -> Double {
+        let firstByteTimeout = FirstByteRule().firstByteTimeout(
+            estimate, promptTokens: tokens, line: line, configured: configured)
+        return Double(firstByteTimeout) / 1e9
     }
 
     @Test("unmeasured, or hardly: two minutes, and more for a long prompt", arguments: 0...4)
     func unmeasured(_ count: Int) {
         let few = measured(Array(repeating: 0.1, count: count))
-        #expect(abs(patience(few) - 120.1) < 1e-6 && abs(patience(few, tokens: 10_000) - 130) < 1e-6)
-        #expect(patience(few, tokens: .max) == 300)
+        #expect(abs(firstByteTimeout(few) - 120.1) < 1e-6 && abs(firstByteTimeout(few, tokens: 10_000) - 130) < 1e-6)
+        #expect(firstByteTimeout(few, tokens: .max) == 300)
     }
 
     @Test("an answer in one piece is left later: a longer one has longer")
     func whole() {
         let times = measured([10, 10, 10, 10, 10], tokens: 500)
-        func patience(_ tokens: Int, _ estimate: FirstByteEstimate) -> UInt64 {
-            FirstByteRule.whole.patience(estimate, promptTokens: tokens, line: 0, configured: configured) / Self.second
+        func firstByteTimeout(_ tokens: Int, _ estimate: FirstByteEstimate) -> UInt64 {
+            FirstByteRule.whole.firstByteTimeout(estimate, promptTokens: tokens, line: 0, configured: configured)
+                / Self.second
         }
-        #expect(patience(500, times) == 40 && patience(1000, times) == 80 && patience(10, times) == 40)
-        #expect(patience(500, measured([0.1, 0.1, 0.1, 0.1, 0.1], tokens: 500)) == 30)
-        #expect(patience(500, measured([])) == 170)
+        #expect(
+            firstByteTimeout(500, times) == 40 && firstByteTimeout(1000, times) == 80 && firstByteTimeout(10, times) == 40)
+        #expect(firstByteTimeout(500, measured([0.1, 0.1, 0.1, 0.1, 0.1], tokens: 500)) == 30)
+        #expect(firstByteTimeout(500, measured([])) == 170)
     }
 
     @Test(
@@ -44,22 +47,22 @@ struct FirstByteRuleTests {
             (0.0, 2.0), (0.1, 2), (0.5, 2), (1, 4), (20, 80), (74, 296), (76, 300), (86_400, 300), (1e300, 300), (-5, 2),
         ])
     func factor(_ seconds: Double, _ expected: Double) {
-        #expect(abs(patience(measured(Array(repeating: seconds, count: 5))) - expected) < 1e-6)
+        #expect(abs(firstByteTimeout(measured(Array(repeating: seconds, count: 5))) - expected) < 1e-6)
     }
 
     @Test(
         "a longer prompt has longer; a shorter one has no less",
         arguments: [(100, 4.0), (10, 4), (0, 4), (-7, 4), (200, 8), (1_000, 40), (100_000, 300), (.max, 300)])
     func prompt(_ tokens: Int, _ expected: Double) {
-        #expect(abs(patience(measured(Array(repeating: 1, count: 5)), tokens: tokens) - expected) < 1e-6)
+        #expect(abs(firstByteTimeout(measured(Array(repeating: 1, count: 5)), tokens: tokens) - expected) < 1e-6)
     }
 
     @Test(
         "what stands in line has as long as it may stand there",
         arguments: [(0, 4.0), (30, 34), (400, 300)] as [(UInt64, Double)])
     func line(_ seconds: UInt64, _ expected: Double) {
-        #expect(patience(measured(Array(repeating: 1, count: 5)), line: seconds * Self.second) == expected)
-        #expect(patience(measured(Array(repeating: 1, count: 5)), line: .max) == 300)
+        #expect(firstByteTimeout(measured(Array(repeating: 1, count: 5)), line: seconds * Self.second) == expected)
+        #expect(firstByteTimeout(measured(Array(repeating: 1, count: 5)), line: .max) == 300)
     }
 
     @Test("a slow answer counts at once, quick ones as time goes by")
@@ -77,9 +80,9 @@ struct FirstByteRuleTests {
     @Test("what was left without a byte is not left as soon again")
     func learns() {
         var estimate = measured([0.1, 0.1, 0.1, 0.1, 0.1])
-        #expect(patience(estimate) == 2)
+        #expect(firstByteTimeout(estimate) == 2)
         estimate.add(seconds: 2, promptTokens: 100, now: 7 * Self.second)
-        #expect(patience(estimate) == 8)
+        #expect(firstByteTimeout(estimate) == 8)
     }
 
     @Test("clocks of two loops that differ a little do no harm")

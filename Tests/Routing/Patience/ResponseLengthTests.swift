@@ -7,18 +7,18 @@ import Testing
         var random = SplitMix64(seed: 7)
         var length = ResponseLength()
         for _ in 0..<500 { length.add(Int.random(in: 50...150, using: &random)) }
-        let most = try #require(length.most)
-        #expect((0..<1000).count { _ in Int.random(in: 50...150, using: &random) > most } < 50)
-        #expect(most < 250)
+        let upperEstimate = try #require(length.upperEstimate)
+        #expect((0..<1000).count { _ in Int.random(in: 50...150, using: &random) > upperEstimate } < 50)
+        #expect(upperEstimate < 250)
     }
 
     @Test func fewSayNothing() {
         var length = ResponseLength()
         for count in 1...ResponseLength.minSamples {
-            #expect(length.most == nil)
+            #expect(length.upperEstimate == nil)
             length.add(Int(count))
         }
-        #expect(length.most != nil)
+        #expect(length.upperEstimate != nil)
     }
 
     @Test func absurdLengthsAreBounded() throws {
@@ -27,7 +27,7 @@ import Testing
             length.add(.max)
             length.add(.min)
         }
-        #expect(try #require(length.most) < 1 << 27)
+        #expect(try #require(length.upperEstimate) < 1 << 27)
     }
 
     @Test func eachUserAndModelHasItsOwn() {
@@ -36,10 +36,10 @@ import Testing
             ResponseLengthTable.key(user: "alice", model: "m"), ResponseLengthTable.key(user: "alice", model: "n")
         )
         for _ in 0..<10 { lengths.add(100, to: one) }
-        #expect(lengths.most(of: one) == 100 && lengths.most(of: other) == nil)
+        #expect(lengths.upperEstimate(of: one) == 100 && lengths.upperEstimate(of: other) == nil)
         // A table of fixed size: what others do pushes it out, and never becomes its own.
         for index in 0..<1000 { lengths.add(9, to: ResponseLengthTable.key(user: "u\(index)", model: "m")) }
-        #expect(lengths.most(of: one) == nil || lengths.most(of: one) == 100)
+        #expect(lengths.upperEstimate(of: one) == nil || lengths.upperEstimate(of: one) == 100)
     }
 
     @Test(
@@ -50,7 +50,7 @@ import Testing
         ] as [(String, Int?)])
     func anAnswerTellsItsLength(body: String, tokens: Int?) {
         let notes = ResponseTap()
-        Array(body.utf8).withUnsafeBytes { notes.saw($0, now: 1) }
+        Array(body.utf8).withUnsafeBytes { notes.observe($0, now: 1) }
         #expect(notes.reportedUsage.outputTokens == tokens)
     }
 

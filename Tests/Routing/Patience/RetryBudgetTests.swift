@@ -43,15 +43,15 @@ struct RetryBudgetTests {
         var budget = RetryBudget(now: Self.minute)
         while budget.take(requests: 10, now: Self.minute) {}
         for (requests, now) in [(0, 0), (0, Self.minute), (10, 0), (10, Self.minute)] {
-            let isThere = budget.take(requests: requests, now: now)
-            #expect(!isThere)
+            let isPresent = budget.take(requests: requests, now: now)
+            #expect(!isPresent)
         }
     }
 
     @Test("the budget of all workers counts what it gives and what it does not")
     func shared() {
         let retries = SharedRetryBudget()
-        for _ in 0..<10 { retries.began() }
+        for _ in 0..<10 { retries.recordStart() }
         for _ in 0..<200 { _ = retries.take(now: 0) }
         #expect(retries.taken.load(ordering: .relaxed) == 102)
         #expect(retries.denied.load(ordering: .relaxed) == 98)

@@ -64,8 +64,8 @@ struct QuotaLedgerTests {
         async let answer = counter.take(10, nowMilliseconds: QuotaLedger.wall, deadline: mesh_monotonic_ns())
         while ledger.statistics.waited == 0 { await Task.yield() }
         ledger.onDeadlines()
-        guard case .refused(let stand) = await answer else { return #expect(Bool(false), "more was had than there is") }
-        #expect(stand.limit == 10)
+        guard case .refused(let status) = await answer else { return #expect(Bool(false), "more was had than there is") }
+        #expect(status.limit == 10)
     }
 
     @Test func whatIsNoQuestionIsRefused() async {
@@ -87,9 +87,9 @@ struct QuotaLedgerTests {
             #expect(counter === ledger.counter(of: key, limit: 10, isShared: isShared))
             _ = counter.tryTake(7, nowMilliseconds: wall)
             let other = ledger.counter(of: key, limit: 20, isShared: isShared)
-            #expect(other.stand(nowMilliseconds: wall).remaining == 13)
+            #expect(other.status(nowMilliseconds: wall).remaining == 13)
             other.settle(-5, nowMilliseconds: wall)
-            #expect(counter.stand(nowMilliseconds: wall).remaining == 8)
+            #expect(counter.status(nowMilliseconds: wall).remaining == 8)
         }
     }
 
@@ -120,7 +120,7 @@ struct QuotaLedgerTests {
         let later = QuotaLedger(memory: memory)
         for isShared in [true, false] {
             let counter = later.counter(of: Self.key("\(isShared)"), limit: 100, isShared: isShared)
-            #expect(counter.stand(nowMilliseconds: QuotaLedger.wall).remaining == 60)
+            #expect(counter.status(nowMilliseconds: QuotaLedger.wall).remaining == 60)
         }
     }
 
@@ -137,7 +137,7 @@ struct QuotaLedgerTests {
         }
         #expect(held === ledger.counter(of: Self.key("held"), limit: 100, isShared: false))
         #expect(
-            ledger.counter(of: Self.key("full"), limit: 100, isShared: false).stand(nowMilliseconds: wall).remaining == 1)
+            ledger.counter(of: Self.key("full"), limit: 100, isShared: false).status(nowMilliseconds: wall).remaining == 1)
         #expect(ledger.reports(atMost: 1000).count <= 64)
         #expect(ledger.reports(atMost: 1).map(\.count.taken) == [99])
     }

@@ -120,22 +120,23 @@ import Testing
     }
 
     @Test(arguments: [0, 0.01, 0.3, 1]) func theShareIsHandedOn(share: Double) {
-        let kept = Locked(0)
-        let ring = ReceiptRing(limits: limits { $0.sampledShare = share }, firstID: 77) { _ in kept.withLock { $0 += 1 } }
+        let onPersist = Locked(0)
+        let ring = ReceiptRing(limits: limits { $0.sampledShare = share }, firstID: 77) { _ in onPersist.withLock { $0 += 1 }
+        }
         for number in 0..<10_000 { add(ring, "r\(number)") }
         let expected = 10_000 * share
-        #expect((expected * 0.9...expected * 1.1).contains(Double(kept.withLock { $0 })))
+        #expect((expected * 0.9...expected * 1.1).contains(Double(onPersist.withLock { $0 })))
     }
 
     @Test func whatWasAmissIsAlwaysHandedOn() {
-        let kept = Locked<[String]>([])
+        let onPersist = Locked<[String]>([])
         let ring = ReceiptRing(limits: limits { $0.sampledShare = 0 }) { trail in
-            kept.withLock { $0.append("\(trail.requestID) \(trail.id) \(trail.candidates.count)") }
+            onPersist.withLock { $0.append("\(trail.requestID) \(trail.id) \(trail.candidates.count)") }
         }
         add(ring, "good", candidates(3))
         add(ring, "bad", candidates(3), outcome: "failed: why")
         add(ring, "cut", candidates(3), outcome: "interrupted: why")
-        #expect(kept.withLock { $0 } == ["bad 2 3", "cut 3 3"])
+        #expect(onPersist.withLock { $0 } == ["bad 2 3", "cut 3 3"])
     }
 
     @Test func manyAtOnce() async {

@@ -122,7 +122,7 @@ import Testing
             trail.ended(.refused(retryAfterSeconds: 1), now: 3_000)
         }
         #expect(trail.marks.count == ReceiptTrail.maxMarks)
-        #expect(trail.receipt(Choice()).decision?.isSound == true)
+        #expect(trail.receipt(Choice()).decision?.isInRange == true)
     }
 
     /// A cold start, or a broken answer: other candidates, of another number.

@@ -110,7 +110,7 @@ private final class Over: Sendable {
     @Test func whatIsNotSoundIsNotReplayed() throws {
         var situation = Situation(seed: 4)
         let good = try #require(situation.run().receipt(situation.choice).decision)
-        #expect(good.isSound)
+        #expect(good.isInRange)
         func spoiled(_ edit: (inout Decision) -> Void) -> Decision {
             var decision = good
             edit(&decision)
@@ -136,7 +136,7 @@ private final class Over: Sendable {
                 $0.steps[0].loads = Array(repeating: absurd, count: $0.places.count)
             },
         ]
-        for decision in bad { #expect(!decision.isSound && decision.replay().isEmpty && !decision.replaysTheSame) }
+        for decision in bad { #expect(!decision.isInRange && decision.replay().isEmpty && !decision.replaysTheSame) }
         // Numbers at the edge of what is sound are replayed without a trap.
         let edges = spoiled {
             $0.settings.loadHalfLife = 1
@@ -162,6 +162,6 @@ private final class Over: Sendable {
                 }
             }
         }
-        #expect(edges.isSound && edges.replay().count == edges.steps.count)
+        #expect(edges.isInRange && edges.replay().count == edges.steps.count)
     }
 }

@@ -87,7 +87,7 @@ struct Situation {
                     slots: slots, running: running, waiting: waiting, now: max(at, candidate.load.sample().heard))
             }
         }
-        for _ in 0..<(random.next() % 3) { candidate.load.began(now: now - random.next() % 9_000_000_000) }
+        for _ in 0..<(random.next() % 3) { candidate.load.recordStart(now: now - random.next() % 9_000_000_000) }
     }
 
     /// The request's way to its end, as the router would go it, with other requests in between.
@@ -129,7 +129,7 @@ struct Situation {
         // A few go on, among others and anew: after a cold start, or with a broken answer.
         if random.next() % 3 == 0 {
             let others = Array(candidates.shuffled(using: &random).prefix(Int(random.next() % 5) + 1))
-            trail.goesOn(among: others)
+            trail.startPlan(among: others)
             var second = AttemptPlan()
             while let step = trail.next(&second, choice, for: needs, now: now, random: &random), trail.tries < 12 {
                 trail.tries += 1

@@ -40,7 +40,7 @@ struct AnswerSoFarTests {
     func later() throws {
         let answer = try answer(#","max_tokens":9,"stream_options":{"include_usage":true}"#)
         _ = take(answer, chunk(#"{"role":"assistant","content":"One"}"#) + chunk(#"{"content":" two"}"#))
-        answer.goesOn(at: "beta")
+        answer.switchSite(at: "beta")
         #expect(!answer.hasOutputFromCurrentSite)
         let (output, fault) = take(
             answer,
@@ -91,7 +91,7 @@ struct AnswerSoFarTests {
         let (output, fault) = take(answer, chunk(delta))
         #expect(output == chunk(delta))
         #expect(fault == nil)
-        #expect(!answer.canGoOn)
+        #expect(!answer.canResume)
     }
 
     @Test(
@@ -100,10 +100,10 @@ struct AnswerSoFarTests {
     func strange(_ event: String) throws {
         let first = try answer()
         #expect(take(first, event).0 == event)
-        #expect(!first.canGoOn)
+        #expect(!first.canResume)
         let later = try answer()
         _ = take(later, chunk(#"{"content":"One"}"#))
-        later.goesOn(at: "beta")
+        later.switchSite(at: "beta")
         let (output, fault) = take(later, event)
         #expect(output.isEmpty)
         #expect(fault?.code == "continuation_unfit")
@@ -114,10 +114,10 @@ struct AnswerSoFarTests {
         let answer = try answer()
         let piece = String(repeating: "x", count: 1 << 16)
         for _ in 0..<16 { _ = take(answer, chunk(#"{"content":"\#(piece)"}"#)) }
-        #expect(answer.canGoOn)
+        #expect(answer.canResume)
         let last = chunk(#"{"content":"y"}"#)
         #expect(take(answer, last).0 == last)
-        #expect(!answer.canGoOn)
+        #expect(!answer.canResume)
         #expect(answer.splices(.lastMessage).isEmpty, "nothing is kept of it")
         #expect(answer.tokensDelivered == 17)
     }
@@ -127,26 +127,26 @@ struct AnswerSoFarTests {
         let answer = try answer()
         _ = take(answer, chunk(#"{"content":"a"}"#))
         for _ in 0..<3 {
-            #expect(answer.canGoOn)
-            answer.goesOn(at: "beta")
+            #expect(answer.canResume)
+            answer.switchSite(at: "beta")
             _ = take(answer, chunk(#"{"content":"b"}"#))
         }
-        #expect(!answer.canGoOn)
+        #expect(!answer.canResume)
     }
 
     @Test("a site that sends nothing has not gone on")
     func silent() throws {
         let answer = try answer()
         _ = take(answer, chunk(#"{"content":"a"}"#))
-        for _ in 0..<9 { answer.goesOn(at: "beta") }
-        #expect(answer.canGoOn)
+        for _ in 0..<9 { answer.switchSite(at: "beta") }
+        #expect(answer.canResume)
     }
 
     @Test("no more tokens than asked for, whatever the site sends")
     func excess() throws {
         let answer = try answer(#","max_tokens":3"#)
         _ = take(answer, chunk(#"{"content":"a"}"#))
-        answer.goesOn(at: "beta")
+        answer.switchSite(at: "beta")
         for text in ["b", "c", "d"] { _ = take(answer, chunk(#"{"content":"\#(text)"}"#)) }
         #expect(answer.tokens == 3)
     }
@@ -155,7 +155,7 @@ struct AnswerSoFarTests {
     func name() throws {
         let answer = try answer()
         _ = take(answer, chunk(#"{"content":"a"}"#))
-        answer.goesOn(at: "be\n\ndata: x")
+        answer.switchSite(at: "be\n\ndata: x")
         #expect(take(answer, chunk(#"{"content":"b"}"#)).0.hasPrefix(": continued at site bedata: x\n\ndata: {"))
     }
 }

@@ -9,8 +9,8 @@ struct ResumePlanTests {
     ) throws -> String {
         let bytes = Array(body.utf8)
         let plan = try #require(bytes.withUnsafeBytes { ResumePlan($0) })
-        let splices = plan.splices(text: Array(text.utf8), tokens: tokens, style: style, mostTokens: most)
-        return String(decoding: bytes.withUnsafeBytes { splices.made(in: $0) }, as: UTF8.self)
+        let splices = plan.splices(text: Array(text.utf8), tokens: tokens, style: style, tokenCap: most)
+        return String(decoding: bytes.withUnsafeBytes { splices.applied(in: $0) }, as: UTF8.self)
     }
 
     @Test("what was delivered becomes a last message; all else stays to the byte")

@@ -31,7 +31,7 @@ private func node(
             api: "http://127.0.0.1:2", mesh: "https://127.0.0.1:1", certificate: "", certificateExpires: 0, software: "1",
             draining: draining, left: left),
         catalog: Catalog(models: [variant]), load: nil, identityVersion: nil, catalogVersion: nil, loadVersion: nil,
-        heardAt: heard, loadHeardAt: nil, exchangedAt: heard, roundTripSeconds: nil, stateSince: heard)
+        lastContactAt: heard, loadReceivedAt: nil, exchangedAt: heard, roundTripSeconds: nil, stateSince: heard)
 }
 
 /// A model that would run the requests; nothing is sent in these tests.

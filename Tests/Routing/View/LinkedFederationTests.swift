@@ -15,7 +15,8 @@ private func node(_ site: String, _ models: [Variant], linked: [String: [String]
         identity: Identity(
             api: "https://\(site)", mesh: "https://\(site):8201", certificate: "", certificateExpires: 1, software: "t"),
         catalog: Catalog(models: models, linked: linked), load: nil, identityVersion: nil, catalogVersion: nil,
-        loadVersion: nil, heardAt: Instant(nanoseconds: 0), loadHeardAt: nil, exchangedAt: nil, roundTripSeconds: nil,
+        loadVersion: nil, lastContactAt: Instant(nanoseconds: 0), loadReceivedAt: nil, exchangedAt: nil,
+        roundTripSeconds: nil,
         stateSince: Instant(nanoseconds: 0))
 }
 

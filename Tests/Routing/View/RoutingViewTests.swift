@@ -17,8 +17,9 @@ private func node(
         catalog: Catalog(
             models: models.map { Variant(id: $0, aliases: ["\($0)-alias"], state: .running, backend: "openai") }),
         load: Load(models: models.map { ModelLoad(id: $0, slots: 4, running: running, waiting: 0) }),
-        identityVersion: nil, catalogVersion: nil, loadVersion: Version(generation: 1, sequence: sequence), heardAt: at,
-        loadHeardAt: at, exchangedAt: nil, roundTripSeconds: nil, stateSince: at)
+        identityVersion: nil, catalogVersion: nil, loadVersion: Version(generation: 1, sequence: sequence),
+        lastContactAt: at,
+        loadReceivedAt: at, exchangedAt: nil, roundTripSeconds: nil, stateSince: at)
 }
 
 private func view(_ nodes: [NodeView]) -> MeshView { MeshView(at: Instant(nanoseconds: 10), nodes: nodes) }
@@ -64,7 +65,7 @@ private func view(_ nodes: [NodeView]) -> MeshView { MeshView(at: Instant(nanose
         var builder = builder()
         let first = builder.build(view([node(b, ["m"], running: 3)]), now: 10).routes["m"]?.candidates[0].load
         #expect(first?.sample().running == 3)
-        first?.began()
+        first?.recordStart()
         let second = builder.build(view([node(b, ["m"], running: 3)]), now: 20).routes["m"]?.candidates[0].load
         #expect(first === second)
         #expect(second?.sample().sentSince == 1, "the same record must not undo what was sent since")

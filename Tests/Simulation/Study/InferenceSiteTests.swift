@@ -55,12 +55,12 @@ import Testing
     @Test("what is expected of a line")
     func expectation() {
         var site = site(slots: 2)
-        #expect(site.expectedWait(meanWork: 4, coming: 1) == 0)
+        #expect(site.expectedWait(meanWork: 4, inTransit: 1) == 0)
         // Two are served in 4 s; with two that run, the next waits for half of that.
         for request in 0..<2 { site.start(request, work: 4, now: 0) }
-        #expect(site.expectedWait(meanWork: 4, coming: 0) == 2)
+        #expect(site.expectedWait(meanWork: 4, inTransit: 0) == 2)
         site.wait(2)
-        #expect(site.expectedWait(meanWork: 4, coming: 1) == 6)
+        #expect(site.expectedWait(meanWork: 4, inTransit: 1) == 6)
     }
 
     @Test("where it ends, all that was there is lost, and it begins anew with nothing")

@@ -28,7 +28,8 @@ private func words(_ context: WorkerContext, _ upstream: Upstream) async -> Stri
     private func upstream(_ port: UInt16, credentials: HTTPProxy.Credentials? = nil) -> Upstream {
         let proxy = HTTPProxy(
             address: HostPort(host: "127.0.0.1", port: port), credentials: credentials, bypass: [])
-        return Upstream(target: HostPort(host: "far.example", port: 443), tls: nil, way: proxy.way(to: "far.example"))
+        return Upstream(
+            target: HostPort(host: "far.example", port: 443), tls: nil, dialPath: proxy.dialPath(to: "far.example"))
     }
 
     @Test func aConnectionIsAskedForAndUsed() async throws {

@@ -12,11 +12,13 @@ private func ping(_ connection: HTTPClientConnection, _ context: WorkerContext) 
     while try await connection.nextBodyPart(deadline: soon(context)) != nil {}
 }
 
-private func tend(
-    _ context: WorkerContext, _ upstream: Upstream, _ warmth: ConnectionPool.KeepWarmPolicy = ConnectionPool.KeepWarmPolicy()
+private func keepWarm(
+    _ context: WorkerContext, _ upstream: Upstream,
+    _ keepWarmPolicy: ConnectionPool.KeepWarmPolicy = ConnectionPool.KeepWarmPolicy()
 ) async -> Bool {
     do throws(TransportError) {
-        try await context.pool.tend(upstream, warmth, deadline: soon(context)) { (connection) throws(TransportError) in
+        try await context.pool.keepWarm(upstream, keepWarmPolicy, deadline: soon(context)) {
+            (connection) throws(TransportError) in
             try await ping(connection, context)
         }
         return true
@@ -28,17 +30,17 @@ private func tend(
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
         let upstream = servers.upstream { $0.isKeptWarm = true }
-        let dialled = await servers.client.run { context in
-            var dialled: [Int] = []
-            #expect(await tend(context, upstream))
-            dialled.append(context.pool.dialled)
+        let dialCount = await servers.client.run { context in
+            var dialCount: [Int] = []
+            #expect(await keepWarm(context, upstream))
+            dialCount.append(context.pool.dialCount)
             // There is one already.
-            #expect(await tend(context, upstream))
+            #expect(await keepWarm(context, upstream))
             for _ in 0..<5 { _ = await ask(context, upstream) }
-            dialled.append(context.pool.dialled)
-            return dialled
+            dialCount.append(context.pool.dialCount)
+            return dialCount
         }
-        #expect(dialled == [1, 1])
+        #expect(dialCount == [1, 1])
     }
 
     /// The certificate is renewed: what was dialled before serves until what is dialled anew is there, and no request waits.
@@ -46,19 +48,19 @@ private func tend(
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
         let upstream = servers.upstream { $0.isKeptWarm = true }
-        let dialled = await servers.client.run { context in
-            var dialled: [Int] = []
-            _ = await tend(context, upstream)
+        let dialCount = await servers.client.run { context in
+            var dialCount: [Int] = []
+            _ = await keepWarm(context, upstream)
             upstream.secured.replace(with: nil)
             for _ in 0..<3 { _ = await ask(context, upstream) }
-            dialled.append(context.pool.dialled)
-            _ = await tend(context, upstream)
-            dialled.append(context.pool.dialled)
+            dialCount.append(context.pool.dialCount)
+            _ = await keepWarm(context, upstream)
+            dialCount.append(context.pool.dialCount)
             for _ in 0..<3 { _ = await ask(context, upstream) }
-            dialled.append(context.pool.dialled)
-            return dialled
+            dialCount.append(context.pool.dialCount)
+            return dialCount
         }
-        #expect(dialled == [1, 2, 2])
+        #expect(dialCount == [1, 2, 2])
     }
 
     /// One that was made before the renewal before this one is used no more.
@@ -66,14 +68,14 @@ private func tend(
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
         let upstream = servers.upstream { $0.isKeptWarm = true }
-        let dialled = await servers.client.run { context in
-            _ = await tend(context, upstream)
+        let dialCount = await servers.client.run { context in
+            _ = await keepWarm(context, upstream)
             upstream.secured.replace(with: nil)
             upstream.secured.replace(with: nil)
             _ = await ask(context, upstream)
-            return context.pool.dialled
+            return context.pool.dialCount
         }
-        #expect(dialled == 2)
+        #expect(dialCount == 2)
     }
 
     @Test func silentConnectionsArePinged() async throws {
@@ -84,14 +86,14 @@ private func tend(
         }
         defer { servers.stop() }
         let upstream = servers.upstream { $0.isKeptWarm = true }
-        let dialled = await servers.client.run { context in
-            var warmth = ConnectionPool.KeepWarmPolicy()
-            warmth.pingAfter = 0
-            for _ in 0..<4 { _ = await tend(context, upstream, warmth) }
-            return context.pool.dialled
+        let dialCount = await servers.client.run { context in
+            var keepWarmPolicy = ConnectionPool.KeepWarmPolicy()
+            keepWarmPolicy.pingAfter = 0
+            for _ in 0..<4 { _ = await keepWarm(context, upstream, keepWarmPolicy) }
+            return context.pool.dialCount
         }
         #expect(pings.count == 4)
-        #expect(dialled == 1)
+        #expect(dialCount == 1)
     }
 
     /// As many as were in use at once are kept for the next time.
@@ -116,9 +118,9 @@ private func tend(
             }
             #expect(context.pool.idleCount == 3)
             held = []
-            var warmth = ConnectionPool.KeepWarmPolicy()
-            warmth.pingAfter = 0
-            _ = await tend(context, upstream, warmth)
+            var keepWarmPolicy = ConnectionPool.KeepWarmPolicy()
+            keepWarmPolicy.pingAfter = 0
+            _ = await keepWarm(context, upstream, keepWarmPolicy)
         }
         #expect(pings.count == 6)
     }
@@ -130,6 +132,6 @@ private func tend(
         let closed = try ClosedPort()
         defer { withExtendedLifetime(closed) {} }
         let upstream = Upstream(target: HostPort(host: "127.0.0.1", port: closed.number), tls: nil)
-        #expect(await worker.run { await tend($0, upstream) } == false)
+        #expect(await worker.run { await keepWarm($0, upstream) } == false)
     }
 }

@@ -14,13 +14,13 @@ import Testing
         }
         defer { servers.stop() }
         let upstream = servers.upstream()
-        let (answers, dialled) = await servers.client.run { context in
+        let (answers, dialCount) = await servers.client.run { context in
             var answers: Set<String> = []
             for _ in 0..<20 { answers.insert(await ask(context, upstream)) }
-            return (answers, context.pool.dialled)
+            return (answers, context.pool.dialCount)
         }
         #expect(answers == ["200 true"])
-        #expect(dialled == 1)
+        #expect(dialCount == 1)
     }
 
     /// The loop still holds the pool's timer then: it must find nothing to do.
@@ -133,23 +133,23 @@ import Testing
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
         let upstream = servers.upstream()
-        let dialled = await servers.client.run { context in
+        let dialCount = await servers.client.run { context in
             _ = await ask(context, upstream)
             upstream.secured.replace(with: nil)
             _ = await ask(context, upstream)
-            return context.pool.dialled
+            return context.pool.dialCount
         }
-        #expect(dialled == 2)
+        #expect(dialCount == 2)
     }
 
     @Test func aConnectionRetiresAfterItsLife() async throws {
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
-        let upstream = servers.upstream { $0.life = 0 }
-        let dialled = await servers.client.run { context in
+        let upstream = servers.upstream { $0.lifetime = 0 }
+        let dialCount = await servers.client.run { context in
             for _ in 0..<3 { _ = await ask(context, upstream) }
-            return context.pool.dialled
+            return context.pool.dialCount
         }
-        #expect(dialled == 3)
+        #expect(dialCount == 3)
     }
 }

@@ -91,7 +91,7 @@ private final class Collector: BodyForwarder {
 
     @Test func freeBlocksHaveALimit() {
         let blocks = (0..<BlockCache.limit + 10).map { _ in BlockCache.take() }
-        for block in blocks { BlockCache.give(block) }
+        for block in blocks { BlockCache.release(block) }
         #expect(BlockCache.count == BlockCache.limit)
     }
 }

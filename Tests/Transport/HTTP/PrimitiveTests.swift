@@ -86,7 +86,7 @@ import Testing
     }
 
     /// Dials only once the client, whom nothing tells it of, has gone.
-    private struct LateDialler: StreamDialer {
+    private struct LateDialer: StreamDialer {
         let address: SocketAddress
 
         func dial(
@@ -103,7 +103,7 @@ import Testing
         defer { far.stop() }
         let upstream = Upstream(
             target: HostPort(host: far.address.host, port: far.address.port), tls: nil,
-            way: .over(LateDialler(address: far.address)))
+            dialPath: .over(LateDialer(address: far.address)))
         let outcomes = Refusals()
         let near = try await Servers.start { exchange in
             do throws(TransportError) {

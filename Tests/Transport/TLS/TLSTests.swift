@@ -146,7 +146,7 @@ private func echo(_ exchange: HTTPExchange) async {
                     context.loop.endConnections(TransportError(.revoked, "not any more")) { $0 as? String == name })
             }
             _ = await ask(context, named)
-            return (ended, context.pool.dialled)
+            return (ended, context.pool.dialCount)
         }
         #expect(ended.0 == [0, 1])
         #expect(ended.1 == 2)
@@ -176,7 +176,7 @@ private func echo(_ exchange: HTTPExchange) async {
             answers.append(await ask(context, client))
             round.raise()
             for _ in 0..<2 { answers.append(await ask(context, client)) }
-            answers.append("\(context.pool.dialled)")
+            answers.append("\(context.pool.dialCount)")
             return answers
         }
         #expect(answers == ["200 true", "200 true", "200 false", "200 false", "1"])
@@ -198,7 +198,7 @@ private func echo(_ exchange: HTTPExchange) async {
                 _ = await ask(context, proven)
                 ended.append(context.loop.endExpired(TransportError(.expired, "over"), now: now))
             }
-            return (ended, context.pool.dialled)
+            return (ended, context.pool.dialCount)
         }
         #expect(ended.0 == [0, 1, 1])
         #expect(ended.1 == 2, "the one that was ended is not used again")
@@ -213,16 +213,16 @@ private func echo(_ exchange: HTTPExchange) async {
         let leaf = TLSContext.Verification.custom { Trust.Digest.hex(Trust.Digest.sha256($0.leaf)) }
         let upstream = servers.upstream(tls: try files.context(.client, nil, leaf))
         let new = try files.context(.server, "b", .none)
-        let dialled = await servers.client.run { context in
-            var dialled: [Int] = []
+        let dialCount = await servers.client.run { context in
+            var dialCount: [Int] = []
             for index in 0..<4 {
                 if index == 2 { servers.service.secured.replace(with: new) }
                 _ = await ask(context, upstream)
-                dialled.append(context.pool.dialled)
+                dialCount.append(context.pool.dialCount)
             }
-            return dialled
+            return dialCount
         }
-        #expect(dialled == [1, 1, 1, 2])
+        #expect(dialCount == [1, 1, 1, 2])
     }
 
     /// Certificates renew: new connections show the new one, those that exist go on.

@@ -12,8 +12,8 @@ import Testing
         }
     }
 
-    private func refusal(_ work: LedgerWorkshop, began: Int64, expected: String? = nil) throws -> PeerRefusal? {
-        let leaf = try Workshop.shared.get().leaf(by: work.issuer) { $0.notBefore = began }
+    private func refusal(_ work: LedgerWorkshop, startedAt: Int64, expected: String? = nil) throws -> PeerRefusal? {
+        let leaf = try Workshop.shared.get().leaf(by: work.issuer) { $0.notBefore = startedAt }
         do throws(PeerRefusal) {
             _ = try verifier(work.ledger).verify(
                 leaf: leaf, intermediates: [work.issuer.certificate], now: now,
@@ -24,24 +24,24 @@ import Testing
 
     @Test func aNodesCertificateOfBeforeIsRefusedAndANewOneTaken() throws {
         let work = try LedgerWorkshop()
-        #expect(try refusal(work, began: now - 100) == nil)
+        #expect(try refusal(work, startedAt: now - 100) == nil)
         _ = try work.ledger.take(
             LedgerWorkshop.token(LedgerWorkshop.revocation("alpha", "a1"), by: work.issuer), now: now)
-        #expect(try refusal(work, began: now - 100) == .revoked(at: now, reason: "lost"))
-        #expect(try refusal(work, began: now) == nil, "a certificate that was issued after it")
+        #expect(try refusal(work, startedAt: now - 100) == .revoked(at: now, reason: "lost"))
+        #expect(try refusal(work, startedAt: now) == nil, "a certificate that was issued after it")
         // The reason counts before the name that was called.
-        #expect(try refusal(work, began: now - 100, expected: "a2") == .revoked(at: now, reason: "lost"))
+        #expect(try refusal(work, startedAt: now - 100, expected: "a2") == .revoked(at: now, reason: "lost"))
     }
 
     @Test func aSiteStaysOutUntilItIsAdmittedAnew() throws {
         let work = try LedgerWorkshop()
         _ = try work.ledger.take(
             LedgerWorkshop.token(LedgerWorkshop.revocation("alpha"), serial: 5, by: work.issuer), now: now)
-        #expect(try refusal(work, began: now + 1) != nil || refusal(work, began: now) != nil)
+        #expect(try refusal(work, startedAt: now + 1) != nil || refusal(work, startedAt: now) != nil)
         _ = try work.ledger.take(
             LedgerWorkshop.token(LedgerWorkshop.admission("alpha"), serial: 6, by: work.issuer), now: now)
-        #expect(try refusal(work, began: now) == nil)
-        #expect(try refusal(work, began: now - 1) == .revoked(at: now, reason: "lost"))
+        #expect(try refusal(work, startedAt: now) == nil)
+        #expect(try refusal(work, startedAt: now - 1) == .revoked(at: now, reason: "lost"))
     }
 
     @Test func anotherSiteIsNotTouched() throws {
@@ -49,7 +49,7 @@ import Testing
         _ = try work.ledger.take(LedgerWorkshop.token(LedgerWorkshop.revocation("beta"), by: work.issuer), now: now)
         _ = try work.ledger.take(
             LedgerWorkshop.token(LedgerWorkshop.revocation("alpha", "a2"), by: work.issuer), now: now)
-        #expect(try refusal(work, began: now - 100) == nil)
+        #expect(try refusal(work, startedAt: now - 100) == nil)
     }
 
     @Test func theReasonCannotMoveACursor() {

@@ -104,14 +104,14 @@ package final class KeyOwner: Sendable {
     package var current: State { state.withLock { $0 } }
 
     /// Adopts an identity seen at another time, if that is more recent.
-    func saw(_ identity: UserIdentity, ifAfter seenAt: UInt64) {
+    func recordIdentity(_ identity: UserIdentity, ifAfter seenAt: UInt64) {
         state.withLock { if seenAt > $0.seenAt { $0 = State(user: RequestUser(identity), seenAt: seenAt) } }
     }
 
     /// Records a freshly confirmed identity.
     ///
     /// - Returns: whether to persist it, because it changed or the last update is old.
-    func saw(_ identity: UserIdentity, at nowSeconds: UInt64, recheckSeconds: UInt64) -> Bool {
+    func recordIdentity(_ identity: UserIdentity, at nowSeconds: UInt64, recheckSeconds: UInt64) -> Bool {
         state.withLock {
             if $0.user.identity == identity, nowSeconds < $0.seenAt + recheckSeconds { return false }
             if $0.user.identity != identity { $0.user = RequestUser(identity) }

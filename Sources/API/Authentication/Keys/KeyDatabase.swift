@@ -121,7 +121,7 @@ package actor KeyDatabase {
         }
     }
 
-    func saw(_ owner: KeyOwner) throws(StorageError) { try Self.write(owner.current, database) }
+    func recordIdentity(_ owner: KeyOwner) throws(StorageError) { try Self.write(owner.current, database) }
 
     private static func write(_ owner: KeyOwner.State, _ database: borrowing Database) throws(StorageError) {
         var statement = try database.prepare(

@@ -167,23 +167,25 @@ package final class KeyStore: Sendable {
     }
 
     /// Records an identity confirmed by the provider. The user's keys are checked against it from now on.
-    package func saw(_ identity: UserIdentity, nowSeconds: UInt64) {
+    package func recordIdentity(_ identity: UserIdentity, nowSeconds: UInt64) {
         let (owner, other) = state.withLock { ($0.owners[identity.subject], $0.others[identity.subject]?.owner) }
-        if let other { _ = other.saw(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) }
-        guard let owner, owner.saw(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) else { return }
-        save { try await $0.saw(owner) }
+        if let other { _ = other.recordIdentity(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) }
+        guard let owner, owner.recordIdentity(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) else {
+            return
+        }
+        save { try await $0.recordIdentity(owner) }
     }
 
-    /// Returns an owner object for something that acts on a user's behalf. `saw` updates it for as long as it is referenced.
+    /// Returns an owner object for something that acts on a user's behalf. `recordIdentity` updates it for as long as it is referenced.
     ///
     /// - Parameter seenAt: when the identity provider confirmed the user, as Unix time in seconds.
     package func follow(_ identity: UserIdentity, seenAt: UInt64) -> KeyOwner {
         state.withLock { state in
             state.others = state.others.filter { $0.value.owner != nil }
             let known = state.others[identity.subject]?.owner ?? KeyOwner(identity, seenAt: seenAt)
-            known.saw(identity, ifAfter: seenAt)
+            known.recordIdentity(identity, ifAfter: seenAt)
             if let owner = state.owners[identity.subject]?.current {
-                known.saw(owner.user.identity, ifAfter: owner.seenAt)
+                known.recordIdentity(owner.user.identity, ifAfter: owner.seenAt)
             }
             state.others[identity.subject] = WeakOwner(owner: known)
             return known
@@ -236,7 +238,7 @@ extension KeyStore {
             state.owners[user.subject] = newOwner
             return newOwner
         }
-        _ = owner.saw(user, at: nowSeconds, recheckSeconds: 0)
+        _ = owner.recordIdentity(user, at: nowSeconds, recheckSeconds: 0)
         let key = APIKey(
             id: id, name: order.name, digest: SHA256Digest.of(text), owner: owner, token: token,
             createdAt: nowSeconds, expiresAt: expiresAt, limits: order.limits)
@@ -362,7 +364,7 @@ extension SHA256Digest {
 
 /// Purging revokes a user's keys, and deletes the owner's identity with the last one.
 extension KeyStore: PersonalStore {
-    package var holds: String { "apiKeys" }
+    package var storeName: String { "apiKeys" }
 
     package func purge(user: String) async throws -> Int {
         let keys = list(of: nil).filter {
@@ -379,5 +381,5 @@ extension KeyDatabase {
 }
 
 extension ResponseStore: PersonalStore {
-    package nonisolated var holds: String { "responses" }
+    package nonisolated var storeName: String { "responses" }
 }

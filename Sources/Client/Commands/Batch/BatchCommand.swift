@@ -150,7 +150,7 @@ struct BatchWatch {
 
     /// Fetches the current batch object, waiting if the node is unavailable.
     private func pollBatch() throws(CommandFailure) -> [UInt8] {
-        let began = mesh_monotonic_ns() / 1_000_000_000
+        let startedAt = mesh_monotonic_ns() / 1_000_000_000
         var didReportProblem = false
         while true {
             var problem = ""
@@ -166,7 +166,7 @@ struct BatchWatch {
                     throw CommandFailure(exitCode: 1, message: problem)
                 }
             }
-            guard mesh_monotonic_ns() / 1_000_000_000 < began + Self.maximumOutageSeconds else {
+            guard mesh_monotonic_ns() / 1_000_000_000 < startedAt + Self.maximumOutageSeconds else {
                 throw CommandFailure(exitCode: 1, message: "\(problem); the batch continues without this command")
             }
             if !didReportProblem { Output.note("\(problem); waiting for it") }

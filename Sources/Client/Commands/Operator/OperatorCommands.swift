@@ -25,13 +25,13 @@ package enum DrainCommand {
         var body = try client.get(path, method: "POST")
         var answer = try decode(Answer.self, body)
         if invocation.flag(.waitForEnd) {
-            let began = mesh_monotonic_ns()
+            let startedAt = mesh_monotonic_ns()
             let seconds = invocation.number(.drainTimeout) ?? 0
             let progress = ProgressLine("drain")
             defer { progress.clear() }
             while answer.draining, answer.inFlight > 0 {
                 progress.show("\(counted(answer.inFlight, "request")) in flight")
-                guard Double(mesh_monotonic_ns() - began) / 1e9 < seconds else {
+                guard Double(mesh_monotonic_ns() - startedAt) / 1e9 < seconds else {
                     progress.clear()
                     throw CommandFailure(
                         exitCode: 1,

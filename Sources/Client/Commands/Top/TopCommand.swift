@@ -47,7 +47,7 @@ package enum TopCommand {
         var isFirst = true
         while true {
             watch.pause()
-            watch.look()
+            watch.takeSample()
             let snapshot = watch.snapshot
             if let problem = snapshot.problem {
                 guard !isOnce else { throw CommandFailure(exitCode: 1, message: problem) }
@@ -109,7 +109,7 @@ final class TopPoller: Sendable {
         startThread(name: "top") { [self] in
             while true {
                 pause()
-                look()
+                takeSample()
             }
         }
         startThread(name: "events") { [self] in
@@ -128,7 +128,7 @@ final class TopPoller: Sendable {
     func pause() { usleep(useconds_t(pauseSeconds * 1e6)) }
 
     /// Takes a sample and computes a frame from it and the earlier samples.
-    func look() {
+    func takeSample() {
         do throws(CommandFailure) {
             let sample = try Self.sample(client, since: since)
             if sample.at - state.withLock({ $0.findings.at }) > Self.findingsSeconds {

@@ -121,15 +121,15 @@ struct TopFrame: Encodable, Equatable, Sendable {
         }
         table.mayOmitColumns = true
         if Width.columns != nil { table.moveToEnd(5...6) }
-        var worst = findings.prefix(Self.findingsShown).map { $0.text(palette) }.joined()
-        if findings.count > Self.findingsShown {
-            worst += "      and \(findings.count - Self.findingsShown) more: meshnode status\n"
+        var worst = findings.prefix(Self.maxFindingsShown).map { $0.text(palette) }.joined()
+        if findings.count > Self.maxFindingsShown {
+            worst += "      and \(findings.count - Self.maxFindingsShown) more: meshnode status\n"
         }
         func lines(_ text: String) -> [String] { text.split(separator: "\n").map(String.init) }
         return head.wrapped(at: Width.columns).map { palette.paint($0, .strong) } + lines(worst) + [""]
             + lines(table.text(palette))
     }
 
-    private static let findingsShown = 3
+    private static let maxFindingsShown = 3
     private static let barWidth = 8
 }

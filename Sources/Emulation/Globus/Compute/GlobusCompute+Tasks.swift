@@ -103,9 +103,9 @@ extension GlobusCompute {
                 tasks[task.id] = task
                 groups[group, default: (owner, [])].tasks.append((task.id, request.now))
                 endpoint.total += 1
-                let fate = faults.fate(endpoint: endpoint.settings.id, owner: owner)
-                task.workerDiesAfter = fate.workerDiesAfter
-                if fate.isLost { task.phase = .vanished } else { endpoint.waiting.append(task) }
+                let taskFault = faults.taskFault(endpoint: endpoint.settings.id, owner: owner)
+                task.workerDiesAfter = taskFault.workerDiesAfter
+                if taskFault.isLost { task.phase = .vanished } else { endpoint.waiting.append(task) }
                 return .string(task.id)
             }
             ids.append(WirePair(member.name, .list(own)))

@@ -84,7 +84,7 @@ final class FaultRules {
     }
 
     /// Returns the fault to inject into a newly submitted task.
-    func fate(endpoint: String, owner: String) -> (isLost: Bool, workerDiesAfter: Double?) {
+    func taskFault(endpoint: String, owner: String) -> (isLost: Bool, workerDiesAfter: Double?) {
         let index = rules.firstIndex {
             $0.appliesToTasks && ($0.endpoint ?? endpoint) == endpoint && ($0.client ?? owner) == owner
         }

@@ -38,7 +38,7 @@ struct IntrospectionMachine: Sendable {
     /// Unknown tokens are not queried before this time.
     private var outageUntil: UInt64 = 0
     private var outageMessage = ""
-    private var failuresInARow = 0
+    private var consecutiveFailures = 0
 
     /// Fraction of an entry's lifetime after which it is refreshed in the background.
     static let refreshFraction = 0.8
@@ -106,7 +106,7 @@ struct IntrospectionMachine: Sendable {
         _ digest: SHA256Digest, _ outcome: Result<GlobusIdentity, GlobusRefusal>, now: UInt64, wall: UInt64
     ) -> Introspection {
         endQuery(digest)
-        failuresInARow = 0
+        consecutiveFailures = 0
         outageUntil = 0
         switch outcome {
         case .success(let identity):
@@ -117,12 +117,12 @@ struct IntrospectionMachine: Sendable {
                 known.remove(digest)
                 return .active(identity)
             }
-            let life = min(settings.boundedCacheSeconds, left)
+            let lifetime = min(settings.boundedCacheSeconds, left)
             known.put(
                 digest,
                 AcceptedEntry(
-                    identity: identity, refreshAt: now + UInt64(Double(life) * Self.refreshFraction * 1e9),
-                    freshUntil: now + life * 1_000_000_000,
+                    identity: identity, refreshAt: now + UInt64(Double(lifetime) * Self.refreshFraction * 1e9),
+                    freshUntil: now + lifetime * 1_000_000_000,
                     staleUntil: now + min(settings.boundedStaleSeconds, left) * 1_000_000_000))
             return .active(identity)
         case .failure(let refusal):
@@ -144,9 +144,9 @@ struct IntrospectionMachine: Sendable {
     /// Handles a failed query: known users are served from the cache, others must retry later.
     mutating func failed(_ digest: SHA256Digest, _ error: GlobusError, now: UInt64, wall: UInt64) -> Introspection {
         endQuery(digest)
-        failuresInARow += 1
+        consecutiveFailures += 1
         if settings.pausesInOutage,
-            error.code == .unreachable || error.code == .rateLimited || failuresInARow >= Self.failuresForOutage
+            error.code == .unreachable || error.code == .rateLimited || consecutiveFailures >= Self.failuresForOutage
         {
             let requested = UInt64(max(0, error.retryAfterSeconds ?? 0))
             outageUntil = now + min(max(requested, Self.outageSeconds), Self.maxOutageSeconds) * 1_000_000_000
@@ -182,7 +182,7 @@ struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     let capacity: Int
     private var slotIndices: [Key: Int] = [:]
     private var slots: [Slot] = []
-    private var hand = 0
+    private var evictionCursor = 0
 
     init(capacity: Int) { self.capacity = max(1, capacity) }
 
@@ -206,14 +206,14 @@ struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
             slotIndices[key] = slots.count
             slots.append(Slot(key: key, value: value))
         } else {
-            while slots[hand].wasUsed {
-                slots[hand].wasUsed = false
-                hand = (hand + 1) % capacity
+            while slots[evictionCursor].wasUsed {
+                slots[evictionCursor].wasUsed = false
+                evictionCursor = (evictionCursor + 1) % capacity
             }
-            slotIndices[slots[hand].key] = nil
-            slots[hand] = Slot(key: key, value: value)
-            slotIndices[key] = hand
-            hand = (hand + 1) % capacity
+            slotIndices[slots[evictionCursor].key] = nil
+            slots[evictionCursor] = Slot(key: key, value: value)
+            slotIndices[key] = evictionCursor
+            evictionCursor = (evictionCursor + 1) % capacity
         }
     }
 
@@ -225,6 +225,6 @@ struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
             slotIndices[slots[index].key] = index
         }
         slots.removeLast()
-        if hand >= slots.count { hand = 0 }
+        if evictionCursor >= slots.count { evictionCursor = 0 }
     }
 }

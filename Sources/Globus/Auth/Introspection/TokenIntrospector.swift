@@ -282,8 +282,8 @@ final class DependentTokenCache: Sendable {
     }
 
     func put(_ digest: SHA256Digest, _ token: GlobusToken, _ now: UInt64) {
-        let life = token.expiresInSeconds > Self.marginSeconds ? token.expiresInSeconds - Self.marginSeconds : 0
-        table.withLock { $0.put(digest, Entry(token: token.accessToken, until: now + life * 1_000_000_000)) }
+        let lifetime = token.expiresInSeconds > Self.marginSeconds ? token.expiresInSeconds - Self.marginSeconds : 0
+        table.withLock { $0.put(digest, Entry(token: token.accessToken, until: now + lifetime * 1_000_000_000)) }
     }
 
     func drop(_ digest: SHA256Digest) { table.withLock { $0.remove(digest) } }

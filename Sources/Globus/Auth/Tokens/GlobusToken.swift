@@ -141,11 +141,12 @@ public final class ClientToken: Sendable {
             state.isFetching = false
             switch outcome {
             case .success(let token):
-                let life = token.expiresInSeconds
-                let ahead = min(life / 2, max(Self.aheadSeconds.lowerBound, min(life / 10, Self.aheadSeconds.upperBound)))
+                let lifetime = token.expiresInSeconds
+                let ahead = min(
+                    lifetime / 2, max(Self.aheadSeconds.lowerBound, min(lifetime / 10, Self.aheadSeconds.upperBound)))
                 state.cached = CachedToken(
-                    token: token.accessToken, renewAt: requestedAt + (life - ahead) * 1_000_000_000,
-                    expiresAt: requestedAt + life * 1_000_000_000)
+                    token: token.accessToken, renewAt: requestedAt + (lifetime - ahead) * 1_000_000_000,
+                    expiresAt: requestedAt + lifetime * 1_000_000_000)
                 state.failure = nil
             case .failure(let error):
                 state.failure = error

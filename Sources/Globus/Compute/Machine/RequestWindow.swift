@@ -33,17 +33,18 @@ struct RequestWindow: Sendable {
     }
 
     /// How many requests can be made once the oldest `index` entries have left the window (0: now), keeping free the unused part of `reserve` for
-    /// `kind`, plus `kept` slots.
-    func free(before index: Int, keeping reserve: Int, for kind: RequestKind, and kept: Int = 0) -> Int {
+    /// `kind`, plus `extraReserve` slots.
+    func free(before index: Int, keeping reserve: Int, for kind: RequestKind, and extraReserve: Int = 0) -> Int {
         let rest = entries.dropFirst(index)
         let missing = max(0, reserve - rest.count { $0.kind == kind })
-        return allowed - rest.count - missing - kept
+        return allowed - rest.count - missing - extraReserve
     }
 
     /// The earliest time at which `free` is at least `count`; nil if never.
-    func available(_ count: Int = 1, keeping reserve: Int, for kind: RequestKind, and kept: Int = 0, now: UInt64) -> UInt64?
+    func available(_ count: Int = 1, keeping reserve: Int, for kind: RequestKind, and extraReserve: Int = 0, now: UInt64)
+        -> UInt64?
     {
-        for index in 0...entries.count where free(before: index, keeping: reserve, for: kind, and: kept) >= count {
+        for index in 0...entries.count where free(before: index, keeping: reserve, for: kind, and: extraReserve) >= count {
             return index == 0 ? now : max(now, entries[index - 1].at + length)
         }
         return nil

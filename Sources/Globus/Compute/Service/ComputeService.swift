@@ -75,7 +75,7 @@ public final class ComputeService: Sendable {
             } catch { return .failure(error) }
         }
         let (task, actions) = try result.get()
-        carryOut(actions)
+        perform(actions)
         return task
     }
 
@@ -96,7 +96,7 @@ public final class ComputeService: Sendable {
         }
         let (task, actions) = try result.get()
         task.accepted(id: taskID, waitedSeconds: 0, resubmissions: 0)
-        carryOut(actions)
+        perform(actions)
         return task
     }
 
@@ -118,7 +118,7 @@ public final class ComputeService: Sendable {
             guard !state.isStopped else { return [] }
             return settle(&state, event(&state.machine, now))
         }
-        carryOut(actions)
+        perform(actions)
     }
 
     /// A directive resolved to the task or waiter that it applies to.
@@ -184,7 +184,7 @@ public final class ComputeService: Sendable {
         feed { machine, now in machine.onTick(now: now) }
     }
 
-    func carryOut(_ actions: [Action]) {
+    func perform(_ actions: [Action]) {
         for action in actions {
             switch action {
             case .submit(let request, let batch): Task { await self.send(request, batch) }
@@ -368,15 +368,15 @@ extension ComputeService {
     }
 
     private func waitForSlot() async throws(ComputeFailure) {
-        let began: Result<(UInt64, [Action]), ComputeFailure> = state.withLock { state in
+        let startedAt: Result<(UInt64, [Action]), ComputeFailure> = state.withLock { state in
             guard !state.isStopped else { return .failure(.stopped) }
             do throws(ComputeFailure) {
                 let (number, directives) = try state.machine.onQuery(now: now)
                 return .success((number, settle(&state, directives)))
             } catch { return .failure(error) }
         }
-        let (number, actions) = try began.get()
-        carryOut(actions)
+        let (number, actions) = try startedAt.get()
+        perform(actions)
         let isPermitted = await withCheckedContinuation { continuation in
             let known: Bool? = state.withLock { state in
                 if state.isStopped { return false }

@@ -57,8 +57,8 @@ struct PickleReader {
         case PickleOpcode.memoize: try remember(UInt32(truncatingIfNeeded: memo.count))
         case PickleOpcode.binPut: try remember(UInt32(try littleEndian(1)))
         case PickleOpcode.longBinPut: try remember(UInt32(try littleEndian(4)))
-        case PickleOpcode.binGet: try recall(UInt32(try littleEndian(1)))
-        case PickleOpcode.longBinGet: try recall(UInt32(try littleEndian(4)))
+        case PickleOpcode.binGet: try pushMemoized(UInt32(try littleEndian(1)))
+        case PickleOpcode.longBinGet: try pushMemoized(UInt32(try littleEndian(4)))
         case PickleOpcode.mark:
             guard marks.count < limits.items else { throw .limit("a pickle with more than \(limits.items) marks") }
             marks.append(stack.count)
@@ -112,7 +112,7 @@ struct PickleReader {
         }
     }
 
-    private mutating func recall(_ index: UInt32) throws(WireError) {
+    private mutating func pushMemoized(_ index: UInt32) throws(WireError) {
         guard let reference = memo[index] else { throw malformed("the memo has no entry \(index)") }
         try push(reference)
     }

@@ -56,7 +56,7 @@ enum CreateCommand {
     private static func root(_ invocation: Invocation) throws(TrustError) -> FederationAuthority.Root {
         let held: PrivateKey?
         if let uri = invocation.text(.keyURI) {
-            held = try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.given(invocation))
+            held = try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.supplied(invocation))
         } else if let file = invocation.text(.caKey) {
             held = try PrivateKey.load(pemFile: file, anyKind: true) { () throws(TrustError) in
                 try PassphraseSource.existing(invocation, of: file)
@@ -74,7 +74,7 @@ enum CreateCommand {
             throw TrustError(.malformedName, "--ca-key needs --ca-cert, the certificate that it belongs to")
         }
         if let held { return .held(held) }
-        return .made(passphrase: try PassphraseSource.new(invocation))
+        return .generated(passphrase: try PassphraseSource.new(invocation))
     }
 
     // MARK: Manual signing

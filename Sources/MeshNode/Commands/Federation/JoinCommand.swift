@@ -39,7 +39,7 @@ enum JoinCommand {
         let acceptsEarlierName = returning == nil && invocation.text(.nodeName) == nil && access(folder.keyFile, F_OK) == 0
         // Validate first, so that a command-line error does not use up the invitation.
         _ = try NodeAddresses(invocation, local: "127.0.0.1")
-        let findings = try Findings.look(servers: invocation.list(.server))
+        let findings = try Findings.probeMachine(servers: invocation.list(.server))
         let proxy = NodeSetup.environmentProxy()
         let outcome: JoinClient.Outcome
         do {
@@ -53,7 +53,7 @@ enum JoinCommand {
             try folder.write(outcome.answer, outcome.ledger)
         } catch let error as JoinFailure {
             throw CommandFailure(
-                exitCode: 1, message: error.message + (error.isWorthARetry ? "; the same command tries again" : ""))
+                exitCode: 1, message: error.message + (error.isRetryable ? "; the same command tries again" : ""))
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         guard !folder.isComplete else { return try finishReplacing(folder) }
         try NodeSetup(
@@ -129,7 +129,8 @@ enum JoinCommand {
         guard !folder.isComplete else { return try finishReplacing(folder) }
         try NodeSetup(
             folder: folder, answer: answer, addresses: try NodeAddresses(invocation, local: NodeAddresses.outward),
-            findings: try Findings.look(servers: invocation.list(.server)), carriers: invocation.list(.carrier) ?? [],
+            findings: try Findings.probeMachine(servers: invocation.list(.server)),
+            carriers: invocation.list(.carrier) ?? [],
             proxy: NodeSetup.environmentProxy()
         ).finish(invocation)
     }

@@ -256,13 +256,13 @@ enum RootKeys {
     /// Opens the key whose URI `option` gives, or returns nil if the option is absent.
     static func held(_ invocation: Invocation, _ option: OptionSpecification) throws(TrustError) -> PrivateKey? {
         guard let uri = invocation.text(option) else { return nil }
-        return try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.given(invocation))
+        return try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.supplied(invocation))
     }
 
     /// The passphrase for the new root's key, which is protected like the old one. Returns nil if the old key is unencrypted and no passphrase
     /// was given.
     static func newPassphrase(_ rollover: RootRollover, _ invocation: Invocation) throws(TrustError) -> [UInt8]? {
-        if let secret = try PassphraseSource.given(invocation) {
+        if let secret = try PassphraseSource.supplied(invocation) {
             return SecretText.decode(secret).map { Array($0.utf8) } ?? secret
         }
         let path = rollover.directory + "/root.key"
@@ -272,7 +272,7 @@ enum RootKeys {
     }
 
     private static func passphrase(_ invocation: Invocation) throws(TrustError) -> [UInt8] {
-        if let secret = try PassphraseSource.given(invocation) { return secret }
+        if let secret = try PassphraseSource.supplied(invocation) { return secret }
         throw TrustError(
             .unusableKey,
             "the root's key is encrypted: put the passphrase into MESHNODE_PASSPHRASE or a file named by --passphrase-file")

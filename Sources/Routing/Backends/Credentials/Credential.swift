@@ -28,7 +28,7 @@ public final class Credential: Sendable {
         var isRenewing = false
         var refused: [CheckedContinuation<Void, Never>] = []
 
-        mutating func hold(_ token: String) {
+        mutating func setToken(_ token: String) {
             self.token = token
             authorization = "Bearer \(token)"
         }
@@ -40,7 +40,7 @@ public final class Credential: Sendable {
         warn = { _ in }
         clock = mesh_monotonic_ns
         var state = State()
-        state.hold(token)
+        state.setToken(token)
         self.state = Locked(state)
     }
 
@@ -169,7 +169,7 @@ public final class Credential: Sendable {
     }
 
     private static func take(_ reading: TokenReading, _ state: inout State, now: UInt64) {
-        if reading.token != state.token { state.hold(reading.token) }
+        if reading.token != state.token { state.setToken(reading.token) }
         state.renewAt = now &+ reading.renewAfter
         state.expiresAt = reading.expiresAfter.map { now &+ $0 } ?? .max
     }

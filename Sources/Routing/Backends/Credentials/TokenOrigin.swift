@@ -152,9 +152,9 @@ public final class TokenProgram: TokenOrigin {
             }
             let token = try BearerToken.trimmed(output.text, from: "the output of \(program)")
             logErrorOutput(errorOutput, hiding: Array(token.utf8))
-            let life = UInt64(lifeSeconds * 1e9)
+            let lifetime = UInt64(lifeSeconds * 1e9)
             // Renew a tenth of the lifetime early, so that no request has to wait for the next token.
-            return TokenReading(token: token, renewAfter: life - life / 10, expiresAfter: life)
+            return TokenReading(token: token, renewAfter: lifetime - lifetime / 10, expiresAfter: lifetime)
         }
     }
 

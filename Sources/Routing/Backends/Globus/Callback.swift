@@ -78,8 +78,8 @@ public final class Callback: Sendable {
     var isStalled: Bool { state.withLock { $0.isStalled } }
 
     /// Whether this is the task's secret; compared in constant time.
-    public func admits(_ given: UnsafeRawBufferPointer) -> Bool {
-        constantTimeEqual(Array(given), Array(secret.utf8))
+    public func admits(_ presented: UnsafeRawBufferPointer) -> Bool {
+        constantTimeEqual(Array(presented), Array(secret.utf8))
     }
 
     /// Claims the callback. Returns true only for the first connection, which delivers the response.

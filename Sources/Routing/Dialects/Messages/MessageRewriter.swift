@@ -15,17 +15,17 @@ final class MessageRewriter: ResponseRewriter {
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
         guard let chat = try? WireJSON.parse(body), let choice = chat["choices"]?.items?.first,
-            let said = choice["message"], said.pairs != nil
+            let contentText = choice["message"], contentText.pairs != nil
         else { return fail("the server's response is not a chat completion") }
         if MessageStop.isAborted(choice) { return fail("the server aborted its response") }
-        let calls = said["tool_calls"]?.items ?? []
+        let calls = contentText["tool_calls"]?.items ?? []
         var content: [WireValue] = []
-        if let reasoning = said.reasoning {
+        if let reasoning = contentText.reasoning {
             content.append(
                 .members(["type": .string("thinking"), "thinking": .string(reasoning), "signature": .string("")]))
         }
         // Clients read the first block, so emit one even if it is empty.
-        if let text = said.said.map(head.withoutRepetition) ?? (calls.isEmpty && content.isEmpty ? "" : nil) {
+        if let text = contentText.contentText.map(head.withoutRepetition) ?? (calls.isEmpty && content.isEmpty ? "" : nil) {
             content.append(.members(["type": .string("text"), "text": .string(text)]))
         }
         for (index, call) in calls.enumerated() {
@@ -59,7 +59,9 @@ extension WireValue {
     }
 
     /// The text of a chat completion's message or delta, or the model's refusal; nil if it is empty.
-    var said: String? { [self["content"]?.text, self["refusal"]?.text].lazy.compactMap(\.self).first { !$0.isEmpty } }
+    var contentText: String? {
+        [self["content"]?.text, self["refusal"]?.text].lazy.compactMap(\.self).first { !$0.isEmpty }
+    }
 }
 
 /// The metadata of a message.
@@ -119,8 +121,8 @@ struct MessageStop: Equatable {
         case _ where callsTools: reason = "tool_use"
         default:
             // vLLM and SGLang report the matched string, each in its own field.
-            sequence = (choice["stop_reason"]?.text ?? choice["matched_stop"]?.text).flatMap { said in
-                stopSequences.first { $0 == said }
+            sequence = (choice["stop_reason"]?.text ?? choice["matched_stop"]?.text).flatMap { contentText in
+                stopSequences.first { $0 == contentText }
             }
             reason = sequence == nil ? "end_turn" : "stop_sequence"
         }

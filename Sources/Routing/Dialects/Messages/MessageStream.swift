@@ -85,7 +85,7 @@ struct MessageStream {
 
     private mutating func take(delta: WireValue) {
         if let reasoning = delta.reasoning { add(reasoning, to: .thinking) }
-        if let text = delta.said {
+        if let text = delta.contentText {
             add(hasText ? text : head.withoutRepetition(text), to: .text)
             hasText = true
         }

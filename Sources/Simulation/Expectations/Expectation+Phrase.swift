@@ -2,7 +2,7 @@ import Gossip
 
 extension Expectation.Kind {
     /// A description that completes the sentence "expected …".
-    var words: String {
+    var phrase: String {
         switch self {
         case .converged(let after, let seconds): "all views equal within \(seconds) s\(since(after))"
         case .seen(let mark, let share, let seconds): "`\(mark)` seen by \(percent(share)) within \(seconds) s"

@@ -4,7 +4,7 @@ import Synchronization
 import Transport
 
 /// Dials an outbound-only node through its relay nodes, trying each in turn until one has a reverse connection to it.
-public final class RelayDialler: StreamDialer {
+public final class RelayDialer: StreamDialer {
     public struct Carrier: Sendable {
         public let node: NodeID
         /// The relay's mesh port.

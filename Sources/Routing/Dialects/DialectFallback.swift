@@ -5,7 +5,7 @@ import Transport
 
 /// A request as the client sent it, saved while a translated form is sent to the server.
 final class OriginalRequest {
-    let wording: InferenceRequest.UpstreamForm
+    let upstreamForm: InferenceRequest.UpstreamForm
     let usageSplice: BodySplice?
     /// The parts that have a fallback translation if the server rejects the request.
     var alternatives: LearnedRefusals.Kinds = []
@@ -14,14 +14,14 @@ final class OriginalRequest {
     /// Fallbacks that are learned only once the server accepts the request, which proves that they caused the rejection.
     var trial: LearnedRefusals.Kinds = []
 
-    init(_ wording: InferenceRequest.UpstreamForm, _ usageSplice: BodySplice?) {
-        self.wording = wording
+    init(_ upstreamForm: InferenceRequest.UpstreamForm, _ usageSplice: BodySplice?) {
+        self.upstreamForm = upstreamForm
         self.usageSplice = usageSplice
     }
 }
 
 extension InferenceRequest {
-    /// Adapts the request to what the model's server accepts, until `restoreWording`.
+    /// Adapts the request to what the model's server accepts, until `restoreUpstreamForm`.
     @inline(never)
     func adapt(to model: LocalModel) throws(RoutingFailure) {
         self.model = model
@@ -33,18 +33,18 @@ extension InferenceRequest {
     }
 
     @inline(never)
-    func restoreWording() {
+    func restoreUpstreamForm() {
         model = nil
         guard let original else { return }
-        wording = original.wording
+        upstreamForm = original.upstreamForm
         usageSplice = original.usageSplice
         self.original = nil
     }
 
     /// Translates the request to chat completions, unless the server's native route accepts it as is.
     private func translate(for model: LocalModel) throws(RoutingFailure) {
-        let original = original ?? OriginalRequest(wording, usageSplice)
-        wording = original.wording
+        let original = original ?? OriginalRequest(upstreamForm, usageSplice)
+        upstreamForm = original.upstreamForm
         let root = try parsedBody()
         if model.supportsNatively(route), NativeSchema.accepts(root, route) { return }
         var traits = model.traits
@@ -53,8 +53,8 @@ extension InferenceRequest {
         original.alternatives = translation.alternatives.subtracting(original.tried)
         self.original = original
         try replaceBody(translation.body)
-        wording.rewriters.insert(translation.rewriter, at: 0)
-        wording.route = .chat
+        upstreamForm.rewriters.insert(translation.rewriter, at: 0)
+        upstreamForm.route = .chat
     }
 
     /// Normalizes the roles and order of chat messages for strict servers.
@@ -62,12 +62,12 @@ extension InferenceRequest {
     /// - Returns: false if they are already normalized, or the body was already edited to continue a response.
     @discardableResult
     fileprivate func orderMessages() -> Bool {
-        guard wording.splices.isEmpty, let root = try? parsedBody(), let messages = root["messages"]?.items else {
+        guard upstreamForm.splices.isEmpty, let root = try? parsedBody(), let messages = root["messages"]?.items else {
             return false
         }
         let ordered = ChatNormalizer.strict(messages)
         guard ordered != messages else { return false }
-        let original = OriginalRequest(wording, usageSplice)
+        let original = OriginalRequest(upstreamForm, usageSplice)
         do throws(RoutingFailure) { try replaceBody(root.with("messages", .list(ordered)).json) } catch { return false }
         if usageSplice != nil, let scan = try? InferenceBody.scan(bodyBytes) {
             usageSplice = Self.usageSplice(scan, bodyBytes)
@@ -93,7 +93,7 @@ extension InferenceRequest {
     }
 
     /// Whether a rejection might be fixed by a fallback. Only then is the error body read here.
-    fileprivate var mayBeReworded: Bool {
+    fileprivate var mayHaveFallback: Bool {
         guard route == .chat else { return false }
         return original.map { !$0.alternatives.isEmpty } ?? false || hasImages
     }
@@ -102,7 +102,9 @@ extension InferenceRequest {
     ///
     /// - Returns: false if no fallback matches the error.
     /// - Throws: If the request cannot be adapted.
-    fileprivate func reword(after status: Int, _ refusal: [UInt8], by model: LocalModel) throws(RoutingFailure) -> Bool {
+    fileprivate func applyFallback(after status: Int, _ refusal: [UInt8], by model: LocalModel) throws(RoutingFailure)
+        -> Bool
+    {
         let text = String(decoding: refusal, as: UTF8.self).lowercased()
         let alternatives = original?.alternatives ?? []
         let kind: LearnedRefusals.Kinds
@@ -141,7 +143,7 @@ extension Router {
     ///
     /// - Returns: nil if the server's response stands; its body has then not been read.
     @inline(never)
-    func reword(
+    func applyFallback(
         after status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
         fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction? {
@@ -151,13 +153,13 @@ extension Router {
             await discard(connection)
             return .again
         }
-        guard request.mayBeReworded else { return nil }
+        guard request.mayHaveFallback else { return nil }
         let contentType = connection.head.first(.contentType).map {
             String(decoding: connection.headBytes[$0], as: UTF8.self)
         }
         let refusal = await readError(connection)
         do throws(RoutingFailure) {
-            if try request.reword(after: status, refusal, by: model) { return .again }
+            if try request.applyFallback(after: status, refusal, by: model) { return .again }
         } catch { return .settled(.failed(error)) }
         if status >= 500 {
             return .settled(
@@ -166,12 +168,12 @@ extension Router {
                         status: status, contentType: contentType ?? "application/json", body: refusal,
                         retryAfterSeconds: nil, site: me.site)))
         }
-        if request.canRetryWithLongerContext, refusal.withUnsafeBytes({ ContextLengthError.isOne(status: status, $0) }) {
+        if request.canRetryWithLongerContext, refusal.withUnsafeBytes({ ContextLengthError.matches(status: status, $0) }) {
             let failure = refusal.withUnsafeBytes { ContextLengthError.failure(status: status, $0, site: me.site) }
             return .settled(.failed(failure))
         }
         let answer = FirstVerdict.answer(status: status, body: String(decoding: refusal, as: UTF8.self))
-        return .settled(await answer.carryOut(server, request, site: me.site, fields: fields))
+        return .settled(await answer.perform(server, request, site: me.site, fields: fields))
     }
 }
 
@@ -179,9 +181,9 @@ extension Router {
 public final class GeneratedBody {
     public let bytes: UnsafeRawBufferPointer
 
-    public init(_ made: [UInt8]) {
-        let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: made.count, alignment: 1)
-        copy.copyBytes(from: made)
+    public init(_ generatedBody: [UInt8]) {
+        let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: generatedBody.count, alignment: 1)
+        copy.copyBytes(from: generatedBody)
         bytes = UnsafeRawBufferPointer(copy)
     }
 
@@ -194,12 +196,12 @@ extension InferenceRequest {
     /// - Parameter body: JSON with a `model`.
     /// - Throws: `.unsupported` if it is not, which is this node's fault.
     func replaceBody(_ body: [UInt8]) throws(RoutingFailure) {
-        let made = GeneratedBody(body)
-        guard let scan = try? InferenceBody.scan(made.bytes), let model = scan.model else {
+        let generatedBody = GeneratedBody(body)
+        guard let scan = try? InferenceBody.scan(generatedBody.bytes), let model = scan.model else {
             throw RoutingFailure(.unsupported, status: 500, "the request could not be translated")
         }
-        wording.made = made
-        wording.modelRange = model
-        wording.splices = []
+        upstreamForm.generatedBody = generatedBody
+        upstreamForm.modelRange = model
+        upstreamForm.splices = []
     }
 }
