@@ -209,6 +209,9 @@ extension AccountStore {
         let sums = try await books.reader.sums(UsageQuery(by: [.user]))
         #expect(sums.map(\.names) == [["alice@anl.gov"], [nil]])
         #expect(sums.map(\.requests) == [101, 100])
+        #expect(try await books.store.purge(user: "alice@anl.gov") == 101)
+        let institutions = try await books.reader.sums(UsageQuery(by: [.institution]))
+        #expect(institutions.map(\.names) == [["anl.gov"]] && institutions.map(\.requests) == [201])
         for side in ["", "-wal"] {
             let bytes = (try? Data(contentsOf: URL(filePath: books.folder.path + "/usage.db" + side))) ?? Data()
             #expect(bytes.firstRange(of: Data("bob-7291".utf8)) == nil)

@@ -24,6 +24,13 @@ private func row(
     return row
 }
 
+/// The same with an ID that keeps it out of groups, which expire as a whole.
+private func single(_ row: AccountRow) -> AccountRow {
+    var row = row
+    row.requestID = "other_" + row.requestID
+    return row
+}
+
 /// The books of `a/a1`, and who reads them.
 private struct Books {
     let folder: Folder
@@ -129,11 +136,11 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
     /// What goes as a row stays as a sum, and nothing is in both.
     @Test func sumsOutliveRows() async throws {
         let books = try Books(nil, AccountStore.Limits(rows: 10, rowDays: 30))
-        try await books.store.save((1...25).map { row($0) }, now: noon)
+        try await books.store.save((1...25).map { single(row($0)) }, now: noon)
         #expect(try await books.sums(.user) == [sum("alice@anl.gov", requests: 25)])
         #expect(try await books.store.count("accounts") == 10)
         let later = noon + 31 * day
-        try await books.store.save([row(26, at: later), row(27, at: noon - day)], now: later)
+        try await books.store.save([row(26, at: later), row(27, at: noon - day)].map(single), now: later)
         #expect(try await books.store.count("accounts") == 1)
         #expect(
             try await books.sums(.day) == [
@@ -172,7 +179,7 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
     @Test func whoIsPurgedIsNobody() async throws {
         let books = try Books(nil, AccountStore.Limits(rows: 100))
         try await books.store.save(
-            (1...200).map { row($0, user: $0 % 2 == 0 ? "alice@anl.gov" : "bob-7291@anl.gov") }, now: noon)
+            (1...200).map { single(row($0, user: $0 % 2 == 0 ? "alice@anl.gov" : "bob-7291@anl.gov")) }, now: noon)
         #expect(try await books.store.purge(user: "bob-7291@anl.gov") == 51, "50 rows and the sum of 50")
         #expect(try await books.store.purge(user: "bob-7291@anl.gov") == 0)
         #expect(try await books.sums(.user) == [sum(nil, requests: 100), sum("alice@anl.gov", requests: 100)])

@@ -142,7 +142,7 @@ extension AccountStore {
             var written: [[AccountRow]] = [[], []]
             for _ in 0..<Int.random(in: 1...300, using: &random) {
                 let record = Self.record(after: &sent, now: now, &random)
-                for side in 0..<2 { written[side] += Self.copies(of: record, &random) }
+                for side in 0..<2 { written[side] += Self.copies(of: record, side: side, &random) }
             }
             for side in 0..<2 {
                 try await grouped[side].store.save(written[side], now: now)
@@ -151,8 +151,11 @@ extension AccountStore {
                 try await single[side].store.save(renamed, now: now)
             }
             let (from, losesAnswers) = (Int.random(in: 0..<2, using: &random), Int.random(in: 0..<4, using: &random) == 0)
-            let found = try await grouped[from].report(to: grouped[1 - from], now: now, losesAnswers: losesAnswers)
-            #expect(try await single[from].report(to: single[1 - from], now: now, losesAnswers: losesAnswers) == found)
+            for pair in [grouped, single] {
+                if losesAnswers { try await pair[from].report(to: pair[1 - from], now: now, losesAnswers: true) }
+                // A duplicate may have to wait for the next round.
+                for side in [from, from, 1 - from, 1 - from] { try await pair[side].report(to: pair[1 - side], now: now) }
+            }
             for side in 0..<2 { #expect(try await grouped[side].summary == single[side].summary) }
         }
         #expect(try await single[0].store.number("SELECT count(*) FROM accountGroups") == 0)
@@ -171,15 +174,15 @@ extension AccountStore {
     }
 
     /// What one node writes about a request.
-    private static func copies(of record: AccountRow, _ random: inout SplitMix64) -> [AccountRow] {
+    private static func copies(of record: AccountRow, side: Int, _ random: inout SplitMix64) -> [AccountRow] {
         var copy = record
+        if record.outputTokens % 30 == side { copy.project = "climate" }
         switch Int.random(in: 0..<30, using: &random) {
         case 0: return []
-        case 1: return [record, record]
+        case 1: return [copy, copy]
         case 2: copy.outputTokens += 1
         case 3: (copy.outputTokens, copy.isEstimated, copy.outcome) = (record.outputTokens / 2, true, "clientGone")
-        case 4: copy.project = "climate"
-        case 5: copy.requests = 0
+        case 4: copy.requests = 0
         default: break
         }
         return [copy]

@@ -9,9 +9,13 @@ struct AccountEntry {
     final class Labels {
         /// Its ID, time, tokens and durations are not used.
         let row: AccountRow
-        private(set) lazy var institution = row.institution
+        /// The institution of a user who was purged. Otherwise it is part of the user's name.
+        let formerInstitution: String?
+        private(set) lazy var institution = formerInstitution ?? row.institution
 
-        init(_ row: AccountRow) { self.row = row }
+        init(_ row: AccountRow, formerInstitution: String? = nil) {
+            (self.row, self.formerInstitution) = (row, formerInstitution)
+        }
     }
 
     let id: RequestID
@@ -22,8 +26,8 @@ struct AccountEntry {
     let firstTokenMilliseconds: Int?
     let milliseconds: Int
 
-    init(_ row: AccountRow) {
-        (id, labels, at) = (RequestID(row.requestID), Labels(row), row.at)
+    init(_ row: AccountRow, formerInstitution: String? = nil) {
+        (id, labels, at) = (RequestID(row.requestID), Labels(row, formerInstitution: formerInstitution), row.at)
         tokens = TokenCount(
             input: row.inputTokens, output: row.outputTokens, cached: row.cachedTokens, isEstimated: row.isEstimated)
         (firstTokenMilliseconds, milliseconds) = (row.firstTokenMilliseconds, row.milliseconds)

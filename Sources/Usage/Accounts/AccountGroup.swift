@@ -30,12 +30,16 @@ struct AccountGroup {
         }
 
         var row: AccountRow
+        /// The institution of a user who was purged.
+        var formerInstitution: String?
         let number: RequestNumber
         /// The bits of its `AccountScope`s.
         let scope: Int64
         var state: State
         /// The position of its flags.
         fileprivate let offset: Int
+
+        var entry: AccountEntry { AccountEntry(row, formerInstitution: formerInstitution) }
 
         /// Changes its state, also in the bytes of its group.
         mutating func set(_ new: State, in bytes: inout [UInt8]) {
@@ -77,6 +81,8 @@ struct AccountGroup {
         static let isSingleSuccess = Self(rawValue: 16)
         static let isOpen = Self(rawValue: 32)
         static let isMoved = Self(rawValue: 64)
+        /// The user's institution stands in place of the subject.
+        static let isPurged = Self(rawValue: 128)
     }
 
     init() {
@@ -106,6 +112,7 @@ struct AccountGroup {
         if isOpen { openCount += 1 }
         if entry.labels.row.server != nil { flags.insert(.hasServer) }
         if entry.labels.row.isContinuation { flags.insert(.isContinuation) }
+        if entry.labels.formerInstitution != nil { flags.insert(.isPurged) }
         if entry.tokens.isEstimated { flags.insert(.isEstimated) }
         if entry.firstTokenMilliseconds != nil { flags.insert(.hasFirstToken) }
         if requests == 1, failures == 0 { flags.insert(.isSingleSuccess) }
@@ -135,7 +142,8 @@ struct AccountGroup {
     private mutating func appendChanges(to next: AccountEntry.Labels) {
         let row = next.row
         let new: Texts = [
-            row.user, row.subject, row.key ?? "", row.project ?? "", row.model, row.variant, row.route, row.outcome,
+            row.user, next.formerInstitution ?? row.subject, row.key ?? "", row.project ?? "", row.model, row.variant,
+            row.route, row.outcome,
         ]
         var changes: UInt8 = 0
         for index in texts.indices where new[index] != texts[index] { changes |= 1 << UInt8(index) }
@@ -173,7 +181,7 @@ struct AccountGroup {
             var row = AccountRow(
                 requestID: number.text, entry: parties.isServed ? parties.peer : parties.node,
                 server: isServedHere ? parties.node : hasServer ? parties.peer : nil, at: at, user: texts[0],
-                subject: texts[1],
+                subject: flags.contains(.isPurged) ? "" : texts[1],
                 key: texts[2].isEmpty ? nil : texts[2], project: texts[3].isEmpty ? nil : texts[3], model: texts[4],
                 variant: texts[5], route: texts[6], outcome: texts[7], status: 0)
             row.isContinuation = flags.contains(.isContinuation)
@@ -192,7 +200,9 @@ struct AccountGroup {
                 row.firstTokenMilliseconds = milliseconds
             }
             let scope = (parties.isServed ? 0 : AccountScope.entered.bit) | (isServedHere ? AccountScope.served.bit : 0)
-            return Record(row: row, number: number, scope: scope, state: flags.state, offset: offset)
+            return Record(
+                row: row, formerInstitution: flags.contains(.isPurged) ? texts[1] : nil, number: number, scope: scope,
+                state: flags.state, offset: offset)
         }
 
         /// Reads a number, clamped by `AccountStore.bounded` so that sums cannot overflow.

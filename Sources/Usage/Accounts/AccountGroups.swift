@@ -238,12 +238,13 @@ struct AccountGroups {
             var stored = StoredGroup(candidates)
             var group = AccountGroup()
             try stored.read(database) { record in
-                var row = record.row
-                if row.user == user || row.subject == user {
-                    (row.user, row.subject, row.key) = ("", "", nil)
+                var record = record
+                if record.row.user == user || record.row.subject == user {
+                    record.formerInstitution = record.row.institution
+                    (record.row.user, record.row.subject, record.row.key) = ("", "", nil)
                     count += 1
                 }
-                group.append(AccountEntry(row), isOpen: record.state == .open)
+                group.append(record.entry, isOpen: record.state == .open)
             }
             stored.bytes = group.bytes
             changed.append(stored)
@@ -262,6 +263,7 @@ struct AccountSums {
         var model: String
         var user: String
         var subject: String
+        var formerInstitution: String?
         var key: String?
         var project: String?
         var entry: String
@@ -289,7 +291,8 @@ struct AccountSums {
         let name = SumKey(
             day: row.at / AccountTables.dayMilliseconds, isInRange: isInRange, scope: record.scope, model: row.model,
             user: row.user,
-            subject: row.subject, key: row.key, project: row.project, entry: row.entry, server: row.server)
+            subject: row.subject, formerInstitution: record.formerInstitution, key: row.key, project: row.project,
+            entry: row.entry, server: row.server)
         let sumIndex: Int
         if let last, last.name == name {
             sumIndex = last.sumIndex
@@ -298,7 +301,7 @@ struct AccountSums {
         } else {
             sumIndex = sums.count
             indexByKey[name] = sumIndex
-            sums.append(Sum(institution: row.institution))
+            sums.append(Sum(institution: record.formerInstitution ?? row.institution))
         }
         last = (name, sumIndex)
         sums[sumIndex].requests += row.requests

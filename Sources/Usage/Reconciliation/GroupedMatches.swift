@@ -121,7 +121,7 @@ struct GroupedMatches {
         // A duplicate opens an agreement again.
         let staysAgreed =
             records.count == 1 && records[0].state == .settled ? try AccountStore.find(row, database) == nil : false
-        try AccountStore.insert(records.map { AccountEntry($0.row) }, database, me: me)
+        try AccountStore.insert(records.map(\.entry), database, me: me)
         if staysAgreed { try AccountStore.set(.agreed, of: records[0].row, database) }
         for index in found { set(.moved, at: index) }
     }
