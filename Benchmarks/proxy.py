@@ -27,6 +27,7 @@ MODEL, FAR, STREAM = "bench", "far", "stream"
 TOKENS, TOKENS_A_SECOND = 200, 400
 HELD_STREAMS = 5000
 READY_SECONDS = 70
+TURN_SECONDS = 0.2
 SERVER_CPU, LOAD_CPU = 0, 1
 QUOTA = {"name": "users", "each": "user", "requestsPerMinute": 10**8, "tokensPerMinute": 10**11}
 
@@ -262,10 +263,10 @@ def cpu_nanoseconds(pid: int) -> int:
     return time.clock_gettime_ns((~pid << 3) | scheduler_clock)
 
 
-def drive(server: Server, seconds: float, connections: int, folder: pathlib.Path,
-          meanwhile: Callable[[int], object] = lambda _: None) -> dict:
-    """Loads a server with wrk; gives requests completed, requests a second and errors. `meanwhile` gets wrk's process id."""
-    script = folder / "post.lua"
+@contextlib.contextmanager
+def wrk(server: Server, seconds: float, connections: int, folder: pathlib.Path) -> Iterator[subprocess.Popen]:
+    """Loads a server for some seconds."""
+    script = folder / f"{server.name}.lua"
     script.write_text(
         'wrk.method = "POST"\n'
         f"wrk.body = [==[{json.dumps(WAYS[server.way].request)}]==]\n"
@@ -277,51 +278,76 @@ def drive(server: Server, seconds: float, connections: int, folder: pathlib.Path
         "    e.connect + e.read + e.write + e.timeout + e.status, latency:percentile(50)))\n"
         "end\n")
     command = ["taskset", "-c", str(LOAD_CPU), "wrk", "-t1", f"-c{connections}", f"-d{math.ceil(seconds)}s",
-               "-s", str(script), f"{server.url}/v1/chat/completions"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as wrk:
-        meanwhile(wrk.pid)
-        output = wrk.communicate()[0]
+               "--timeout", "10s", "-s", str(script), f"{server.url}/v1/chat/completions"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def result_of(load: subprocess.Popen, server: Server) -> dict:
+    """Waits for wrk to end; gives requests completed, requests a second and errors."""
+    output = load.communicate()[0]
     found = re.search(r"^RESULT (\d+) (\d+) (\d+) (\d+)$", output, re.MULTILINE)
     if not found:
         raise SystemExit(f"proxy: cannot read wrk's output:\n{output}")
     requests, microseconds, errors, median = map(int, found.groups())
-    return {"requests": requests, "requestsPerSecond": requests * 1e6 / microseconds, "errors": errors,
-            "medianMilliseconds": median / 1000}
+    if errors or not requests:
+        raise SystemExit(f"proxy: {server.name}, {server.way}: {errors} errors in {requests} requests")
+    return {"server": server.name, "way": server.way, "requests": requests, "errors": errors,
+            "requestsPerSecond": requests * 1e6 / microseconds, "medianMilliseconds": median / 1000}
 
 
-def measure_whole_run(server: Server, options: argparse.Namespace, folder: pathlib.Path) -> tuple[dict, float]:
-    """Gives wrk's result and the nanoseconds a request, from opening the connections to closing them."""
-    drive(server, options.warm_up, options.connections, folder)
-    before = sum(map(cpu_nanoseconds, server.processes))
-    result = drive(server, options.seconds, options.connections, folder)
-    return result, (sum(map(cpu_nanoseconds, server.processes)) - before) / max(1, result["requests"])
+def cpu_microseconds(server: Server) -> float:
+    return sum(map(cpu_nanoseconds, server.processes)) / 1000
 
 
-def measure_within_run(server: Server, options: argparse.Namespace, folder: pathlib.Path) -> tuple[dict, float]:
-    """The same on connections that are open already. When wrk ends, it abandons its requests, and the proxies close their
-    connections for them. wrk sends each request with one write, which the kernel counts."""
-    samples = []
-
-    def sample(wrk: int) -> None:
-        for seconds in options.warm_up, options.seconds:
-            time.sleep(seconds)
-            writes = re.search(r"syscw: (\d+)", pathlib.Path(f"/proc/{wrk}/io").read_text())[1]
-            samples.append((sum(map(cpu_nanoseconds, server.processes)), int(writes)))
-
-    result = drive(server, options.warm_up + options.seconds + 0.5, options.connections, folder, sample)
-    spent, requests = (after - before for before, after in zip(*samples))
-    if not 0 < requests <= result["requests"] + options.connections:
-        raise SystemExit(f"proxy: {server.name}, {server.way}: {requests} writes for {result['requests']} requests")
-    return result, spent / requests
+def measure_alone(server: Server, options: argparse.Namespace, folder: pathlib.Path) -> dict:
+    """One whole run of wrk, which includes opening its connections and abandoning its last requests."""
+    with wrk(server, options.warm_up, options.connections, folder) as load:
+        result_of(load, server)
+    before = cpu_microseconds(server)
+    with wrk(server, options.seconds, options.connections, folder) as load:
+        result = result_of(load, server)
+    return {**result, "cpuMicrosecondsPerRequest": (cpu_microseconds(server) - before) / result["requests"]}
 
 
-def measure(server: Server, options: argparse.Namespace, folder: pathlib.Path) -> dict:
-    # Streams begin in waves, so the number that begin in some seconds says little.
-    method = measure_whole_run if options.reconnect or server.way == "stream" else measure_within_run
-    result, nanoseconds = method(server, options, folder)
-    if result["errors"] or not result["requests"]:
-        raise SystemExit(f"proxy: {server.name}, {server.way}: {result['errors']} errors in {result['requests']} requests")
-    return {"server": server.name, "way": server.way, **result, "cpuMicrosecondsPerRequest": nanoseconds / 1000}
+def measure_in_turns(servers: list[Server], options: argparse.Namespace, folder: pathlib.Path) -> list[dict]:
+    """The servers get their load in short turns, on connections that stay open, so that all see the same machine."""
+    warm_turns, turns = (math.ceil(seconds / TURN_SECONDS) for seconds in (options.warm_up, options.seconds))
+    seconds = (warm_turns + turns) * TURN_SECONDS * len(servers) * 1.05 + 1
+    with contextlib.ExitStack() as stack:
+        loads = [stack.enter_context(wrk(server, seconds, options.connections, folder)) for server in servers]
+        samples = []
+        for count in warm_turns, turns:
+            for load in loads * count:
+                for other in loads:
+                    other.send_signal(signal.SIGCONT if other is load else signal.SIGSTOP)
+                time.sleep(TURN_SECONDS)
+            samples.append([(cpu_microseconds(server), requests_sent(load)) for server, load in zip(servers, loads)])
+        for load in loads:
+            load.send_signal(signal.SIGCONT)
+        results = []
+        for server, load, before, after in zip(servers, loads, *samples):
+            result, requests = result_of(load, server), after[1] - before[1]
+            if not 0 < requests <= result["requests"] + options.connections:
+                raise SystemExit(f"proxy: {server.name}, {server.way}: {requests} writes for {result['requests']} requests")
+            results.append({**result, "requests": requests, "requestsPerSecond": requests / (turns * TURN_SECONDS),
+                            "cpuMicrosecondsPerRequest": (after[0] - before[0]) / requests})
+        return results
+
+
+def requests_sent(load: subprocess.Popen) -> int:
+    """wrk sends each request with one write, which the kernel counts."""
+    return int(re.search(r"syscw: (\d+)", pathlib.Path(f"/proc/{load.pid}/io").read_text())[1])
+
+
+def measure(servers: list[Server], options: argparse.Namespace, folder: pathlib.Path) -> list[dict]:
+    # A stream lasts longer than a turn.
+    if options.reconnect or servers[0].way == "stream":
+        return [measure_alone(server, options, folder) for server in servers]
+    return measure_in_turns(servers, options, folder)
 
 
 def private_kilobytes(pid: int) -> int:
@@ -425,12 +451,10 @@ def main() -> None:
             servers += stack.enter_context(nodes(backend, tokens, folder, options.loops, options.quotas))
         for way in options.way or WAYS:
             for repeat in range(1, options.repeats + 1):
-                for server in servers:
-                    if server.way == way:
-                        row = {"repeat": repeat, **measure(server, options, folder)}
-                        results.append(row)
-                        print(f"{way}, {server.name} {repeat}: {row['requestsPerSecond']:.0f} req/s, "
-                              f"{row['cpuMicrosecondsPerRequest']:.1f} us", file=sys.stderr)
+                for row in measure([server for server in servers if server.way == way], options, folder):
+                    results.append({"repeat": repeat, **row})
+                    print(f"{way}, {row['server']} {repeat}: {row['requestsPerSecond']:.0f} req/s, "
+                          f"{row['cpuMicrosecondsPerRequest']:.1f} us", file=sys.stderr)
 
     summary = summarize(results)
     print(json.dumps({"results": results, "summary": summary}) if options.json else table(summary))
