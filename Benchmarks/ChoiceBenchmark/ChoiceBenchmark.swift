@@ -48,7 +48,7 @@ enum ChoiceBenchmark {
             needs.affinity = random.next() | 1
             var attempts = AttemptPlan()
             trail.begin(
-                requestID: RequestID(""), user: "", entry: candidates[0][0].node, needs: needs,
+                requestID: RequestID(RequestNumber(high: now, low: 0)), user: "", entry: candidates[0][0].node, needs: needs,
                 candidates: candidates[model], at: now,
                 now: now)
             let step = trail.next(&attempts, Choice(), for: needs, now: now, random: &random)
