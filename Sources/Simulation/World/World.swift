@@ -1,7 +1,9 @@
 import Gossip
 
 /// A federation of real gossip machines with a virtual clock and network. The scenario and the seed determine everything that happens.
-struct World: ~Copyable {
+///
+/// Never copied, but not `~Copyable`: with so many nested fields, the compiler would take a minute to check that.
+struct World {
     let scenario: Scenario
     let seed: UInt64
     let registry: Registry
