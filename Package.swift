@@ -28,10 +28,10 @@ let optimizedInReleases = isBuiltForTests ? unoptimized : released
 let runsOnce = unoptimized
 
 func module(
-    _ name: String, _ dependencies: [Target.Dependency] = [], resources: [Resource] = [],
+    _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], resources: [Resource] = [],
     _ settings: [SwiftSetting] = optimized
 ) -> Target {
-    .target(name: name, dependencies: dependencies, resources: resources, swiftSettings: settings)
+    .target(name: name, dependencies: dependencies, exclude: exclude, resources: resources, swiftSettings: settings)
 }
 
 /// A feature of the node. None depends on another.
@@ -59,6 +59,7 @@ let package = Package(
             name: "CSQLite", path: "Sources/System/CSQLite", pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"]), .yum(["sqlite-devel"])]),
         .systemLibrary(name: "CLinux", path: "Sources/System/CLinux"),
+        .target(name: "CGlobusFiles", path: "Sources/System/CGlobusFiles"),
 
         module("Base"),
         module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"]),
@@ -66,22 +67,17 @@ let package = Package(
         module("Gossip"),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
         module(
-            "Globus", ["Base", "Transport", "Trust", "CLinux"],
-            resources: [
-                .embedInCode("Functions/inference.py"), .embedInCode("Functions/status.py"),
-                .embedInCode("Functions/batch.py"), .embedInCode("Templates/slurm.yaml"), .embedInCode("Templates/pbs.yaml"),
-                .embedInCode("Templates/login.yaml"),
-            ], optimizedInReleases),
+            "Globus", ["Base", "Transport", "Trust", "CLinux", "CGlobusFiles"],
+            exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Routing", ["Base", "Gossip", "Globus", "Transport", "Trust", "CLinux"]),
-        // Apart, since a compiler takes its time over a list of bytes.
-        module("Console", resources: [.embedInCode("Page")], optimizedInReleases),
+        .target(name: "Console", exclude: ["Page"]),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")],
             optimizedInReleases),
         module("Simulation", ["Gossip", "Routing"]),
 
-        module("Host", ["Routing", "Storage"], optimizedInReleases),
-        module("API", ["Host"], optimizedInReleases),
+        module("Host", ["Transport", "Storage"], optimizedInReleases),
+        module("API", ["Routing", "Host"], optimizedInReleases),
         module("Configuration", ["API"], runsOnce),
         module("NodeCore", ["Configuration"], optimizedInReleases),
         module("Client", ["Configuration"], optimizedInReleases),
@@ -119,7 +115,8 @@ let package = Package(
             "NodeCore",
             "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
             "MeshNode",
-        ].map { tests($0) }
+        ].map { tests($0) },
+    cLanguageStandard: .gnu2x
 )
 
 // SwiftPM compiles a module again only when a direct dependency changes, and would leave it with an old layout of any other's types.

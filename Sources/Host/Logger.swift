@@ -2,7 +2,6 @@ import Base
 import CLinux
 import Dispatch
 import Glibc
-import Routing
 import Synchronization
 import Transport
 

@@ -24,24 +24,31 @@ extension OperationsCapability {
         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'
         """
 
+    private static let contentTypes: [String: StaticString] = [
+        ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml",
+    ]
+
     /// `GET /mesh/console`.
-    func answerConsole(_ call: HTTPCall) async { await send(ConsoleFile.page, call) }
+    func answerConsole(_ call: HTTPCall) async { await send(console_page, as: "text/html; charset=utf-8", call) }
 
     /// `GET /mesh/console/{file}`.
     func answerConsoleFile(_ call: HTTPCall) async throws(APIError) {
         let name = String(call.path.dropFirst("/mesh/console/".count))
-        guard let file = ConsoleFile.parts[name] else {
+        guard let text = console_file(name),
+            let contentType = Self.contentTypes.first(where: { name.hasSuffix($0.key) })?.value
+        else {
             throw APIError(404, code: "unknown_file", "the console has no file \(name.prefix(64))")
         }
-        await send(file, call)
+        await send(text, as: contentType, call)
     }
 
     /// Sends a file that the browser may cache but must revalidate, since the next response may come from another version.
-    private func send(_ file: ConsoleFile, _ call: HTTPCall) async {
-        let tag = "\"\(Digest.hex(Digest.sha256(file.bytes)).prefix(32))\""
+    private func send(_ text: UnsafePointer<CChar>, as contentType: StaticString, _ call: HTTPCall) async {
+        let bytes = Array(String(cString: text).utf8)
+        let tag = "\"\(Digest.hex(Digest.sha256(bytes)).prefix(32))\""
         let isKnown = call.exchange.text(named: "if-none-match")?.contains(tag) ?? false
         await call.exchange.respond(
-            status: isKnown ? 304 : 200, contentType: file.contentType, body: isKnown ? [] : file.bytes
+            status: isKnown ? 304 : 200, contentType: contentType, body: isKnown ? [] : bytes
         ) {
             $0.field("ETag", tag)
             $0.field("Cache-Control", "no-cache")

@@ -1,13 +1,15 @@
+import CGlobusFiles
+
 /// Our own functions as they are registered with Globus Compute: Python source, embedded in the program.
 public enum GlobusFunctions {
-    public static var inferenceSource: String { String(decoding: PackageResources.inference_py, as: UTF8.self) }
-    public static var batchSource: String { String(decoding: PackageResources.batch_py, as: UTF8.self) }
-    public static var statusSource: String { String(decoding: PackageResources.status_py, as: UTF8.self) }
+    public static var inferenceSource: String { String(cString: globus_inference_function) }
+    public static var batchSource: String { String(cString: globus_batch_function) }
+    public static var statusSource: String { String(cString: globus_status_function) }
 }
 
 /// The configurations of endpoints in `deploy/globus`, embedded in the program.
 public enum EndpointTemplates {
-    public static var slurm: String { String(decoding: PackageResources.slurm_yaml, as: UTF8.self) }
-    public static var pbs: String { String(decoding: PackageResources.pbs_yaml, as: UTF8.self) }
-    public static var login: String { String(decoding: PackageResources.login_yaml, as: UTF8.self) }
+    public static var slurm: String { String(cString: globus_slurm_template) }
+    public static var pbs: String { String(cString: globus_pbs_template) }
+    public static var login: String { String(cString: globus_login_template) }
 }

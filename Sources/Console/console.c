@@ -1,0 +1,118 @@
+// In C, because `#embed` takes no time, while Swift compiles each byte of a resource as an expression.
+#include "console.h"
+
+#include <string.h>
+
+#define TEXT (const char *)(const unsigned char[])
+
+const char *const console_page = TEXT {
+    #embed "Page/index.html" suffix(, 0)
+};
+
+static const struct {
+    const char *name, *text;
+} files[] = {
+    {"base.css", TEXT {
+        #embed "Page/base.css" suffix(, 0)
+    }},
+    {"batches.js", TEXT {
+        #embed "Page/batches.js" suffix(, 0)
+    }},
+    {"blocks.js", TEXT {
+        #embed "Page/blocks.js" suffix(, 0)
+    }},
+    {"chart.js", TEXT {
+        #embed "Page/chart.js" suffix(, 0)
+    }},
+    {"dialog.js", TEXT {
+        #embed "Page/dialog.js" suffix(, 0)
+    }},
+    {"dom.js", TEXT {
+        #embed "Page/dom.js" suffix(, 0)
+    }},
+    {"federation.js", TEXT {
+        #embed "Page/federation.js" suffix(, 0)
+    }},
+    {"format.js", TEXT {
+        #embed "Page/format.js" suffix(, 0)
+    }},
+    {"icon.svg", TEXT {
+        #embed "Page/icon.svg" suffix(, 0)
+    }},
+    {"known.js", TEXT {
+        #embed "Page/known.js" suffix(, 0)
+    }},
+    {"log.js", TEXT {
+        #embed "Page/log.js" suffix(, 0)
+    }},
+    {"main.js", TEXT {
+        #embed "Page/main.js" suffix(, 0)
+    }},
+    {"map.css", TEXT {
+        #embed "Page/map.css" suffix(, 0)
+    }},
+    {"map.js", TEXT {
+        #embed "Page/map.js" suffix(, 0)
+    }},
+    {"marks.js", TEXT {
+        #embed "Page/marks.js" suffix(, 0)
+    }},
+    {"mesh.js", TEXT {
+        #embed "Page/mesh.js" suffix(, 0)
+    }},
+    {"model.js", TEXT {
+        #embed "Page/model.js" suffix(, 0)
+    }},
+    {"models.js", TEXT {
+        #embed "Page/models.js" suffix(, 0)
+    }},
+    {"node.js", TEXT {
+        #embed "Page/node.js" suffix(, 0)
+    }},
+    {"overview.js", TEXT {
+        #embed "Page/overview.js" suffix(, 0)
+    }},
+    {"parts.css", TEXT {
+        #embed "Page/parts.css" suffix(, 0)
+    }},
+    {"parts.js", TEXT {
+        #embed "Page/parts.js" suffix(, 0)
+    }},
+    {"places.js", TEXT {
+        #embed "Page/places.js" suffix(, 0)
+    }},
+    {"request.js", TEXT {
+        #embed "Page/request.js" suffix(, 0)
+    }},
+    {"requests.js", TEXT {
+        #embed "Page/requests.js" suffix(, 0)
+    }},
+    {"site.js", TEXT {
+        #embed "Page/site.js" suffix(, 0)
+    }},
+    {"sites.js", TEXT {
+        #embed "Page/sites.js" suffix(, 0)
+    }},
+    {"stream.js", TEXT {
+        #embed "Page/stream.js" suffix(, 0)
+    }},
+    {"troubles.js", TEXT {
+        #embed "Page/troubles.js" suffix(, 0)
+    }},
+    {"try.js", TEXT {
+        #embed "Page/try.js" suffix(, 0)
+    }},
+    {"usage.js", TEXT {
+        #embed "Page/usage.js" suffix(, 0)
+    }},
+    {"words.js", TEXT {
+        #embed "Page/words.js" suffix(, 0)
+    }},
+};
+
+const char *console_file(const char *name) {
+    for (size_t index = 0; index < sizeof files / sizeof *files; index++) {
+        if (strcmp(files[index].name, name) == 0) return files[index].text;
+    }
+    return NULL;
+}

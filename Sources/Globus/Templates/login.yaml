@@ -1,1 +1,0 @@
-../../../deploy/globus/login.yaml
