@@ -69,7 +69,7 @@ let package = Package(
         module(
             "Globus", ["Base", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
-        module("Routing", ["Base", "Gossip", "Globus", "Transport", "Trust", "CLinux"]),
+        module("Routing", ["Base", "Gossip", "Transport", "Trust", "CLinux"]),
         .target(name: "Console", exclude: ["Page"]),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")],
@@ -78,7 +78,7 @@ let package = Package(
 
         module("Host", ["Transport", "Storage"], optimizedInReleases),
         module("API", ["Routing", "Host"], optimizedInReleases),
-        module("Configuration", ["API"], runsOnce),
+        module("Configuration", ["API", "Globus"], runsOnce),
         module("NodeCore", ["Configuration"], optimizedInReleases),
         module("Client", ["Configuration"], optimizedInReleases),
         module("Lab", ["Client", "Emulation", "Simulation"], runsOnce),

@@ -47,7 +47,7 @@ package struct ModelBackends: Sendable {
             if case .globusCompute(let compute) = model.backend, let site {
                 let backend = site.backend(model, compute)
                 let created = Self.model(
-                    model, .globus(backend), configuration, direct: site.offer(model, compute))
+                    model, .tasks(backend), configuration, direct: site.offer(model, compute))
                 models.append(created)
                 globus.append((created, backend, compute))
                 continue

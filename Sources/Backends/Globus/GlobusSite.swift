@@ -120,7 +120,7 @@ package final class GlobusSite: Sendable {
             log: { log.warnThrottled("direct \($0.prefix(40))", $0) })
         let slots = min(max(offer.slots, 1), 1000)
         return LocalModel(
-            declared: variant, upstreamModel: offer.upstreamModel, backend: .globus(backend),
+            declared: variant, upstreamModel: offer.upstreamModel, backend: .tasks(backend),
             gate: Gate(slots: slots, settings: Gate.Settings(AdmissionConfiguration.initial, configuration.limits)),
             declaredSlots: slots)
     }

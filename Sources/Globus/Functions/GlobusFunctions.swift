@@ -13,3 +13,11 @@ public enum EndpointTemplates {
     public static var pbs: String { String(cString: globus_pbs_template) }
     public static var login: String { String(cString: globus_login_template) }
 }
+
+/// Which function runs at the endpoint, which determines its payload and how it responds.
+public enum FunctionStyle: String, Sendable, CaseIterable, Codable {
+    /// Our function: streams its response over one connection back to the node (`Globus/Functions/inference.py`).
+    case meshnode
+    /// FIRST's, unchanged: posts lines to `/resource_server/api/streaming/…`.
+    case first
+}

@@ -1,3 +1,4 @@
+import Globus
 import API
 import Backends
 import Configuration

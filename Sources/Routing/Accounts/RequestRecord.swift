@@ -173,3 +173,17 @@ final class ParameterCache {
         return text
     }
 }
+
+/// A job of a site's scheduler that runs a model of this node.
+public struct ScheduledJob: Sendable, Equatable {
+    /// The scheduler's job id.
+    public var id: String
+    public var model: String
+    /// The job's nodes attributed to this model. Models that share a job get equal parts.
+    public var nodes: Double
+    public var elapsedSeconds: Int
+
+    package init(id: String, model: String, nodes: Double, elapsedSeconds: Int) {
+        (self.id, self.model, self.nodes, self.elapsedSeconds) = (id, model, nodes, elapsedSeconds)
+    }
+}

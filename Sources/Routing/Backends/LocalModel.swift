@@ -4,76 +4,18 @@ import Gossip
 import Synchronization
 import Transport
 
-/// An inference server that this node reaches directly: vLLM, llama.cpp, SGLang, the simulated one. Shared by its models.
-public final class InferenceServer: Sendable {
-    public let upstream: Upstream
-    /// The prefix for `/v1/…` paths: the path of the configured base URL without its `/v1`.
-    public let basePath: String
-    /// `openai`, `first` or `simulated`.
-    public let kind: String
-    /// The credential sent to the server; nil without a key.
-    let credential: Credential?
-    /// Set where the server is a FIRST gateway.
-    let gateway: FirstGateway?
-    var isGateway: Bool { if case .some = gateway { true } else { false } }
-    let nativeRoutes = NativeRoutes()
-    private let learned = Locked<[String: Abilities]>([:])
-    private let hasSlept = Atomic<Bool>(false)
-    private let log: @Sendable (String) -> Void
-
-    /// - Parameter log: Receives operator messages about the server, on every occurrence.
-    public init(
-        upstream: Upstream, basePath: String, kind: String, credential: Credential? = nil, gateway: FirstGateway? = nil,
-        log: @escaping @Sendable (String) -> Void = { _ in }
-    ) {
-        self.upstream = upstream
-        self.basePath = basePath
-        self.kind = kind
-        self.credential = credential
-        self.gateway = gateway
-        self.log = log
-    }
-
-    /// The `Authorization` value for the server; nil without a key.
-    var authorization: String? { credential?.authorization }
-
-    var rules: ResponseRules { isGateway ? .first : .openAI }
-
-    func report(_ message: String) { log(message) }
-
-    /// The detected capabilities for a model; nil if it has not been probed since the server came up.
-    func abilities(of model: String) -> Abilities? { learned.withLock { $0[model] } }
-
-    func learn(_ abilities: Abilities, of model: String) { learned.withLock { $0[model] = abilities } }
-
-    /// Clears what was learned when the server goes down, because a different one may replace it.
-    func forget() {
-        nativeRoutes.forget()
-        learned.withLock { $0.removeAll() }
-    }
-
-    /// Whether llama.cpp has ever been seen to unload its weights when idle. Its metrics are then not polled, because that would wake it or keep
-    /// it awake.
-    ///
-    /// - Parameter isSleeping: Whether it is sleeping now.
-    func setSleeping(_ isSleeping: Bool) -> Bool {
-        if isSleeping { hasSlept.store(true, ordering: .relaxed) }
-        return hasSlept.load(ordering: .relaxed)
-    }
-}
-
 /// What runs a model.
-public enum Backend: Sendable {
+package enum Backend: Sendable {
     /// A server that this node's event loops connect to.
     case server(InferenceServer)
     /// A function at a Globus Compute endpoint, beside a server there.
-    case globus(GlobusBackend)
+    case tasks(any TaskBackend)
 
     /// The backend's name in catalogs: `openai`, `simulated` or `globusCompute`.
-    public var kind: String {
+    package var kind: String {
         switch self {
         case .server(let server): server.kind
-        case .globus: "globusCompute"
+        case .tasks: "globusCompute"
         }
     }
 }
@@ -83,7 +25,7 @@ public final class LocalModel: Sendable {
     public let id: String
     /// The server's name for the model.
     public let upstreamModel: String
-    public let backend: Backend
+    package let backend: Backend
     public let gate: Gate
     /// Declared in the configuration; observation fills the rest.
     private let declaration: Locked<Variant>
@@ -108,7 +50,7 @@ public final class LocalModel: Sendable {
     private let current: Locked<ServedVariant>
     private let seenLoad = Locked<(running: Int, waiting: Int)>((0, 0))
 
-    public init(
+    package init(
         declared: Variant, upstreamModel: String, backend: Backend, gate: Gate, declaredSlots: Int?, starter: Starter? = nil
     ) {
         configuredStarter = starter
@@ -128,7 +70,7 @@ public final class LocalModel: Sendable {
 
     /// Whether requests keep running after their clients disconnect: Globus Compute cannot stop a function that does not stop itself.
     var outlivesClients: Bool {
-        if case .globus(let backend) = backend { backend.settings.style == .first } else { false }
+        if case .tasks(let backend) = backend { backend.outlivesClients } else { false }
     }
 
     /// Whether the model is served by this directly connected server.
@@ -144,7 +86,7 @@ public final class LocalModel: Sendable {
     var served: ServedVariant { current.withLock { $0 } }
 
     /// Applies an observation of the server; returns true if anything changed.
-    func observe(_ observation: Observation) -> Bool {
+    package func observe(_ observation: Observation) -> Bool {
         lastSeen.withLock { $0 = observation }
         let seen = starter?.seen(observation, now: mesh_monotonic_ns()) ?? observation
         if declaredSlots == nil, let slots = seen.slots, slots > 0, slots != gate.snapshot.configuredSlots {
@@ -175,7 +117,7 @@ public final class LocalModel: Sendable {
             if next.engineVersion.value == nil { next.engineVersion = Fact(seen.engineVersion, .observed) }
             if next.dtype.value == nil { next.dtype = Fact(seen.dtype, .observed) }
             if next.repository.value == nil { next.repository = Fact(seen.repository, .observed) }
-            if case .globus(let backend) = backend, next.direct != nil {
+            if case .tasks(let backend) = backend, next.direct != nil {
                 // The direct offer is useless to others until there is a function to submit to.
                 if let function = backend.function { next.direct?.function = function } else { next.direct = nil }
             }
@@ -268,9 +210,7 @@ public final class LocalModel: Sendable {
     }
 
     /// Records the server's request counts, which include requests that bypassed this node.
-    func observeLoad(_ load: ServerLoad) {
-        seenLoad.withLock { $0 = (load.running ?? 0, load.waiting ?? 0) }
-    }
+    package func observeLoad(running: Int, waiting: Int) { seenLoad.withLock { $0 = (running, waiting) } }
 
     /// This model's part of the node's load record.
     public var loadReport: ModelLoad {
@@ -283,31 +223,9 @@ public final class LocalModel: Sendable {
         load.walltimeRemainingSeconds = variant.walltimeRemainingSeconds
         load.tokensPerSecond = gate.speed.tokensPerSecond.map { Double(Int($0 * 10)) / 10 }
         load.timeToFirstTokenSeconds = gate.speed.firstTokenSeconds.map { Double(Int($0 * 100)) / 100 }
-        if case .globus(let backend) = backend { load.queueSeconds = backend.queueSeconds }
+        if case .tasks(let backend) = backend { load.queueSeconds = backend.queueSeconds }
         return load
     }
-}
-
-/// What one poll of a server showed of one model.
-struct Observation: Equatable {
-    var state: ModelState
-    var slots: Int?
-    var contextTokens: Int?
-    var abilities = Abilities()
-    /// Whether the server loads the model on demand; it may be unloaded now or later.
-    var loadsOnRequest = false
-    /// Any admitted user's request may start it, unless the site has configured `start`.
-    var startsForAnyone = false
-    /// Whether a start in progress can no longer succeed.
-    var endsStart = false
-    var engine: String?
-    var engineVersion: String?
-    var repository: String?
-    var dtype: String?
-    var etaSeconds: Double?
-    var walltimeRemainingSeconds: Double?
-    /// The scheduler's explanation of the state.
-    var reason: String?
 }
 
 /// An acquired slot of a gate; released on deinit.
@@ -319,12 +237,6 @@ public struct Slot: ~Copyable, Sendable {
     init(of gate: Gate?) { self.gate = gate }
 
     deinit { gate?.leave() }
-}
-
-/// A slot that outlives its request, because an abandoned task keeps running.
-final class HeldSlot: Sendable {
-    private let slot: Slot
-    init(_ slot: consuming Slot) { self.slot = slot }
 }
 
 extension InferenceRoute {

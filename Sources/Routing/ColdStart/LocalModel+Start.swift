@@ -80,9 +80,7 @@ extension LocalModel {
         await onThread { () -> String? in
             let program = command.first ?? ""
             do throws(TokenFailure) {
-                var limits = ProgramRun.Limits()
-                limits.seconds = commandSeconds
-                let output = try ProgramRun.run(command, passing: passing, limits: limits)
+                let output = try ProgramRun.run(command, passing: passing, limits: .init(seconds: commandSeconds))
                 if output.status == 0 { return nil }
                 let errorOutput = String(decoding: output.errors.prefix(300), as: UTF8.self)
                 return "\(program) ended with \(output.ending)\(errorOutput.isEmpty ? "" : ": \(errorOutput)")"
@@ -115,15 +113,7 @@ extension LocalModel {
     /// Sends a one-token request. Behind Globus Compute or a FIRST gateway, this makes the scheduler allocate a node.
     private func warmUp(_ failed: @escaping @Sendable (String) -> Void) {
         switch backend {
-        case .globus(let globus):
-            do throws(RoutingFailure) {
-                let run = try globus.submitWarmUp()
-                Task.detached {
-                    _ = await globus.watchStart(of: run)
-                    await run.settled.value
-                    if let failure = run.callback.failure { failed(failure.message) }
-                }
-            } catch { failed(error.message) }
+        case .tasks(let tasks): tasks.warmUp(onFailure: failed)
         case .server(let server):
             let embedsOnly = variant.capabilities.value.map { $0.contains("embeddings") && !$0.contains("chat") } ?? false
             let request = WarmUpRequest(model: upstreamModel, embedsOnly: embedsOnly)
@@ -147,11 +137,11 @@ extension LocalModel {
 }
 
 /// The cheapest request that a model answers.
-struct WarmUpRequest: Sendable {
+package struct WarmUpRequest: Sendable {
     let path: StaticString
     let body: String
 
-    init(model: String, embedsOnly: Bool) {
+    package init(model: String, embedsOnly: Bool) {
         path = embedsOnly ? "/v1/embeddings" : "/v1/chat/completions"
         let input = embedsOnly ? #""input":".""# : #""max_tokens":1,"messages":[{"role":"user","content":"."}]"#
         body = #"{"model":"\#(jsonEscaped(model))",\#(input)}"#
@@ -160,7 +150,7 @@ struct WarmUpRequest: Sendable {
 
 extension LocalModel {
     /// Starts or stops the model as the site's policy requires; called after each poll.
-    func runMaintenance() {
+    package func runMaintenance() {
         guard let starter, let raw = lastState, let own = hooks else { return }
         persistStartState()
         if !starter.isStarting { own.others.end(id) }

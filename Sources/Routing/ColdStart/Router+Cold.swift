@@ -130,7 +130,7 @@ extension Router {
         return RoutingFailure(
             .noneRunning, status: 503,
             "no site is currently running \(routes.id): it failed at \(failed.node.siteName): \(reason)",
-            retryAfterSeconds: Int(TaskHistory.retrySeconds))
+            retryAfterSeconds: Observation.failedRetrySeconds)
     }
 
     /// Sends a streaming client a comment that says what it is waiting for.

@@ -64,7 +64,7 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
     }
 
     /// Whether the route is translated to chat completions when a server does not support it.
-    var isTranslated: Bool {
+    package var isTranslated: Bool {
         switch self {
         case .responses, .messages, .countTokens: true
         default: false

@@ -58,16 +58,16 @@ extension LocalModel {
 }
 
 /// Which of the translatable routes a server supports natively.
-final class NativeRoutes: Sendable {
+package final class NativeRoutes: Sendable {
     /// Bit i is the route with raw value i; the highest bit is set once the routes are known.
     private let bits = Atomic<UInt32>(0)
     private static let known: UInt32 = 1 << 31
 
-    var areKnown: Bool { bits.load(ordering: .relaxed) & Self.known != 0 }
+    package var areKnown: Bool { bits.load(ordering: .relaxed) & Self.known != 0 }
 
     func contains(_ route: InferenceRoute) -> Bool { bits.load(ordering: .relaxed) & 1 << UInt32(route.rawValue) != 0 }
 
-    func learn(_ routes: [InferenceRoute]) {
+    package func learn(_ routes: [InferenceRoute]) {
         bits.store(routes.reduce(Self.known) { $0 | 1 << UInt32($1.rawValue) }, ordering: .relaxed)
     }
 
@@ -77,33 +77,4 @@ final class NativeRoutes: Sendable {
 
 extension InferenceServer {
     func supportsNatively(_ route: InferenceRoute) -> Bool { nativeRoutes.contains(route) }
-}
-
-extension ServerPoll {
-    /// Detects a server's routes, once per server lifetime: an empty request gets a validation error if the route exists, and 404 if not.
-    ///
-    /// - Parameter engine: The engine name that the server reports.
-    func learnRoutes(engine: String?) async throws(TransportError) {
-        guard !server.nativeRoutes.areKnown else { return }
-        var found: [InferenceRoute] = []
-        for route in InferenceRoute.allCases where route.isTranslated {
-            // llama.cpp's response events lack the indices that clients need to assemble a response, and its final events lack a reason.
-            if route == .responses, engine == "llama.cpp" { continue }
-            var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
-            if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
-            let answer: BufferedHTTPResponse
-            do throws(TransportError) {
-                answer = try await pool.request(
-                    server.upstream, method: "POST", target: server.basePath + route.path.description, fields: fields,
-                    body: Array("{}".utf8), limit: 1 << 20, deadline: deadline)
-            } catch {
-                // The server has just answered other requests, so a closed connection means that it lacks the route.
-                guard error.code == .endOfStream || error.code == .connectionLost else { throw error }
-                continue
-            }
-            // Some servers respond with 200 to unknown routes.
-            if ![200, 401, 403, 404, 405, 501].contains(answer.status) { found.append(route) }
-        }
-        server.nativeRoutes.learn(found)
-    }
 }

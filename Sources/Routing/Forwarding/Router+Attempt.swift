@@ -118,7 +118,7 @@ extension Router {
             let attempt = await attempt(request, &leg, fields: fields)
             request.inFlight.releaseSlot()
             return yielding?.end(attempt) ?? attempt
-        case .globus(let backend): return await runTask(request, model, backend, slot, fields: fields)
+        case .tasks(let backend): return await runTask(request, model, backend, slot, fields: fields)
         }
     }
 

@@ -1,5 +1,4 @@
 import CLinux
-import Globus
 import Gossip
 import Transport
 
@@ -9,7 +8,7 @@ extension Router {
     /// - Parameter slot: released when the request ends or, if the function cannot be cancelled, when its task ends.
     @inline(never)
     func runTask(
-        _ request: InferenceRequest, _ model: LocalModel, _ backend: GlobusBackend, _ slot: consuming Slot,
+        _ request: InferenceRequest, _ model: LocalModel, _ backend: any TaskBackend, _ slot: consuming Slot,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         guard !request.route.isForm else {
@@ -19,53 +18,33 @@ extension Router {
                     "site \(me.site) runs \(model.id) behind Globus Compute, which accepts only JSON"))
         }
         let loop = request.loop
-        // It may have been queued for its slot since before the endpoint failed.
-        let history = backend.history
-        if let reason = history.failure(now: loop.now) {
-            return .failed(.stale("\(model.id) failed at site \(me.site): \(reason)"))
+        // It may have been queued for its slot since before the backend failed.
+        if let reason = backend.unavailableReason(of: model.id, at: me.site, requestID: request.requestID, now: loop.now) {
+            return .failed(.stale(reason))
         }
-        if history.isStalled { return .failed(noWorker(request, backend)) }
         let left = request.deadline == .max ? .infinity : Double(request.deadline &- min(loop.now, request.deadline)) / 1e9
-        let run: GlobusBackend.Run
+        let held = HeldSlot(slot)
+        let task: any SubmittedTask
         do throws(RoutingFailure) {
-            run = try backend.begin(
+            let order = TaskOrder(
                 path: request.route.path, body: Self.bodyText(request, model: model.upstreamModel),
                 isStream: request.isStream, requestID: request.requestID,
                 trace: request.trace?.context ?? TraceContext(of: request.inFlight.client), deadlineSeconds: left)
+            task = try backend.submit(order, holding: backend.outlivesClients ? held : nil)
         } catch {
             return .failed(error)
         }
-        let held = HeldSlot(slot)
-        let outlives = model.outlivesClients
-        Task.detached { [held = outlives ? held : nil] in
-            // A function that cannot be cancelled keeps its slot until it ends.
-            if await !backend.watchStart(of: run), held != nil { await run.settled.value }
-            withExtendedLifetime(held) {}
-        }
-        let attempt = await relay(run, request, model, backend, fields: fields)
-        switch attempt {
-        case .answered:
-            backend.changeHistory { $0.onWorkerSeen(now: mesh_monotonic_ns()) }
-            run.task.settled()
-        default:
-            run.callback.answer.abandon()
-            // `watchStart` decides about a submitted task that has not started.
-            if run.task.taskID == nil || !outlives && run.callback.hasStarted { run.task.giveUp() }
-        }
+        let attempt = await relay(task, request, model, fields: fields)
+        if case .answered = attempt { task.didAnswer() } else { task.abandon() }
         withExtendedLifetime(held) {}
         return attempt
-    }
-
-    private func noWorker(_ request: InferenceRequest, _ backend: GlobusBackend) -> RoutingFailure {
-        .stale("no worker at site \(me.site) is accepting tasks (\(backend.fields(request: request.requestID)))")
     }
 
     /// Waits for the head of a task's response. The first-byte timeout counts from the start of the task.
     ///
     /// - Parameter wait: set once the task is known to have started.
     private func head(
-        of run: GlobusBackend.Run, _ request: InferenceRequest, _ model: LocalModel, _ backend: GlobusBackend,
-        wait: inout FirstByteWait?
+        of task: any SubmittedTask, _ request: InferenceRequest, _ model: LocalModel, wait: inout FirstByteWait?
     ) async throws(TransportError) -> ResponseChannel.Head {
         let loop = request.loop
         let startedAt = loop.now
@@ -74,10 +53,10 @@ extension Router {
             let deadline = wait?.deadline ?? min(before &+ 250_000_000, request.deadline)
             let result: Result<ResponseChannel.Head, TransportError>
             do throws(TransportError) {
-                result = .success(try await run.callback.answer.head(for: request.cancellation, deadline: deadline))
+                result = .success(try await task.response.head(for: request.cancellation, deadline: deadline))
             } catch { result = .failure(error) }
             let expired = wait
-            if wait == nil, backend.expectsCallback, run.callback.hasStarted {
+            if wait == nil, task.reportsStart, task.hasStarted {
                 wait = firstByteWait(request, model.gate.load.firstByte, queues: false, now: before)
             }
             guard case .failure(let error) = result, error.code == .timedOut, loop.now < request.deadline else {
@@ -86,10 +65,10 @@ extension Router {
             if let expired {
                 if shouldGiveUp(error, expired, now: loop.now) { throw error }
                 wait?.extendToFinalDeadline()
-            } else if wait == nil, request.hasAlternative || backend.expectsCallback {
+            } else if wait == nil, request.hasAlternative || task.reportsStart {
                 // Globus Compute is down, or the user endpoint restarts.
-                let isUnsent = request.hasAlternative && run.task.taskID == nil
-                if loop.now &- startedAt >= (isUnsent ? UInt64(backend.settings.startSeconds * 1e9) : timeouts.firstByte) {
+                let isUnsent = request.hasAlternative && !task.isAccepted
+                if loop.now &- startedAt >= (isUnsent ? task.acceptTimeout : timeouts.firstByte) {
                     throw error
                 }
             }
@@ -97,25 +76,24 @@ extension Router {
     }
 
     private func relay(
-        _ run: GlobusBackend.Run, _ request: InferenceRequest, _ model: LocalModel, _ backend: GlobusBackend,
-        fields: (any ResponseSink) -> Void
+        _ task: any SubmittedTask, _ request: InferenceRequest, _ model: LocalModel, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        let channel = run.callback.answer
+        let channel = task.response
         let head: ResponseChannel.Head
         var wait: FirstByteWait?
         do throws(TransportError) {
-            head = try await self.head(of: run, request, model, backend, wait: &wait)
+            head = try await self.head(of: task, request, model, wait: &wait)
         } catch {
             if request.isAbandoned { return .clientGone }
             if let failure = ended(error, request.inFlight, site: me.site) { return .failed(failure) }
-            if run.callback.isStalled { return .failed(noWorker(request, backend)) }
+            if let reason = task.stallReason(at: me.site) { return .failed(.stale(reason)) }
             if request.loop.now >= request.deadline { return .failed(.deadline) }
             let isLate = error.code == .timedOut
             if isLate, let wait { return .failed(givenUp(wait, site: me.site, now: request.loop.now)) }
             let reason = isLate ? "the task did not answer in time" : error.message
             return .failed(
                 RoutingFailure(
-                    .unreachable, status: isLate ? 504 : 502, "site \(me.site): \(reason) (\(run.callback.fields))"))
+                    .unreachable, status: isLate ? 504 : 502, "site \(me.site): \(reason) (\(task.logFields))"))
         }
         if head.status == 200 { wait?.recordWholeResponse(now: request.loop.now) }
         let source = TaskResponse(channel, head, client: request.cancellation)
@@ -152,5 +130,37 @@ extension Router {
         text += model
         text += String(decoding: bytes[request.upstreamForm.modelRange.upperBound...], as: UTF8.self)
         return text
+    }
+}
+
+/// A task's response as the relay reads it, whether it came by callback or in the task's result.
+private final class TaskResponse: ResponseSource {
+    private let channel: ResponseChannel
+    private let head: ResponseChannel.Head
+    private let client: RequestCancellation
+    /// The chunk returned last.
+    private var chunk = ByteBuffer()
+
+    /// - Parameter client: The cancellation of the request that waits for the response.
+    init(_ channel: ResponseChannel, _ head: ResponseChannel.Head, client: RequestCancellation) {
+        self.channel = channel
+        self.head = head
+        self.client = client
+    }
+
+    var status: Int { head.status }
+    var isEventStream: Bool { head.contentType.lowercased().hasPrefix("text/event-stream") }
+    var announcedLength: Int? { nil }
+
+    func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
+        sink.field("Content-Type", head.contentType)
+        if let seconds = head.retryAfterSeconds { sink.field("Retry-After", seconds) }
+        if head.isBuffered { sink.field("X-Mesh-Stream", "buffered") }
+    }
+
+    func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
+        chunk.removeAll()
+        guard try await channel.take(into: &chunk, for: client, deadline: deadline) else { return nil }
+        return chunk.readable
     }
 }

@@ -41,7 +41,7 @@ public struct MeshResponse: Sendable {
 }
 
 /// The body of an error response in OpenAI's format.
-func errorBody(_ message: String, type: String, code: String) -> String {
+package func errorBody(_ message: String, type: String, code: String) -> String {
     #"{"error":{"message":\#(jsonQuoted(message)),"type":"\#(type)","param":null,"code":\#(jsonQuoted(code))}}"#
 }
 

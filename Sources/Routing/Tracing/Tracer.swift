@@ -158,7 +158,7 @@ public struct TraceContext: Sendable, Equatable {
     }
 
     /// The field's value.
-    var text: String { withValue { String(decoding: $0, as: UTF8.self) } }
+    package var text: String { withValue { String(decoding: $0, as: UTF8.self) } }
 
     public var traceID: String { Self.digits(high) + Self.digits(low) }
 

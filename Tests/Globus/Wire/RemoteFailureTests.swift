@@ -1,3 +1,4 @@
+@testable import Base
 import Globus
 import Testing
 
@@ -126,7 +127,7 @@ import Testing
         #expect(long.summary.hasSuffix("…"))
         // Behind the first MiB nothing is read.
         let body = "API request failed with status code: 400\nResponse text: ok"
-        let inside = String(repeating: " ", count: RemoteFailure.readBytes - body.utf8.count)
+        let inside = String(repeating: " ", count: PythonException.maxBytes - body.utf8.count)
         #expect(RemoteFailure(exceptionText: inside + body).upstreamBody == "ok")
         #expect(RemoteFailure(exceptionText: inside + " " + body).upstreamBody == "o")
     }

@@ -1,3 +1,5 @@
+import Base
+
 /// A one-line summary of an exception that may be shown to users. Anything that looks like a path, a host, or a network or memory address is
 /// redacted. No rule finds every host name, so site texts are still best confined to logs.
 enum SafeSummary {

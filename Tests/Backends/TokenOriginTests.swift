@@ -3,6 +3,7 @@ import FoundationEssentials
 import Glibc
 import Testing
 
+@testable import Backends
 @testable import Routing
 
 /// A directory that goes with its owner.

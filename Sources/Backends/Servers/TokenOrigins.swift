@@ -2,53 +2,17 @@ import Base
 import CLinux
 import Glibc
 import Globus
+import Routing
 import Transport
 import Trust
 
-/// The source of a server's bearer token: a file, a program or an issuing service.
-///
-/// Never called on an event loop's thread, and never concurrently.
-public protocol TokenOrigin: Sendable {
-    /// Minimum interval between reads caused by the server rejecting the token, in nanoseconds, so that reads do not grow with the number of
-    /// rejections. FIRST uses the same status for missing permissions, where a new token does not help.
-    var refusalPause: UInt64 { get }
-
-    /// Reads the token again.
-    ///
-    /// - Parameter refused: The token that the server has just rejected; nil for a scheduled renewal.
-    func read(refused: String?) async throws(TokenFailure) -> TokenReading
-}
-
-/// A token and its validity, in nanoseconds from when it was read.
-public struct TokenReading: Sendable, Equatable {
-    public var token: String
-    /// After this time the token is reloaded, but stays in use meanwhile.
-    public var renewAfter: UInt64
-    /// After this time a reload must be attempted before the token is used; nil if it never expires.
-    public var expiresAfter: UInt64?
-
-    public init(token: String, renewAfter: UInt64, expiresAfter: UInt64? = nil) {
-        self.token = token
-        self.renewAfter = renewAfter
-        self.expiresAfter = expiresAfter
-    }
-}
-
-/// Why no token could be obtained. Never contains a token.
-public struct TokenFailure: Error, Sendable, Equatable, CustomStringConvertible {
-    public let description: String
-    public init(_ description: String) { self.description = description }
-
-    static let noThread = TokenFailure("no thread is left: raise TasksMax or ulimit -u")
-}
-
 /// Validates bearer tokens: visible ASCII only (RFC 6750 §2.1 is stricter), so that a token cannot terminate its header field.
-public enum BearerToken {
+enum BearerToken {
     /// Maximum size of a token, in bytes.
     static let bytesAllowed = 16 << 10
 
     /// Extracts the token from a file's content or a program's output.
-    public static func trimmed(_ bytes: [UInt8], from source: String) throws(TokenFailure) -> String {
+    static func trimmed(_ bytes: [UInt8], from source: String) throws(TokenFailure) -> String {
         let token = SecretText.token(in: bytes)
         guard !token.isEmpty else { throw TokenFailure("\(source) holds no token: it is empty") }
         return try checked(token, from: source)
@@ -65,18 +29,18 @@ public enum BearerToken {
 
 /// A file that contains the token; reloaded when it is replaced or changed. Like every secret file, it must be accessible only to its owner (mode
 /// 0600).
-public final class TokenFile: TokenOrigin {
+package final class TokenFile: TokenOrigin {
     /// Interval between checks of the file, in nanoseconds.
     static let checkInterval: UInt64 = 1_000_000_000
 
     /// No pause is needed, because a check is cheap.
-    public let refusalPause: UInt64 = 0
+    package let refusalPause: UInt64 = 0
     private let path: String
     private let known = Locked<(mark: FileStamp, token: String)?>(nil)
 
-    public init(path: String) { self.path = path }
+    package init(path: String) { self.path = path }
 
-    public func read(refused: String?) async throws(TokenFailure) -> TokenReading {
+    package func read(refused: String?) async throws(TokenFailure) -> TokenReading {
         // A read from a network file system may block.
         let result = await onThread { () -> Result<TokenReading, TokenFailure> in
             do throws(TokenFailure) {
@@ -90,7 +54,7 @@ public final class TokenFile: TokenOrigin {
     }
 
     /// Reads on the calling thread; used at startup.
-    public func readNow() throws(TokenFailure) -> TokenReading {
+    package func readNow() throws(TokenFailure) -> TokenReading {
         guard let mark = FileStamp(path) else {
             throw TokenFailure("\(path) cannot be read: \(String(cString: strerror(mesh_errno())))")
         }
@@ -110,8 +74,8 @@ public final class TokenFile: TokenOrigin {
 }
 
 /// A program that writes the token to standard output. It runs without a shell, within limits, and again when the token expires.
-public final class TokenProgram: TokenOrigin {
-    public let refusalPause: UInt64 = 10_000_000_000
+final class TokenProgram: TokenOrigin {
+    let refusalPause: UInt64 = 10_000_000_000
     private let arguments: [String]
     private let secretVariables: [String]
     private let lifeSeconds: Double
@@ -123,7 +87,7 @@ public final class TokenProgram: TokenOrigin {
     ///   - lifeSeconds: The lifetime of a token.
     ///   - secretVariables: Environment variables to pass on even though they contain secrets.
     ///   - log: Receives the program's standard error, line by line.
-    public init(
+    init(
         _ arguments: [String], lifeSeconds: Double, secretVariables: [String] = [],
         log: @escaping @Sendable (String) -> Void
     ) {
@@ -134,7 +98,7 @@ public final class TokenProgram: TokenOrigin {
         limits = ProgramRun.Limits()
     }
 
-    public func read(refused: String?) async throws(TokenFailure) -> TokenReading {
+    func read(refused: String?) async throws(TokenFailure) -> TokenReading {
         let (arguments, secretVariables, limits) = (arguments, secretVariables, limits)
         let result = await onThread { () -> Result<ProgramRun.Output, TokenFailure> in
             do throws(TokenFailure) {
@@ -181,8 +145,8 @@ public final class TokenProgram: TokenOrigin {
 }
 
 /// A token that Globus Auth issues for this site's own client credentials, renewed before it expires.
-public final class IssuedToken: TokenOrigin {
-    public let refusalPause: UInt64 = 30_000_000_000
+final class IssuedToken: TokenOrigin {
+    let refusalPause: UInt64 = 30_000_000_000
     /// Interval between checks of the cached `ClientToken`, which renews itself, in nanoseconds.
     static let checkInterval: UInt64 = 1_000_000_000
     /// After this many nanoseconds without a check, the token is checked before it is used.
@@ -190,9 +154,9 @@ public final class IssuedToken: TokenOrigin {
 
     private let token: ClientToken
 
-    public init(_ token: ClientToken) { self.token = token }
+    init(_ token: ClientToken) { self.token = token }
 
-    public func read(refused: String?) async throws(TokenFailure) -> TokenReading {
+    func read(refused: String?) async throws(TokenFailure) -> TokenReading {
         if let refused { token.drop(refused) }
         do throws(GlobusError) {
             return TokenReading(

@@ -1,6 +1,7 @@
 import Gossip
 import Testing
 
+@testable import Backends
 @testable import Routing
 
 private func jobs(_ text: String, walltimeSeconds: Double? = nil, nowSeconds: Double = 0) -> [String: Observation]? {

@@ -3,6 +3,7 @@ import Globus
 import Gossip
 import Testing
 
+@testable import Backends
 @testable import Routing
 
 /// What `status.py` may return, and what is taken of it.

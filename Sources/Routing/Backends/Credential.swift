@@ -63,10 +63,10 @@ public final class Credential: Sendable {
     }
 
     /// The current `Authorization` value; nil if there is no token yet.
-    var authorization: String? { state.withLock { $0.authorization } }
+    package var authorization: String? { state.withLock { $0.authorization } }
 
     /// Refreshes the token before a request if it is due. Waits only if there is no usable token.
-    func prepare() async {
+    package func prepare() async {
         guard origin != nil else { return }
         let now = clock()
         let (isDue, isUsable) = state.withLock { state in
@@ -80,7 +80,7 @@ public final class Credential: Sendable {
     ///
     /// - Parameter refused: The `Authorization` value that the server rejected.
     /// - Returns: true if a different one is now available.
-    func renew(refused: String?) async -> Bool {
+    package func renew(refused: String?) async -> Bool {
         guard let origin else { return false }
         let now = clock()
         let (mayRead, token) = state.withLock { state -> (Bool, String?) in
@@ -173,4 +173,41 @@ public final class Credential: Sendable {
         state.renewAt = now &+ reading.renewAfter
         state.expiresAt = reading.expiresAfter.map { now &+ $0 } ?? .max
     }
+}
+
+/// The source of a server's bearer token: a file, a program or an issuing service.
+///
+/// Never called on an event loop's thread, and never concurrently.
+public protocol TokenOrigin: Sendable {
+    /// Minimum interval between reads caused by the server rejecting the token, in nanoseconds, so that reads do not grow with the number of
+    /// rejections. FIRST uses the same status for missing permissions, where a new token does not help.
+    var refusalPause: UInt64 { get }
+
+    /// Reads the token again.
+    ///
+    /// - Parameter refused: The token that the server has just rejected; nil for a scheduled renewal.
+    func read(refused: String?) async throws(TokenFailure) -> TokenReading
+}
+
+/// A token and its validity, in nanoseconds from when it was read.
+public struct TokenReading: Sendable, Equatable {
+    public var token: String
+    /// After this time the token is reloaded, but stays in use meanwhile.
+    public var renewAfter: UInt64
+    /// After this time a reload must be attempted before the token is used; nil if it never expires.
+    public var expiresAfter: UInt64?
+
+    public init(token: String, renewAfter: UInt64, expiresAfter: UInt64? = nil) {
+        self.token = token
+        self.renewAfter = renewAfter
+        self.expiresAfter = expiresAfter
+    }
+}
+
+/// Why no token could be obtained. Never contains a token.
+public struct TokenFailure: Error, Sendable, Equatable, CustomStringConvertible {
+    public let description: String
+    public init(_ description: String) { self.description = description }
+
+    package static let noThread = TokenFailure("no thread is left: raise TasksMax or ulimit -u")
 }

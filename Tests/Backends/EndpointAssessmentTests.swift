@@ -1,6 +1,7 @@
 import Gossip
 import Testing
 
+@testable import Backends
 @testable import Routing
 
 /// What follows from the endpoint's heartbeat, the status function and our own requests.

@@ -1,6 +1,7 @@
 import Testing
 import Transport
 
+@testable import Backends
 @testable import Routing
 
 /// What a function may make of the head that a client gets.

@@ -1,13 +1,12 @@
 import Base
-import Globus
 
 /// A FIRST gateway's error, parsed from any of its shapes: `{"error":{"code","message","info"}}`, nginx's
 /// `{"error":"…","message","retry_after"}`, `{"detail":"…"}`, `{"detail":[{"type","loc","msg"}]}`, a web page or a line of text.
-struct FirstError: Equatable {
+package struct FirstError: Equatable {
     var status: Int
     /// FIRST's own error code, such as `cluster_not_found`.
     var code: String?
-    var message: String
+    package var message: String
     /// The invalid field of the request.
     var parameter: String?
     var retryAfterSeconds: Int?
@@ -19,7 +18,7 @@ struct FirstError: Equatable {
     }
 
     /// - Parameter otherwise: The message to use if the body has none.
-    init(status: Int, body: [UInt8], otherwise: String? = nil) {
+    package init(status: Int, body: [UInt8], otherwise: String? = nil) {
         self.init(status: status, message: otherwise ?? "the FIRST gateway answered \(status)")
         guard let root = try? WireJSON.parse(body) else { return }
         switch root["error"] {
@@ -169,10 +168,10 @@ struct UpstreamRefusal: Equatable {
     var body: String
 
     init?(inText text: String) {
-        let failure = RemoteFailure(exceptionText: text)
-        guard let status = failure.upstreamStatus, (400..<600).contains(status) else { return nil }
-        self.status = status
-        body = Self.openAIBody(failure.upstreamBody ?? "", status: status)
+        guard let response = UpstreamErrorResponse(message: PythonException(text: text).message), response.status >= 400
+        else { return nil }
+        status = response.status
+        body = Self.openAIBody(response.body ?? "", status: status)
     }
 
     private static func openAIBody(_ text: String, status: Int) -> String {

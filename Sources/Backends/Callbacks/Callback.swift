@@ -1,15 +1,16 @@
 import Base
 import CLinux
+import Routing
 import Transport
 import Trust
 
 /// The channel through which one task's function sends back its response, authenticated by a secret that only this task was given.
-public final class Callback: Sendable {
+final class Callback: Sendable {
     /// A version 4 UUID that identifies the task in the callback URL.
-    public let name: String
+    let name: String
     /// 43 characters of base64url: 256 bits.
     let secret: String
-    public let answer = ResponseChannel()
+    let answer = ResponseChannel()
     fileprivate let userEndpoint: String
     /// Model, endpoint and request, for messages.
     let fields: String
@@ -41,7 +42,7 @@ public final class Callback: Sendable {
     /// Starts the response with the inference server's head.
     ///
     /// - Returns: false if no one will read the body.
-    public func begin(_ head: ResponseChannel.Head) -> Bool {
+    func begin(_ head: ResponseChannel.Head) -> Bool {
         // A 401 concerns the site's key, because the server never sees a user's token.
         guard head.status != 401 else {
             fail(.refusedKey)
@@ -52,7 +53,7 @@ public final class Callback: Sendable {
     }
 
     /// Fails the response: with an error status if nothing was sent yet, otherwise in the stream. Only the first failure counts.
-    public func fail(_ failure: TaskFailure) {
+    func fail(_ failure: TaskFailure) {
         let isFirst = state.withLock { state in
             defer { state.failure = state.failure ?? failure }
             return state.failure == nil
@@ -78,12 +79,12 @@ public final class Callback: Sendable {
     var isStalled: Bool { state.withLock { $0.isStalled } }
 
     /// Whether this is the task's secret; compared in constant time.
-    public func admits(_ presented: UnsafeRawBufferPointer) -> Bool {
+    func admits(_ presented: UnsafeRawBufferPointer) -> Bool {
         constantTimeEqual(Array(presented), Array(secret.utf8))
     }
 
     /// Claims the callback. Returns true only for the first connection, which delivers the response.
-    public func take() -> Bool {
+    func take() -> Bool {
         state.withLock { state in
             defer { state.isTaken = true }
             return !state.isTaken
@@ -100,7 +101,7 @@ public final class Callback: Sendable {
     }
 
     /// Records that the function is running.
-    public func started() {
+    func started() {
         let action = state.withLock { state in
             state.hasStarted = true
             let action = state.startAction
@@ -111,13 +112,13 @@ public final class Callback: Sendable {
         report(.started)
     }
 
-    public var hasStarted: Bool { state.withLock { $0.hasStarted } }
+    var hasStarted: Bool { state.withLock { $0.hasStarted } }
 
     /// Holds back the last event of a FIRST stream until the task's result arrives.
-    public func holdEnd(_ event: [UInt8]) { state.withLock { $0.heldEnd = event } }
+    func holdEnd(_ event: [UInt8]) { state.withLock { $0.heldEnd = event } }
 
     /// Records that the function has sent everything; only the task's result is outstanding.
-    public func done(_ event: [UInt8]) {
+    func done(_ event: [UInt8]) {
         let action = state.withLock { state in
             state.heldEnd = event
             state.isDone = true
@@ -129,7 +130,7 @@ public final class Callback: Sendable {
     }
 
     /// True after `done`; no more data is accepted.
-    public var isDone: Bool { state.withLock { $0.isDone } }
+    var isDone: Bool { state.withLock { $0.isDone } }
 
     /// Sets the action to run when the function reports that it is done.
     func onDone(_ action: @escaping @Sendable () -> Void) { state.withLock { $0.doneAction = action } }
@@ -143,12 +144,12 @@ public final class Callback: Sendable {
 }
 
 /// The pending callbacks, by name.
-public final class CallbackTable: Sendable {
+final class CallbackTable: Sendable {
     private let open = Locked<[String: Callback]>([:])
     /// When a running task last ended at each user endpoint, in monotonic nanoseconds.
     private let lastEnded = Locked<[String: UInt64]>([:])
 
-    public init() {}
+    init() {}
 
     /// Creates a callback with a new name and secret. Close it when the task has ended.
     func make(at userEndpoint: String, fields: String, report: @escaping @Sendable (TaskEvent) -> Void) -> Callback {
@@ -158,7 +159,7 @@ public final class CallbackTable: Sendable {
     }
 
     /// Registers the callback of a task that `meshnode globus check` submits.
-    public func expect(name: String, secret: String, report: @escaping @Sendable (TaskEvent) -> Void) -> Callback {
+    func expect(name: String, secret: String, report: @escaping @Sendable (TaskEvent) -> Void) -> Callback {
         add(Callback(name: name, secret: secret, userEndpoint: "", fields: "request=\(name)", report: report))
     }
 
@@ -167,9 +168,9 @@ public final class CallbackTable: Sendable {
         return callback
     }
 
-    public func find(_ name: String) -> Callback? { open.withLock { $0[name] } }
+    func find(_ name: String) -> Callback? { open.withLock { $0[name] } }
 
-    public func close(_ callback: Callback) {
+    func close(_ callback: Callback) {
         if callback.hasStarted {
             lastEnded.withLock {
                 // Bound the table, because peers' offers also name user endpoints.
@@ -189,7 +190,7 @@ public final class CallbackTable: Sendable {
     }
 
     /// The number of pending callbacks.
-    public var count: Int { open.withLock { $0.count } }
+    var count: Int { open.withLock { $0.count } }
 }
 
 /// UUIDs as text (RFC 9562).
@@ -209,47 +210,15 @@ enum UUIDText {
     }
 }
 
-/// A task's response as the relay reads it, whether it came by callback or in the task's result.
-final class TaskResponse: ResponseSource {
-    private let channel: ResponseChannel
-    private let head: ResponseChannel.Head
-    private let client: RequestCancellation
-    /// The chunk returned last.
-    private var chunk = ByteBuffer()
-
-    /// - Parameter client: The cancellation of the request that waits for the response.
-    init(_ channel: ResponseChannel, _ head: ResponseChannel.Head, client: RequestCancellation) {
-        self.channel = channel
-        self.head = head
-        self.client = client
-    }
-
-    var status: Int { head.status }
-    var isEventStream: Bool { head.contentType.lowercased().hasPrefix("text/event-stream") }
-    var announcedLength: Int? { nil }
-
-    func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
-        sink.field("Content-Type", head.contentType)
-        if let seconds = head.retryAfterSeconds { sink.field("Retry-After", seconds) }
-        if head.isBuffered { sink.field("X-Mesh-Stream", "buffered") }
-    }
-
-    func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
-        chunk.removeAll()
-        guard try await channel.take(into: &chunk, for: client, deadline: deadline) else { return nil }
-        return chunk.readable
-    }
-}
-
 /// Sanitizes the response head that a function reports, so that it is safe to send to a client.
-public enum AnswerFields {
+enum AnswerFields {
     /// Builds the head of a response that a function streams or returns.
     ///
     /// - Parameters:
     ///   - contentType: Used if it has at most 256 printable ASCII characters; JSON otherwise.
     ///   - retryAfter: Seconds, clamped to one hour.
     /// - Returns: nil unless the status is a final HTTP status, 200 to 599.
-    public static func head(status: Int?, contentType: String?, retryAfter: Int?, isBuffered: Bool = false)
+    static func head(status: Int?, contentType: String?, retryAfter: Int?, isBuffered: Bool = false)
         -> ResponseChannel.Head?
     {
         guard let status, (200...599).contains(status) else { return nil }

@@ -1,23 +1,7 @@
 import Base
 import FoundationEssentials
+import Routing
 import Transport
-
-/// The capabilities that a server has shown a model to have or to lack. One in neither set is unknown.
-struct Abilities: Sendable, Equatable {
-    private(set) var has: Capabilities = []
-    private(set) var lacks: Capabilities = []
-
-    /// - Parameter showsCapability: nil if unknown.
-    mutating func record(_ capability: Capabilities, _ showsCapability: Bool?) {
-        guard let showsCapability else { return }
-        if showsCapability { has.insert(capability) } else { lacks.insert(capability) }
-    }
-
-    mutating func add(_ other: Abilities) {
-        has.formUnion(other.has)
-        lacks.formUnion(other.lacks)
-    }
-}
 
 /// A request that shows whether a server supports a route for its model. It costs nothing, because it is rejected as incomplete before anything
 /// runs.
@@ -148,5 +132,34 @@ extension ServerPoll {
             guard error.code == .endOfStream || error.code == .connectionLost else { throw error }
             return nil
         }
+    }
+}
+
+extension ServerPoll {
+    /// Detects a server's routes, once per server lifetime: an empty request gets a validation error if the route exists, and 404 if not.
+    ///
+    /// - Parameter engine: The engine name that the server reports.
+    func learnRoutes(engine: String?) async throws(TransportError) {
+        guard !server.nativeRoutes.areKnown else { return }
+        var found: [InferenceRoute] = []
+        for route in InferenceRoute.allCases where route.isTranslated {
+            // llama.cpp's response events lack the indices that clients need to assemble a response, and its final events lack a reason.
+            if route == .responses, engine == "llama.cpp" { continue }
+            var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
+            if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
+            let answer: BufferedHTTPResponse
+            do throws(TransportError) {
+                answer = try await pool.request(
+                    server.upstream, method: "POST", target: server.basePath + route.path.description, fields: fields,
+                    body: Array("{}".utf8), limit: 1 << 20, deadline: deadline)
+            } catch {
+                // The server has just answered other requests, so a closed connection means that it lacks the route.
+                guard error.code == .endOfStream || error.code == .connectionLost else { throw error }
+                continue
+            }
+            // Some servers respond with 200 to unknown routes.
+            if ![200, 401, 403, 404, 405, 501].contains(answer.status) { found.append(route) }
+        }
+        server.nativeRoutes.learn(found)
     }
 }

@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Gossip
+import Routing
 import Transport
 
 /// One poll of the models of a cluster behind a FIRST gateway.
@@ -113,28 +114,6 @@ struct FirstPoll {
         let error = FirstError(status: answer.status, body: answer.body)
         return "\(answer.status) \(error.message.prefix(300))"
     }
-}
-
-/// The location of a site's models behind a FIRST gateway (argonne-lcf/FIRST, version 1). Requests go to `{gateway}/{cluster}/{framework}/v1/…`;
-/// states come from `{gateway}/{cluster}/jobs` and `{gateway}/list-endpoints`.
-public struct FirstGateway: Sendable, Equatable {
-    /// The path of the gateway's URL without a trailing slash, such as `/resource_server`.
-    public var path: String
-    public var cluster: String
-    /// A label in the gateway's catalog, such as `vllm`; not a protocol.
-    public var framework: String
-    /// The walltime limit of a job, in seconds. The gateway reports only elapsed time, never this limit.
-    public var walltimeSeconds: Double?
-
-    public init(path: String, cluster: String, framework: String, walltimeSeconds: Double? = nil) {
-        self.path = path
-        self.cluster = cluster
-        self.framework = framework
-        self.walltimeSeconds = walltimeSeconds
-    }
-
-    /// The path prefix before `/v1/…`.
-    public var basePath: String { "\(path)/\(cluster)/\(framework)" }
 }
 
 /// The state of each model according to a FIRST gateway's `/{cluster}/jobs`: `{running:[…],queued:[…],stopped:[…],others:[…],…}`, where each job

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Gossip
+import Routing
 
 /// An entry in an inference server's model list, `/v1/models`. Apart from the id, each server has its own members, and some reuse the same names
 /// differently, so anything unreadable counts as absent.
@@ -125,68 +126,6 @@ enum ServerEngine: String {
         case .sglang: "SGLang"
         case .simulated: "simulated"
         }
-    }
-}
-
-/// The response of llama.cpp, or the simulated server, at `/props`.
-struct ServerProperties: Decodable, Equatable {
-    var slots: Int?
-    /// Context length of one slot, in tokens.
-    var contextTokens: Int?
-    /// Whether the server is a router, which loads and unloads several models, each with its own server.
-    var isRouter = false
-    /// Whether the router loads a model on its first request.
-    var loadsOnRequest = false
-    /// Whether the weights are unloaded until the next request.
-    var isSleeping = false
-    /// Supported input modalities; nil if not reported.
-    var acceptsImages: Bool?
-    var acceptsAudio: Bool?
-
-    private enum Key: String, CodingKey {
-        case role, modalities
-        case slots = "total_slots"
-        case defaults = "default_generation_settings"
-        case loadsOnRequest = "models_autoload"
-        case isSleeping = "is_sleeping"
-    }
-
-    private struct Defaults: Decodable {
-        var contextTokens: Int?
-        enum CodingKeys: String, CodingKey { case contextTokens = "n_ctx" }
-    }
-
-    private struct Modalities: Decodable {
-        var vision: Bool?
-        var audio: Bool?
-    }
-
-    init(from decoder: any Decoder) throws {
-        let members = try decoder.container(keyedBy: Key.self)
-        isRouter = (try? members.decode(String.self, forKey: .role)) == "router"
-        // Routers that do not report this load on request by default.
-        loadsOnRequest = isRouter && (try? members.decode(Bool.self, forKey: .loadsOnRequest)) ?? true
-        isSleeping = (try? members.decode(Bool.self, forKey: .isSleeping)) ?? false
-        slots = (try? members.decode(Int.self, forKey: .slots)).flatMap { $0 > 0 ? $0 : nil }
-        let context = (try? members.decode(Defaults.self, forKey: .defaults))?.contextTokens
-        contextTokens = context.flatMap { $0 > 0 ? $0 : nil }
-        let modalities = try? members.decode(Modalities.self, forKey: .modalities)
-        acceptsImages = modalities?.vision
-        acceptsAudio = modalities?.audio
-    }
-
-    /// Parses the body; nil unless it is a JSON object.
-    init?(_ body: [UInt8]) {
-        guard let read = try? JSONDecoder().decode(Self.self, from: Data(body)) else { return nil }
-        self = read
-    }
-
-    /// Merges these properties into a model's observation.
-    func add(to seen: inout Observation) {
-        seen.slots = slots
-        if let contextTokens { seen.contextTokens = contextTokens }
-        seen.abilities.record(.images, acceptsImages)
-        seen.abilities.record(.audio, acceptsAudio)
     }
 }
 

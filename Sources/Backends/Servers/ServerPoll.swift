@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Gossip
+import Routing
 import Synchronization
 import Transport
 
@@ -154,7 +155,7 @@ struct ServerPoll {
 
 /// Polls one inference server at an interval, and immediately when its idle connection closes, which is the first sign that a local server has
 /// died.
-public final class HealthPoller: Sendable {
+final class HealthPoller: Sendable {
     private let server: InferenceServer
     private let models: [LocalModel]
     private let interval: UInt64
@@ -166,7 +167,7 @@ public final class HealthPoller: Sendable {
     ///   - interval: Nanoseconds between polls.
     ///   - timeout: Timeout of each request of a poll, in nanoseconds.
     ///   - changed: Called after the first poll and after each that changes the catalog.
-    public init(
+    init(
         server: InferenceServer, models: [LocalModel], interval: UInt64, timeout: UInt64,
         changed: @escaping @Sendable () -> Void
     ) {
@@ -178,17 +179,17 @@ public final class HealthPoller: Sendable {
     }
 
     /// Polls until `stop`.
-    public func start(on worker: Worker) {
+    func start(on worker: Worker) {
         worker.spawn { context in await self.watch(context) }
     }
 
     /// Whether it polls exactly these models at this server.
-    public func watches(_ models: [LocalModel], at server: InferenceServer) -> Bool {
+    func watches(_ models: [LocalModel], at server: InferenceServer) -> Bool {
         server === self.server && models.elementsEqual(self.models, by: ===)
     }
 
     /// Stops before the next poll; returns immediately.
-    public func stop() { isStopped.store(true, ordering: .relaxed) }
+    func stop() { isStopped.store(true, ordering: .relaxed) }
 
     private func pollServer(_ context: WorkerContext) async -> ServerPoll.Report {
         if let credential = server.credential, credential.authorization == nil {
@@ -220,7 +221,8 @@ public final class HealthPoller: Sendable {
             for model in models {
                 let seen = report.models[model.upstreamModel] ?? Observation(state: report.absent)
                 if model.observe(seen) { isNew = true }
-                model.observeLoad(report.load(of: model.upstreamModel))
+                let load = report.load(of: model.upstreamModel)
+                model.observeLoad(running: load.running ?? 0, waiting: load.waiting ?? 0)
                 model.runMaintenance()
             }
             if isNew { changed() }
@@ -231,7 +233,7 @@ public final class HealthPoller: Sendable {
 }
 
 /// The result of one probe of an inference server, for the operator who sets it up.
-public enum ServerProbe: Sendable, Equatable {
+package enum ServerProbe: Sendable, Equatable {
     /// The server accepts the key and has these models; nil if its list has another format.
     case lists(models: [String]?)
     /// The server rejects the key or requires one; the status is 401 or 403.
@@ -243,12 +245,12 @@ public enum ServerProbe: Sendable, Equatable {
 
 extension InferenceServer {
     /// Whether a key is sent to the server.
-    public var hasKey: Bool { credential != nil }
+    package var hasKey: Bool { credential != nil }
 
     /// Requests the server's model list once, with its key.
     ///
     /// - Parameter deadline: Monotonic nanoseconds.
-    public func probe(_ pool: ConnectionPool, deadline: UInt64) async -> ServerProbe {
+    package func probe(_ pool: ConnectionPool, deadline: UInt64) async -> ServerProbe {
         // A FIRST gateway has no model list at this path, so request the cluster's jobs, as the node's polls do.
         let path = gateway.map { "\($0.path)/\($0.cluster)/jobs" } ?? "\(basePath)/v1/models"
         await credential?.prepare()

@@ -2,20 +2,21 @@ import Base
 import CLinux
 import Globus
 import Gossip
+import Routing
 import Transport
 
 /// How to run the status function for the models of one endpoint.
-public struct StatusRequest: Sendable {
+package struct StatusRequest: Sendable {
     /// UUIDs of the endpoint that runs it and, once registered, of the function.
-    public var endpoint: String
-    public var function: @Sendable () -> String?
+    package var endpoint: String
+    package var function: @Sendable () -> String?
     /// The function's argument, a JSON object.
-    public var requestJSON: String
-    public var intervalSeconds: Double
+    package var requestJSON: String
+    var intervalSeconds: Double
     /// Whether models also run at that endpoint, in which case its nodes are scheduler jobs.
-    public var isEndpointOfModels: Bool
+    var isEndpointOfModels: Bool
 
-    public init(
+    init(
         endpoint: String, function: @escaping @Sendable () -> String?, requestJSON: String, intervalSeconds: Double,
         isEndpointOfModels: Bool
     ) {
@@ -28,7 +29,7 @@ public struct StatusRequest: Sendable {
 }
 
 /// Monitors the models behind one Globus Compute endpoint.
-public final class EndpointMonitor: Sendable {
+final class EndpointMonitor: Sendable {
     /// The backend whose client and configuration are used to query the endpoint.
     private let backend: GlobusBackend
     private let models: [(model: LocalModel, backend: GlobusBackend)]
@@ -60,14 +61,14 @@ public final class EndpointMonitor: Sendable {
     ///   - interval: Nanoseconds between polls. The service's response is cached for a minute regardless.
     ///   - changed: Called after the first poll and after each that changes the catalog.
     ///   - onJobs: Receives the resource usage of these models' jobs whenever it is reported.
-    public init(
+    init(
         backend: GlobusBackend, models: [LocalModel], status: StatusRequest?, interval: UInt64,
         changed: @escaping @Sendable () -> Void, onJobs: @escaping @Sendable ([ScheduledJob]) -> Void,
         log: @escaping @Sendable (String) -> Void
     ) {
         self.backend = backend
         self.models = models.compactMap { model in
-            if case .globus(let backend) = model.backend { (model, backend) } else { nil }
+            if case .tasks(let backend as GlobusBackend) = model.backend { (model, backend) } else { nil }
         }
         self.status = status
         self.interval = interval
@@ -77,7 +78,7 @@ public final class EndpointMonitor: Sendable {
     }
 
     /// Monitors until the process exits.
-    public func start(on worker: Worker) {
+    func start(on worker: Worker) {
         for (_, backend) in models {
             backend.onChange { worker.spawn { _ in if self.updateModels() { self.changed() } } }
         }
@@ -331,15 +332,7 @@ struct EndpointAssessment: Sendable {
     }
 }
 
-/// A job of a site's scheduler that runs a model of this node.
-public struct ScheduledJob: Sendable, Equatable {
-    /// The scheduler's job id.
-    public var id: String
-    public var model: String
-    /// The job's nodes attributed to this model. Models that share a job get equal parts.
-    public var nodes: Double
-    public var elapsedSeconds: Int
-
+extension ScheduledJob {
     private static let maxJobs = 200
     private static let maxNodes = 100_000.0
     private static let maxSeconds = 10_000_000.0

@@ -1,5 +1,6 @@
 import Base
 import Globus
+import Routing
 import Transport
 import Trust
 
@@ -167,7 +168,7 @@ enum OpenAIError {
 }
 
 /// Why a task produced no response.
-public struct TaskFailure: Sendable, Equatable {
+struct TaskFailure: Sendable, Equatable {
     /// Who is at fault. Only failures that no user can cause count against a site, so that one user cannot make a model unavailable to others.
     enum Fault: Sendable {
         case request
@@ -179,7 +180,7 @@ public struct TaskFailure: Sendable, Equatable {
 
     var status: Int
     var code: String
-    public var message: String
+    var message: String
     var fault = Fault.request
     var retryAfterSeconds: Int?
 
@@ -189,7 +190,7 @@ public struct TaskFailure: Sendable, Equatable {
 
 extension TaskFailure {
     /// A failure that our function reports, in its `E` frame or its result.
-    public init(functionCode code: String, message: String) {
+    init(functionCode code: String, message: String) {
         let fault: Fault =
             switch code {
             case "missing_key", "server_not_allowed": .setup
@@ -203,7 +204,7 @@ extension TaskFailure {
 }
 
 /// An event that a task reveals about its endpoint.
-public enum TaskEvent: Sendable, Equatable {
+enum TaskEvent: Sendable, Equatable {
     /// The function has called back.
     case started
     /// The inference server has responded, in the callback or in the task's result.
@@ -215,7 +216,7 @@ public enum TaskEvent: Sendable, Equatable {
 struct TaskHistory: Sendable {
     /// Failures in a row after which the model is `failed`.
     static let failureLimit = 3
-    static let retrySeconds: UInt64 = 30
+    static let retrySeconds = UInt64(Observation.failedRetrySeconds)
     /// The pause after a failed job, in seconds. It doubles with each further failure, up to 16 minutes.
     static let setupRetrySeconds: UInt64 = 60
 

@@ -15,25 +15,27 @@ struct ProgramFault: Error {
 }
 
 /// Runs a program to completion within time and output limits. Blocks the calling thread.
-enum ProgramRun {
-    struct Limits {
-        var seconds = 10.0
+package enum ProgramRun {
+    package struct Limits {
+        package var seconds: Double
         /// Maximum bytes of standard output. Standard error is truncated at the same size.
         var outputBytes = 64 << 10
+
+        package init(seconds: Double = 10) { self.seconds = seconds }
     }
 
-    struct Output {
-        var text: [UInt8]
-        var errors: [UInt8]
+    package struct Output {
+        package var text: [UInt8]
+        package var errors: [UInt8]
         /// The exit status in the shell's convention: above 128 means a signal.
-        var status: Int32
+        package var status: Int32
 
-        var ending: String { status > 128 ? "signal \(status - 128)" : "exit code \(status)" }
+        package var ending: String { status > 128 ? "signal \(status - 128)" : "exit code \(status)" }
     }
 
     /// - Parameter passing: Environment variables to pass on even though they contain secrets.
     /// - Throws: If the program cannot be started, times out or writes too much. It is no longer running then.
-    static func run(_ arguments: [String], passing: [String] = [], limits: Limits) throws(TokenFailure) -> Output {
+    package static func run(_ arguments: [String], passing: [String] = [], limits: Limits) throws(TokenFailure) -> Output {
         let program = arguments.first ?? ""
         guard let output = Pipe(), let errors = Pipe() else {
             throw TokenFailure("\(program) cannot be started: no pipe: \(String(cString: strerror(mesh_errno())))")

@@ -1,0 +1,83 @@
+import Base
+import Synchronization
+import Transport
+
+/// An inference server that this node reaches directly: vLLM, llama.cpp, SGLang, the simulated one. Shared by its models.
+public final class InferenceServer: Sendable {
+    public let upstream: Upstream
+    /// The prefix for `/v1/…` paths: the path of the configured base URL without its `/v1`.
+    public let basePath: String
+    /// `openai`, `first` or `simulated`.
+    public let kind: String
+    /// The credential sent to the server; nil without a key.
+    package let credential: Credential?
+    /// Set where the server is a FIRST gateway.
+    package let gateway: FirstGateway?
+    var isGateway: Bool { if case .some = gateway { true } else { false } }
+    package let nativeRoutes = NativeRoutes()
+    private let learned = Locked<[String: Abilities]>([:])
+    private let hasSlept = Atomic<Bool>(false)
+    private let log: @Sendable (String) -> Void
+
+    /// - Parameter log: Receives operator messages about the server, on every occurrence.
+    public init(
+        upstream: Upstream, basePath: String, kind: String, credential: Credential? = nil, gateway: FirstGateway? = nil,
+        log: @escaping @Sendable (String) -> Void = { _ in }
+    ) {
+        self.upstream = upstream
+        self.basePath = basePath
+        self.kind = kind
+        self.credential = credential
+        self.gateway = gateway
+        self.log = log
+    }
+
+    /// The `Authorization` value for the server; nil without a key.
+    package var authorization: String? { credential?.authorization }
+
+    var rules: ResponseRules { isGateway ? .first : .openAI }
+
+    package func report(_ message: String) { log(message) }
+
+    /// The detected capabilities for a model; nil if it has not been probed since the server came up.
+    package func abilities(of model: String) -> Abilities? { learned.withLock { $0[model] } }
+
+    package func learn(_ abilities: Abilities, of model: String) { learned.withLock { $0[model] = abilities } }
+
+    /// Clears what was learned when the server goes down, because a different one may replace it.
+    package func forget() {
+        nativeRoutes.forget()
+        learned.withLock { $0.removeAll() }
+    }
+
+    /// Whether llama.cpp has ever been seen to unload its weights when idle. Its metrics are then not polled, because that would wake it or keep
+    /// it awake.
+    ///
+    /// - Parameter isSleeping: Whether it is sleeping now.
+    package func setSleeping(_ isSleeping: Bool) -> Bool {
+        if isSleeping { hasSlept.store(true, ordering: .relaxed) }
+        return hasSlept.load(ordering: .relaxed)
+    }
+}
+
+/// The location of a site's models behind a FIRST gateway (argonne-lcf/FIRST, version 1). Requests go to `{gateway}/{cluster}/{framework}/v1/…`;
+/// states come from `{gateway}/{cluster}/jobs` and `{gateway}/list-endpoints`.
+public struct FirstGateway: Sendable, Equatable {
+    /// The path of the gateway's URL without a trailing slash, such as `/resource_server`.
+    public var path: String
+    public var cluster: String
+    /// A label in the gateway's catalog, such as `vllm`; not a protocol.
+    public var framework: String
+    /// The walltime limit of a job, in seconds. The gateway reports only elapsed time, never this limit.
+    public var walltimeSeconds: Double?
+
+    public init(path: String, cluster: String, framework: String, walltimeSeconds: Double? = nil) {
+        self.path = path
+        self.cluster = cluster
+        self.framework = framework
+        self.walltimeSeconds = walltimeSeconds
+    }
+
+    /// The path prefix before `/v1/…`.
+    public var basePath: String { "\(path)/\(cluster)/\(framework)" }
+}

@@ -1,0 +1,68 @@
+import Transport
+
+/// Runs each request as a task at a remote endpoint. The module `Backends` implements it for Globus Compute.
+package protocol TaskBackend: AnyObject, Sendable {
+    /// UUID of the function that tasks run; nil until it is registered.
+    var function: String? { get }
+    /// The current wait before a task is submitted, in seconds.
+    var queueSeconds: Double? { get }
+    /// Whether a task keeps running after its client disconnects: a function that does not stop itself cannot be stopped.
+    var outlivesClients: Bool { get }
+
+    /// Why a task would fail now; nil if one may be submitted.
+    ///
+    /// - Parameter now: monotonic nanoseconds.
+    func unavailableReason(of model: String, at site: String, requestID: String, now: UInt64) -> String?
+    /// - Parameter slot: held until the task ends, even if its client is gone.
+    func submit(_ order: TaskOrder, holding slot: HeldSlot?) throws(RoutingFailure) -> any SubmittedTask
+    /// Submits a request for one token, which makes the endpoint start a job where it has none.
+    func warmUp(onFailure: @escaping @Sendable (String) -> Void)
+}
+
+/// An inference request, as a task carries it.
+package struct TaskOrder {
+    package let path: StaticString
+    /// The client's JSON, with the server's name for the model.
+    package let body: String
+    package let isStream: Bool
+    package let requestID: String
+    package let trace: TraceContext?
+    /// How much longer the client waits.
+    package let deadlineSeconds: Double
+}
+
+extension TaskOrder {
+    package init(_ request: WarmUpRequest, requestID: String, deadlineSeconds: Double) {
+        self.init(
+            path: request.path, body: request.body, isStream: false, requestID: requestID, trace: nil,
+            deadlineSeconds: deadlineSeconds)
+    }
+}
+
+/// An in-flight task. The router ends its use with `didAnswer` or `abandon`.
+package protocol SubmittedTask: Sendable {
+    /// Delivers the response, whether it comes by callback or in the task's result.
+    var response: ResponseChannel { get }
+    /// Whether the service has accepted the task.
+    var isAccepted: Bool { get }
+    /// How long the service may take to accept the task when another site could run it, in nanoseconds.
+    var acceptTimeout: UInt64 { get }
+    /// Whether the task reports its start, so that `hasStarted` is reliable.
+    var reportsStart: Bool { get }
+    var hasStarted: Bool { get }
+    /// The key=value fields that identify the task in messages.
+    var logFields: String { get }
+
+    /// The message for a task that no worker has picked up; nil for any other.
+    func stallReason(at site: String) -> String?
+    /// The client has received the whole response.
+    func didAnswer()
+    /// Nobody reads the response any more.
+    func abandon()
+}
+
+/// A slot that outlives its request, because an abandoned task keeps running.
+package final class HeldSlot: Sendable {
+    private let slot: Slot
+    init(_ slot: consuming Slot) { self.slot = slot }
+}
