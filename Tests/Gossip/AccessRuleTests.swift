@@ -62,12 +62,12 @@ private let cases: [RuleCase] = [
     RuleCase(name: "service account, policy", rule: AccessRule(policies: ["p1"]), user: service, refused: .policy),
 ]
 
-@Test(arguments: cases) func whoIsAdmitted(_ row: RuleCase) {
+@Test(arguments: cases) func rulesAdmitOrRefuse(_ row: RuleCase) {
     let refusal = row.rule.refusal(of: row.user, rule: "site argonne", nowSeconds: now)
     #expect(refusal == row.refused.map { AccessRefusal(rule: "site argonne", part: $0) })
 }
 
-@Test func aLoginFromTheFutureIsNotBelieved() {
+@Test func aFutureLoginTimeIsRejected() {
     var user = alice
     user.authenticatedAt = now + 301
     let rule = AccessRule(authenticatedWithinSeconds: 60)
@@ -89,11 +89,22 @@ private let cases: [RuleCase] = [
     #expect([NamedRule(name: "open", rule: AccessRule())].refusal(of: nil, nowSeconds: now) == nil)
 }
 
-@Test func aRefusalNeverSaysWhoIsAdmitted() {
+@Test func aRefusalDoesNotRevealTheRule() {
     let rule = AccessRule(domains: ["secret.org"], groups: ["hidden"], policies: ["quiet"], users: ["carol"])
     for user in [alice, robot, service] {
         let text = rule.refusal(of: user, rule: "site argonne", nowSeconds: now)?.description ?? ""
         #expect(text.contains("site argonne"))
         for secret in ["secret", "hidden", "quiet", "carol"] { #expect(!text.contains(secret)) }
     }
+}
+
+@Suite struct ProjectTests {
+    @Test(
+        "names",
+        arguments: [
+            ("climate", true), ("proj_abc.2026-x", true), ("7", true), (String(repeating: "a", count: 64), true),
+            (String(repeating: "a", count: 65), false), ("", false), ("-a", false), ("a.", false), ("a b", false),
+            ("a\"b", false), ("a\nb", false), ("klíma", false), ("a/b", false),
+        ])
+    func names(_ text: String, _ isName: Bool) { #expect(Project.isName(text) == isName) }
 }

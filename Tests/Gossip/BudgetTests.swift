@@ -8,17 +8,19 @@ import Testing
     func aDeltaKeepsItsBudgetAndItsOrder(budget: Int) {
         var settings = Settings()
         settings.deltaBytes = budget
-        var bench = Bench(settings: settings)
+        var harness = Harness(settings: settings)
         for index in 0..<20 {
             let id = node("n\(index)")
-            _ = bench.receive(bench.item(id.site, .identity(identity(of: id))))
-            _ = bench.receive(bench.item(id.site, .load(load(running: index))))
-            _ = bench.receive(bench.item(id.site, .catalog(catalog("m\(index)", "another"))))
+            _ = harness.receive(harness.item(id.site, .identity(identity(of: id))))
+            _ = harness.receive(harness.item(id.site, .load(load(running: index))))
+            _ = harness.receive(harness.item(id.site, .catalog(catalog("m\(index)", "another"))))
         }
         var held: [UInt64: DigestEntry] = [:]
         var rounds = 0
         while true {
-            guard case .delta(let delta) = bench.receive(.digest(mask: .max, Array(held.values))).reply?.body else { break }
+            guard case .delta(let delta) = harness.receive(.digest(mask: .max, Array(held.values))).reply?.body else {
+                break
+            }
             if delta.items.isEmpty { break }
             rounds += 1
             let bytes = delta.items.reduce(0) { $0 + $1.token.count }
@@ -26,7 +28,7 @@ import Testing
             #expect(delta.items.map(\.kind.rawValue) == delta.items.map(\.kind.rawValue).sorted())
             for item in delta.items {
                 var entry = held[item.origin] ?? DigestEntry(origin: item.origin, generation: item.version.generation)
-                // The identity of an origin comes before its others.
+                // An origin's identity comes before its other records.
                 #expect(item.kind == .identity || entry.identity > 0)
                 entry[item.kind] = item.version.sequence
                 held[item.origin] = entry
@@ -48,22 +50,22 @@ import Testing
         #expect(network.largestMessage < 2048 + 256 * 22 + 1024)
     }
 
-    /// A storm of catalogs takes all that catalogs may have. What finds out who missed an urgent change goes on, and so does the change.
+    /// While catalogs exhaust their part of the budget, comparisons and identities are still sent.
     @Test func catalogsLeaveRoomForComparisonsAndIdentities() throws {
-        var bench = Bench()
-        _ = bench.receive(bench.item("x", .identity(identity(of: node("x")))), bench.item("x", .catalog(catalog("m"))))
-        func storm(_ bench: inout Bench) {
-            while bench.machine.budget.take(1000, .catalog, bench.machine.settings) {}
+        var harness = Harness()
+        _ = harness.receive(harness.item("x", .identity(identity(of: node("x")))), harness.item("x", .catalog(catalog("m"))))
+        func storm(_ harness: inout Harness) {
+            while harness.machine.budget.take(1000, .catalog, harness.machine.settings) {}
         }
         let other = Summary(hash: 1, nodes: 2)
         for _ in 0..<60 {
-            bench.now = bench.now.adding(seconds: 1)
-            storm(&bench)
-            guard case .digest = bench.receive(.summary(other)).reply?.body else {
+            harness.now = harness.now.adding(seconds: 1)
+            storm(&harness)
+            guard case .digest = harness.receive(.summary(other)).reply?.body else {
                 Issue.record("nothing is compared")
                 return
             }
-            let reply = try #require(bench.receive(.digest(mask: .max, [])).reply)
+            let reply = try #require(harness.receive(.digest(mask: .max, [])).reply)
             guard case .delta(let delta) = reply.body else {
                 Issue.record("no records: \(reply)")
                 return
@@ -72,7 +74,7 @@ import Testing
         }
     }
 
-    /// Comparisons alone never use up what it takes to send what they find.
+    /// Comparisons never consume the budget needed to send the records that they find missing.
     @Test func comparisonsHaveASmallShare() {
         let settings = Settings()
         let start = Instant(nanoseconds: 1_000_000_000)
@@ -96,85 +98,85 @@ import Testing
         #expect(budget.allowance(.state, settings) > 50_000)
     }
 
-    /// One peer's part of the replies is shared out alike.
+    /// The same reserves apply within one peer's share of the budget.
     @Test func catalogsLeaveAPeerRoomForIdentities() {
         let settings = Settings()
         let now = Instant(nanoseconds: 1_000_000_000)
-        var standing = PeerReputation(settings, now: now)
-        while standing.replyAllowance(.catalog, settings, now: now) >= 1000 {
-            _ = standing.admitReply(1000, settings, now: now)
+        var reputation = PeerReputation(settings, now: now)
+        while reputation.replyAllowance(.catalog, settings, now: now) >= 1000 {
+            _ = reputation.admitReply(1000, settings, now: now)
         }
-        #expect(standing.replyAllowance(.state, settings, now: now) > 30_000)
+        #expect(reputation.replyAllowance(.state, settings, now: now) > 30_000)
     }
 
-    @Test func exchangesUnderWayAreBounded() {
+    @Test func inFlightExchangesAreBounded() {
         var settings = Settings()
         settings.maximumPendingExchanges = 8
-        var bench = Bench(settings: settings)
-        for index in 0..<30 { _ = bench.receive(bench.item("n\(index)", .identity(identity(of: node("n\(index)"))))) }
-        var begun = 0
+        var harness = Harness(settings: settings)
+        for index in 0..<30 { harness.introduce("n\(index)") }
+        var started = 0
         for _ in 0..<40 {
-            for directive in bench.receive(.probe(node("n3"))).directives {
-                if case .exchange = directive { begun += 1 }
+            for directive in harness.receive(.probe(node("n3"))).directives {
+                if case .exchange = directive { started += 1 }
             }
         }
-        #expect(begun <= 8)
+        #expect(started <= 8)
     }
 
     @Test func aPeerCannotKeepAConversationGoing() {
-        var bench = Bench()
-        _ = bench.receive(bench.item("peer", .identity(identity(of: node("peer")))))
-        var begun = 0
-        var open = bench.tick(after: 0)
-        while begun < 100 {
+        var harness = Harness()
+        harness.introduce("peer")
+        var started = 0
+        var open = harness.tick(after: 0)
+        while started < 100 {
             guard
                 case .exchange(let id, let contact, _, _)? = open.first(where: {
                     if case .exchange = $0 { true } else { false }
                 }),
                 contact.node == node("peer")
             else { break }
-            begun += 1
+            started += 1
             // Always wants everything.
-            let greedy = Message(.delta(Delta(wants: [DigestEntry(origin: bench.me.digestHash)])))
-            open = bench.machine.onReply(
-                exchange: id, greedy, from: node("peer"), now: bench.now, wallSeconds: bench.wallSeconds,
-                authority: FakeAuthority(signer: bench.me))
+            let greedy = Message(.delta(Delta(wants: [DigestEntry(origin: harness.me.digestHash)])))
+            open = harness.machine.onReply(
+                exchange: id, greedy, from: node("peer"), now: harness.now, wallSeconds: harness.wallSeconds,
+                authority: FakeAuthority(signer: harness.me))
         }
-        #expect(begun <= 4)
+        #expect(started <= 4)
     }
 
-    @Test func loadIsPublishedSeldomOrOnAChange() throws {
-        var bench = Bench()
-        let sequence = { (bench: Bench) in bench.machine.ownRecord(.load)?.record.version.sequence }
-        _ = bench.tick(after: 1)
-        _ = bench.publish(.load(load(running: 4)))
-        #expect(sequence(bench) == 1)
+    @Test func loadIsPublishedPeriodicallyOrAfterALargeChange() throws {
+        var harness = Harness()
+        let sequence = { (harness: Harness) in harness.machine.ownRecord(.load)?.record.version.sequence }
+        _ = harness.tick(after: 1)
+        _ = harness.publish(.load(load(running: 4)))
+        #expect(sequence(harness) == 1)
         // One of eight slots: not enough.
-        _ = bench.publish(.load(load(running: 5)))
-        #expect(sequence(bench) == 1)
-        _ = bench.tick(after: 5)
-        #expect(sequence(bench) == 1)
-        // The newest is kept and goes out when it is time; the machine asks to be called then.
-        _ = bench.publish(.load(load(running: 4, waiting: 1)))
+        _ = harness.publish(.load(load(running: 5)))
+        #expect(sequence(harness) == 1)
+        _ = harness.tick(after: 5)
+        #expect(sequence(harness) == 1)
+        // The newest load is held until it is due, and `nextTick` asks for a tick then.
+        _ = harness.publish(.load(load(running: 4, waiting: 1)))
         var ticks = 0
-        while sequence(bench) == 1, ticks < 20 {
-            _ = bench.tick(after: bench.machine.nextTick.seconds(since: bench.now))
+        while sequence(harness) == 1, ticks < 20 {
+            _ = harness.tick(after: harness.machine.nextTick.seconds(since: harness.now))
             ticks += 1
         }
-        #expect(bench.now.seconds(since: Instant(nanoseconds: 1_000_000_000)) == 11)
-        #expect(bench.machine.view[bench.me]?.load == load(running: 4, waiting: 1))
+        #expect(harness.now.seconds(since: Instant(nanoseconds: 1_000_000_000)) == 11)
+        #expect(harness.machine.view[harness.me]?.load == load(running: 4, waiting: 1))
         // A quarter of the slots more: at once, but at most once a second.
-        _ = bench.tick(after: 1)
-        _ = bench.publish(.load(load(running: 8)))
-        #expect(sequence(bench) == 3)
-        _ = bench.publish(.load(load(running: 0)))
-        #expect(sequence(bench) == 3)
-        _ = bench.tick(after: 1)
-        #expect(sequence(bench) == 4)
+        _ = harness.tick(after: 1)
+        _ = harness.publish(.load(load(running: 8)))
+        #expect(sequence(harness) == 3)
+        _ = harness.publish(.load(load(running: 0)))
+        #expect(sequence(harness) == 3)
+        _ = harness.tick(after: 1)
+        #expect(sequence(harness) == 4)
         // No change, no record.
-        _ = bench.publish(.load(load(running: 0)))
-        _ = bench.tick(after: 100)
-        #expect(sequence(bench) == 4)
+        _ = harness.publish(.load(load(running: 0)))
+        _ = harness.tick(after: 100)
+        #expect(sequence(harness) == 4)
     }
 
     @Test func aStormOfCatalogChangesIsAnnouncedTenTimesASecond() {
@@ -189,10 +191,10 @@ import Testing
     }
 
     @Test(arguments: [(-1.0, 0.05), (0.5, 0.5), (1e9, 60), (.nan, 0.05), (.infinity, 60)])
-    func settingsStayInTheirRange(value: Double, kept: Double) {
+    func settingsStayInTheirRange(value: Double, expected: Double) {
         var settings = Settings()
         settings.periodSeconds = value
-        #expect(settings.periodSeconds == kept)
+        #expect(settings.periodSeconds == expected)
         #expect(settings.$periodSeconds == 0.05...60)
     }
 }

@@ -3,9 +3,9 @@ import Testing
 @testable import Gossip
 
 @Suite struct ChaosTests {
-    /// A minute of everything at once; then peace, in which all views must become equal and right.
+    /// Injects random faults for a minute, then repairs them all.
     @Test(arguments: UInt64(1)...20)
-    func peaceFollowsAnyTrouble(seed: UInt64) throws {
+    func viewsConvergeAfterRandomFaults(seed: UInt64) throws {
         var settings = Settings()
         settings.deadAfterSeconds = 15
         settings.forgetAfterSeconds = 15
@@ -15,7 +15,7 @@ import Testing
         for _ in 0..<30 {
             network.perform(randomOperation(of: network, &random))
             network.perform(.run(random.unit() * 4))
-            checkThatNothingWentBack(network)
+            checkInvariants(network)
         }
         network.perform(.heal)
         for name in network.names {
@@ -45,34 +45,34 @@ import Testing
         }
     }
 
-    /// A node that is seen is seen with one generation, that it signed.
-    private func checkThatNothingWentBack(_ network: TestNetwork) {
+    /// Each node in a view has records of only one generation, which it has really used.
+    private func checkInvariants(_ network: TestNetwork) {
         for machine in network.machines.values {
-            for seen in machine.view.nodes {
-                let versions = [seen.identityVersion, seen.catalogVersion, seen.loadVersion].compactMap { $0 }
-                #expect(versions.allSatisfy { $0.generation == seen.generation })
-                #expect(seen.generation <= network.stored[seen.id] ?? 0)
+            for entry in machine.view.nodes {
+                let versions = [entry.identityVersion, entry.catalogVersion, entry.loadVersion].compactMap { $0 }
+                #expect(versions.allSatisfy { $0.generation == entry.generation })
+                #expect(entry.generation <= network.stored[entry.id] ?? 0)
             }
             #expect(machine.nodes.suspected.count == machine.view.nodes.filter { $0.state == .suspect }.count)
             #expect(machine.pending.count <= machine.settings.maximumPendingExchanges)
         }
     }
 
-    /// Whatever a member with a valid certificate sends, the machine stands, keeps its limits, and writes messages that can be read.
+    /// Whatever a member with a valid certificate sends, the machine does not crash, keeps its limits, and sends decodable messages.
     @Test(arguments: UInt64(1)...5)
     func noMessageBreaksTheMachine(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
-        var bench = Bench()
-        for name in ["peer", "x", "y"] { _ = bench.receive(bench.item(name, .identity(identity(of: node(name))))) }
+        var harness = Harness()
+        for name in ["peer", "x", "y"] { harness.introduce(name) }
         var templates = CodecTests.messages
-        templates.append(Message(.digest(mask: .max, bench.machine.digest(mask: .max))))
-        templates.append(Message(.announce(bench.machine.digest(mask: .max))))
+        templates.append(Message(.digest(mask: .max, harness.machine.digest(mask: .max))))
+        templates.append(Message(.announce(harness.machine.digest(mask: .max))))
         templates.append(
             Message(
-                .delta(Delta(items: [bench.item("z", .identity(identity(of: node("z"))))], isAnnounced: true)),
+                .delta(Delta(items: [harness.item("z", .identity(identity(of: node("z"))))], isAnnounced: true)),
                 claims: [
                     Claim(node: node("x"), version: Version(generation: 7, sequence: 1), state: .dead),
-                    Claim(node: bench.me, version: Version(generation: 100, sequence: 1), state: .suspect),
+                    Claim(node: harness.me, version: Version(generation: 100, sequence: 1), state: .suspect),
                 ]))
         for _ in 0..<3000 {
             var bytes = templates[Int.random(in: 0..<templates.count, using: &random)].encode()
@@ -81,22 +81,22 @@ import Testing
             }
             guard let message = try? Message.decode(bytes) else { continue }
             var directives: [Directive] = []
-            if let id = bench.machine.pending.keys.sorted().first, random.unit() < 0.5 {
-                directives = bench.machine.onReply(
-                    exchange: id, message, from: bench.machine.pending[id]?.contact.node ?? node("peer"), now: bench.now,
-                    wallSeconds: bench.wallSeconds, authority: FakeAuthority(signer: bench.me))
+            if let id = harness.machine.pending.keys.sorted().first, random.unit() < 0.5 {
+                directives = harness.machine.onReply(
+                    exchange: id, message, from: harness.machine.pending[id]?.contact.node ?? node("peer"), now: harness.now,
+                    wallSeconds: harness.wallSeconds, authority: FakeAuthority(signer: harness.me))
             } else {
-                let answer = bench.receive(message.body, claims: message.claims, from: random.unit() < 0.5 ? "peer" : "x")
-                if let reply = answer.reply { #expect(try Message.decode(reply.encode()) == reply) }
-                directives = answer.directives
+                let result = harness.receive(message.body, claims: message.claims, from: random.unit() < 0.5 ? "peer" : "x")
+                if let reply = result.reply { #expect(try Message.decode(reply.encode()) == reply) }
+                directives = result.directives
             }
-            directives += bench.tick(after: random.unit() * 0.3)
+            directives += harness.tick(after: random.unit() * 0.3)
             for case .exchange(_, _, let message, _) in directives {
                 #expect(try Message.decode(message.encode()) == message)
             }
-            #expect(bench.machine.pending.count <= bench.machine.settings.maximumPendingExchanges)
-            #expect(bench.machine.view.nodes.allSatisfy { ["me", "peer", "x", "y", "z"].contains($0.id.site) })
+            #expect(harness.machine.pending.count <= harness.machine.settings.maximumPendingExchanges)
+            #expect(harness.machine.view.nodes.allSatisfy { ["me", "peer", "x", "y", "z"].contains($0.id.site) })
         }
-        #expect(bench.machine.ownRecord(.identity)?.record.version.generation == bench.machine.generation)
+        #expect(harness.machine.ownRecord(.identity)?.record.version.generation == harness.machine.generation)
     }
 }

@@ -24,14 +24,14 @@ import Testing
     ]
 
     @Test(arguments: messages)
-    func comesBackAsItWas(message: Message) throws {
+    func messagesRoundTrip(message: Message) throws {
         let bytes = message.encode()
         #expect(bytes.count == message.encodedByteCount)
         #expect(try Message.decode(bytes) == message)
     }
 
     @Test(arguments: messages)
-    func everyTruncationAndAnythingMoreIsRefused(message: Message) {
+    func truncatedAndTrailingBytesAreRefused(message: Message) {
         let bytes = message.encode()
         for length in 0..<bytes.count {
             #expect(throws: CodecError.self) { try Message.decode(Array(bytes.prefix(length))) }
@@ -39,7 +39,7 @@ import Testing
         #expect(throws: CodecError.trailingBytes) { try Message.decode(bytes + [0]) }
     }
 
-    @Test func mutationsNeverCrashAndWhatIsReadCanBeWritten() throws {
+    @Test func mutatedMessagesAreRefusedOrRoundTrip() throws {
         var random = SeededGenerator(seed: 42)
         for round in 0..<20_000 {
             var bytes = Self.messages[round % Self.messages.count].encode()
@@ -54,22 +54,22 @@ import Testing
     @Test(arguments: [
         ([], CodecError.truncated), ([3, 0, 9], .unknownVersion(3)), ([0, 0, 0, 9], .unknownVersion(0)),
         ([1, 0, 0, 99], .unknownKind(99)),
-        // More claims, entries and items than there may be, and than there are bytes for.
+        // Counts of claims, entries and items above the limit, or above the remaining bytes.
         ([1, 0, 65], .badValue), ([1, 0, 64], .truncated), ([1, 0, 0, 5, 0x10, 0x01], .badValue),
         ([1, 0, 0, 5, 0x10, 0x00], .truncated), ([1, 0, 0, 4, 0, 0, 1, 1], .badValue), ([1, 0, 0, 4, 2], .badValue),
-        // Version 2: a count too large, one longer than it need be, one without an end, flags that there are not.
+        // Version 2: counts that are too large, non-minimal or unterminated, and unknown flags.
         ([2, 65], .badValue), ([2, 64], .truncated), ([2, 0x80, 0x00, 9], .badValue), ([2, 0xff, 0xff], .truncated),
         ([2, 0, 99], .unknownKind(99)), ([2, 0, 4, 4], .badValue), ([2, 0, 5, 0x80, 0x20], .truncated),
         ([2, 0, 5, 0x81, 0x20], .badValue), ([2, 0] + [1] + Array(repeating: 0xff, count: 20), .badValue),
-        // A name that is none.
+        // Invalid names.
         ([1, 0, 0, 7, 1, 0x2d, 1, 0x61], .badValue), ([1, 0, 0, 7, 0, 1, 0x61], .badValue),
         ([1, 0, 0, 7, 1, 0xff, 1, 0x61], .badValue), ([1, 0, 0, 7, 1, 0x41, 1, 0x61], .badValue),
     ])
-    func isRefused(bytes: [UInt8], error: CodecError) {
+    func invalidBytesAreRefused(bytes: [UInt8], error: CodecError) {
         #expect(throws: error) { try Message.decode(bytes) }
     }
 
-    @Test func largerThanAMessageMayBe() {
+    @Test func oversizedMessagesAreRefused() {
         #expect(throws: CodecError.tooLarge) {
             try Message.decode([UInt8](repeating: 1, count: WireLimits.messageBytes + 1))
         }

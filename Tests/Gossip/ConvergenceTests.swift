@@ -51,12 +51,12 @@ import Testing
         let network = TestNetwork(["a", "b"])
         network.script(.start("a", seeds: ["a"]), .run(3))
         #expect(network.notices.filter { $0.notice == .seedIsSelf(address: "a:8200") }.count == 1)
-        let begun = network.machines[node("a")]?.counters.exchangesStarted
+        let started = network.machines[node("a")]?.counters.exchangesStarted
         network.script(.run(10))
-        #expect(network.machines[node("a")]?.counters.exchangesStarted == begun)
+        #expect(network.machines[node("a")]?.counters.exchangesStarted == started)
     }
 
-    @Test func aSeedThatComesLateIsFound() throws {
+    @Test func aSeedThatStartsLateIsFound() throws {
         let network = TestNetwork(["a", "b"])
         network.script(.start("b", seeds: ["a"]), .run(120), .start("a", seeds: []))
         _ = try #require(network.seconds(until: 3) { network.isConverged && network.models(of: "b", at: "a") != nil })

@@ -50,7 +50,7 @@ private let testCases: [PolicyCase] = [
     PolicyCase(["export-controlled"], all, .onSite, away: true, nil),
     PolicyCase(["export-controlled"], all, .globusCloud, away: true, .path(.globusCloud, ["export-controlled"])),
     PolicyCase(["cloud"], all, .globusCloud, away: true, nil),
-    // Each label must be accepted, and allow the way.
+    // Each class must be accepted and must allow the path.
     PolicyCase(["cloud", "phi"], ["cloud"], .onSite, .classNotAccepted("phi")),
     PolicyCase(["cloud", "phi"], all, .globusCloud, .path(.globusCloud, ["cloud", "phi"])),
     PolicyCase(["cloud", "phi"], all, .onSite, nil),
@@ -60,13 +60,13 @@ private let testCases: [PolicyCase] = [
     let model = variant(testCase.accepts, testCase.path)
     let demands = try policy.demands(of: user(), requested: testCase.classes, nowSeconds: 1)
     #expect(demands.refusal(by: model, at: "gamma", isAway: testCase.isAway) == testCase.expected)
-    // The serving site comes to the same by what it is told.
+    // The serving site reaches the same result from the forwarded classes.
     #expect(
         policy.demands(forwarded: testCase.classes).refusal(by: model, at: "gamma", isAway: testCase.isAway)
             == testCase.expected)
 }
 
-@Test func aClassThatIsNotKnownIsAnError() {
+@Test func anUnknownClassIsAnError() {
     #expect(throws: UnknownDataClass(name: "secret", known: all)) {
         try policy.demands(of: user(), requested: ["phi", "secret"], nowSeconds: 1)
     }
@@ -75,27 +75,27 @@ private let testCases: [PolicyCase] = [
     }
 }
 
-/// A peer may tell any label: what this site does not know its models do not take, whatever their catalog says.
+/// A peer may forward any class. An unknown one is refused even if the model's catalog lists it.
 @Test func aServingSiteRefusesClassesThatItDoesNotKnow() {
     let restrictions = policy.demands(forwarded: ["secret"])
     #expect(restrictions.refusal(by: variant([], .onSite), at: "beta", isAway: true) == .classNotAccepted("secret"))
     #expect(restrictions.refusal(by: variant(["secret"], .onSite), at: "beta", isAway: false) == .path(.onSite, ["secret"]))
 }
 
-@Test func usersDataStaysWhereTheirSiteLetsItGo() throws {
+@Test func residencyRulesRestrictSites() throws {
     func refusal(_ user: UserIdentity?, at site: String) throws -> DataRefusal? {
         try policy.demands(of: user, requested: [], nowSeconds: 1).refusal(by: variant([], .onSite), at: site, isAway: true)
     }
     #expect(try refusal(user(), at: "gamma") == nil)
     #expect(try refusal(user("anl.gov"), at: "beta") == nil)
     #expect(try refusal(user("anl.gov"), at: "gamma") == .residency(["alpha", "beta"]))
-    // Every rule that binds a user holds.
+    // All rules that match the user apply.
     #expect(try refusal(user("anl.gov", groups: ["g1"]), at: "beta") == .residency(["alpha"]))
-    // Of whom nothing is known every rule binds.
+    // Every rule applies to an unknown user.
     #expect(try refusal(nil, at: "beta") != nil)
 }
 
-@Test func someUsersDataHasAClassWhateverTheySay() throws {
+@Test func assumedClassesApplyWithoutBeingDeclared() throws {
     let demands = try policy.demands(of: user(groups: ["clinic"]), requested: ["cloud"], nowSeconds: 1)
     #expect(demands.classes == ["cloud", "phi"])
     #expect(demands.paths == [.onSite])

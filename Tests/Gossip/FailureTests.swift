@@ -12,7 +12,7 @@ import Testing
                 network.state(of: "s2", at: "s0") == .unreachable && network.state(of: "s2", at: "s1") == .unreachable
             })
         #expect(seconds < 5)
-        // By way of suspicion, at both.
+        // Both observers suspected it first.
         for observer in ["s0", "s1"] {
             let states = network.changes.filter { $0.observer == node(observer) }.map(\.change)
             #expect(states.contains(.nodeState(node("s2"), from: .alive, to: .suspect)))
@@ -21,7 +21,7 @@ import Testing
     }
 
     @Test(arguments: UInt64(1)...5)
-    func oneOfTwentyIsFoundByAll(seed: UInt64) throws {
+    func aCrashAmongTwentyIsDetectedByAll(seed: UInt64) throws {
         let network = TestNetwork(count: 20, seed: seed)
         network.script(.run(15), .crash("s7"))
         let seconds = try #require(
@@ -47,29 +47,19 @@ import Testing
         network.perform(.run(10))
         let before = try #require(network.machines[node("s1")]?.ownRecord(.identity)?.record.version)
         let claim = Claim(node: node("s1"), version: before, state: .suspect)
-        network.act(node("s1")) {
-            $0.onExchange(
-                Message(.ping, claims: [claim]), from: node("s0"), now: network.now, wallSeconds: network.wallSeconds,
-                authority: FakeAuthority(signer: node("s1"))
-            ).directives
-        }
+        network.inject(Message(.ping, claims: [claim]), from: node("s0"), to: node("s1"))
         network.perform(.run(1))
         let after = Version(generation: before.generation, sequence: before.sequence + 1)
         #expect(network.machines[node("s0")]?.view[node("s1")]?.identityVersion == after)
         #expect(network.machines[node("s2")]?.view[node("s1")]?.identityVersion == after)
     }
 
-    @Test func whoeverHeardTheAccusedJustNowTellsItInsteadOfBelieving() {
+    @Test func aNodeWithRecentContactWarnsTheAccused() {
         let network = TestNetwork(count: 3)
         network.perform(.run(10))
         guard let version = network.machines[node("s1")]?.ownRecord(.identity)?.record.version else { return }
         let claim = Claim(node: node("s1"), version: version, state: .unreachable)
-        network.act(node("s0")) {
-            $0.onExchange(
-                Message(.announce([]), claims: [claim]), from: node("s2"), now: network.now,
-                wallSeconds: network.wallSeconds, authority: FakeAuthority(signer: node("s0"))
-            ).directives
-        }
+        network.inject(Message(.announce([]), claims: [claim]), from: node("s2"), to: node("s0"))
         #expect(network.state(of: "s1", at: "s0") == .alive)
         network.perform(.run(1))
         #expect(network.machines[node("s0")]?.view[node("s1")]?.identityVersion?.sequence == version.sequence + 1)
@@ -82,15 +72,10 @@ import Testing
         let before = try #require(network.machines[suspect]?.ownRecord(.identity)?.record.version)
         let witness = try #require(
             network.names.dropFirst(2).map { node($0) }.first {
-                network.machines[$0]?.nodes[suspect]?.answered(within: 4, of: network.now) == false
+                network.machines[$0]?.nodes[suspect]?.hasResponded(within: 4, of: network.now) == false
             })
         let claim = Claim(node: suspect, version: before, state: .suspect)
-        network.act(witness) {
-            $0.onExchange(
-                Message(.announce([]), claims: [claim]), from: node("s0"), now: network.now,
-                wallSeconds: network.wallSeconds, authority: FakeAuthority(signer: witness)
-            ).directives
-        }
+        network.inject(Message(.announce([]), claims: [claim]), from: node("s0"), to: witness)
         network.perform(.run(2))
         #expect(network.machines[node("s0")]?.view[suspect]?.identityVersion?.sequence == before.sequence + 1)
     }
@@ -106,8 +91,8 @@ import Testing
         #expect(network.state(of: "s3", at: "s0") == .alive)
     }
 
-    /// News that reach a node after it left must not make it ask to be called again and again.
-    @Test func whoLeftAsksForNoMoreThanItsRounds() {
+    /// Announcements that reach a node after it left must not cause a busy loop of ticks.
+    @Test func aNodeThatLeftRequestsNoExtraTicks() {
         let network = TestNetwork(count: 3)
         network.script(.run(10), .leave("s2"), .run(1), .publish("s1", .catalog(catalog("late"))), .crash("s0"), .run(30))
         guard let machine = network.machines[node("s2")] else { return }
@@ -139,8 +124,8 @@ import Testing
         #expect(network.isConverged)
     }
 
-    /// The same generation again with fewer changes made: a clone, or a restore within the second.
-    @Test func theSameGenerationAgainIsLeftBehind() throws {
+    /// The node restarts with the same generation but lower sequences: a clone, or a restore within the second.
+    @Test func aReusedGenerationIsRaised() throws {
         let network = TestNetwork(count: 3)
         network.perform(.run(10))
         let old = try #require(network.machines[node("s2")]?.generation)
@@ -151,39 +136,34 @@ import Testing
         #expect(network.isConverged)
     }
 
-    @Test func aDeadNodeIsForgottenAndItsGhostNeverReturns() throws {
+    @Test func aForgottenNodesOldRecordIsRefused() throws {
         var settings = Settings()
         settings.deadAfterSeconds = 20
         settings.forgetAfterSeconds = 20
         let network = TestNetwork(count: 4, settings: settings)
         network.perform(.run(10))
-        let ghost = try #require(network.machines[node("s3")]?.ownRecord(.identity))
+        let oldRecord = try #require(network.machines[node("s3")]?.ownRecord(.identity))
         network.script(.crash("s3"), .run(80))
         #expect(network.machines[node("s0")]?.view[node("s3")] == nil)
         #expect(network.changes.contains { $0.change == .forgotten(node("s3")) })
-        // Someone who was away all the time brings the record back.
+        // A peer that missed the death sends the old record.
         let item = DeltaItem(
-            origin: hash(of: "s3", in: network), kind: .identity, version: ghost.record.version, token: ghost.token)
-        network.act(node("s0")) {
-            $0.onExchange(
-                Message(.delta(Delta(items: [item], isAnnounced: true))), from: node("s1"), now: network.now,
-                wallSeconds: network.wallSeconds, authority: FakeAuthority(signer: node("s0"))
-            ).directives
-        }
+            origin: node("s3").digestHash, kind: .identity, version: oldRecord.record.version, token: oldRecord.token)
+        network.inject(Message(.delta(Delta(items: [item], isAnnounced: true))), from: node("s1"), to: node("s0"))
         #expect(network.machines[node("s0")]?.view[node("s3")] == nil)
         #expect(network.machines[node("s0")]?.counters.refusals[.buried] == 1)
         network.script(.start("s3"), .run(3))
         #expect(network.state(of: "s3", at: "s0") == .alive)
     }
 
-    @Test func aDeadNodeThatLivesReturnsWithAHigherGeneration() throws {
+    @Test func aNodeWronglyDeclaredDeadReturnsWithAHigherGeneration() throws {
         var settings = Settings()
         settings.deadAfterSeconds = 20
         settings.forgetAfterSeconds = 20
         let network = TestNetwork(count: 3, settings: settings)
         network.perform(.run(10))
         let old = try #require(network.machines[node("s2")]?.generation)
-        // Long enough for both sides to have buried the other.
+        // Long enough for each side to replace the other with tombstones.
         network.script(.partition(["s0", "s1"], ["s2"]), .run(90))
         #expect(network.machines[node("s0")]?.view[node("s2")] == nil)
         network.script(.heal, .run(10))
@@ -192,7 +172,7 @@ import Testing
         #expect(network.isConverged)
     }
 
-    @Test func whoIsCutOffDoubtsItselfFirst() {
+    @Test func anIsolatedNodeSuspendsVerdicts() {
         let network = TestNetwork(count: 12)
         let rest = Array(network.names[1...])
         network.script(.run(15), .partition(["s0"], rest), .run(25))
@@ -201,7 +181,7 @@ import Testing
         }
         #expect(verdicts.isEmpty)
         #expect(network.notices.contains { $0.observer == node("s0") && $0.notice == .doubting(true) })
-        // The many are right about the one.
+        // The majority does reach a verdict on the isolated node.
         #expect(network.state(of: "s0", at: "s5") == .unreachable)
         network.script(.heal, .run(15))
         #expect(network.isConverged)
@@ -209,7 +189,7 @@ import Testing
     }
 
     @Test(arguments: UInt64(1)...10)
-    func whoIsCutOffInASmallMeshKnowsIt(seed: UInt64) throws {
+    func anIsolatedNodeInASmallMeshReachesVerdicts(seed: UInt64) throws {
         let network = TestNetwork(count: 3, seed: seed)
         network.script(.run(10))
         for other in ["s1", "s2"] { network.script(.cut("s0", to: other), .cut(other, to: "s0")) }
@@ -217,7 +197,7 @@ import Testing
             network.seconds(until: 15) { ["s1", "s2"].allSatisfy { network.state(of: $0, at: "s0") == .unreachable } })
     }
 
-    @Test func doubtHasAnEnd() {
+    @Test func suspendedVerdictsResume() {
         let network = TestNetwork(count: 8)
         network.perform(.run(10))
         for name in network.names[1...] { network.perform(.crash(name)) }
@@ -225,7 +205,7 @@ import Testing
         for name in network.names[1...] { #expect(network.state(of: name, at: "s0") == .unreachable) }
     }
 
-    @Test func aProcessThatStoodStillAccusesNobody() {
+    @Test func aPausedProcessAccusesNobody() {
         let network = TestNetwork(count: 6)
         network.script(.run(15), .pause("s2"), .run(60))
         #expect(network.state(of: "s2", at: "s0") == .unreachable)
@@ -239,6 +219,3 @@ import Testing
         #expect(network.state(of: "s2", at: "s0") == .alive)
     }
 }
-
-/// The hash by which the wire names a node, as its own digest says it.
-func hash(of name: String, in network: TestNetwork) -> UInt64 { originHash(of: node(name)) }

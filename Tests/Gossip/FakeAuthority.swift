@@ -6,7 +6,7 @@ struct FakeAuthority: RecordAuthority {
     var signer: NodeID
     /// Signs with a key that nobody certified.
     var isForger = false
-    /// A number that makes the same content another token, as random signatures do.
+    /// Gives the same content a different token, as randomised signatures do.
     var salt: UInt8 = 0
 
     static func certificate(of node: NodeID, key: Int = 1) -> String { "\(node)#\(key)" }

@@ -3,9 +3,9 @@ import Testing
 @testable import Gossip
 
 @Suite struct HashIndexTests {
-    /// The same as a dictionary, whatever is done to it; with keys that share few places, so that they collide.
+    /// Applies random operations, with keys chosen to collide.
     @Test(arguments: UInt64(1)...20)
-    func itIsADictionary(seed: UInt64) {
+    func behavesLikeADictionary(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         var index = HashIndex()
         var model: [UInt64: Int] = [:]

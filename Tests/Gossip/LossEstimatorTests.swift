@@ -2,57 +2,57 @@ import Testing
 
 @testable import Gossip
 
-@Suite struct LossesTests {
+@Suite struct LossEstimatorTests {
     private let peer: UInt64 = 7
 
-    @Test func onAGoodNetworkAFailureSaysMuch() {
+    @Test func aFailureIsStrongEvidenceOnAGoodNetwork() {
         var losses = LossEstimator()
         for other in UInt64(100)..<200 {
-            losses.note(other, failed: false)
-            losses.learn(failed: false)
+            losses.recordLatest(other, failed: false)
+            losses.updateAverages(failed: false)
         }
         #expect(losses.bits(against: peer) > 4)
-        // What failed with the peer itself is the question, and no answer to it.
-        for _ in 0..<10 { losses.note(peer, failed: true) }
+        // Failures with the peer itself do not count as network loss.
+        for _ in 0..<10 { losses.recordLatest(peer, failed: true) }
         #expect(losses.bits(against: peer) > 4)
     }
 
-    @Test func aNetworkThatHasJustTurnedBadIsSeenInTime() {
+    @Test func suddenLossWeakensTheEvidence() {
         var losses = LossEstimator()
         for other in UInt64(100)..<200 {
-            losses.note(other, failed: false)
-            losses.learn(failed: false)
+            losses.recordLatest(other, failed: false)
+            losses.updateAverages(failed: false)
         }
-        // By the last few, though only two of ten failed.
-        for turn in 0..<10 { losses.note(UInt64(turn), failed: turn % 5 == 0) }
+        // The latest exchanges reveal it, though only two of ten failed.
+        for turn in 0..<10 { losses.recordLatest(UInt64(turn), failed: turn % 5 == 0) }
         #expect(losses.bits(against: peer) < 2)
-        // And where luck has it that none of the last few did, by what was learned of those before.
-        for _ in 0..<16 { losses.learn(failed: true) }
+        // If none of the latest failed by chance, the averages still reveal it.
+        for _ in 0..<16 { losses.updateAverages(failed: true) }
         for other in UInt64(100)..<116 {
-            losses.note(other, failed: false)
-            losses.learn(failed: false)
+            losses.recordLatest(other, failed: false)
+            losses.updateAverages(failed: false)
         }
         #expect(losses.bits(against: peer) < 3)
     }
 
     @Test(arguments: [false, true])
-    func whatIsHeardOfADeadNodeByWayOfOthersIsTriedFirstWhereMuchIsLost(isLossy: Bool) throws {
-        var bench = Bench()
-        _ = bench.receive(bench.item("n0", .identity(identity(of: node("n0")))))
+    func aRelayedRefutationIsProbedFirstOnALossyNetwork(isLossy: Bool) throws {
+        var harness = Harness()
+        harness.introduce("n0")
         let hash = node("n0").digestHash
-        for _ in 0..<64 where isLossy { bench.machine.losses.learn(failed: true) }
-        bench.machine.nodes.touch(hash) { $0.failedAt = bench.now }
-        bench.machine.setState(hash, .suspect)
-        bench.machine.setState(hash, .unreachable)
-        _ = bench.receive(bench.item("n0", .identity(identity(of: node("n0"))), sequence: 2))
-        #expect(bench.machine.nodes.state(of: hash) == (isLossy ? .suspect : .alive))
+        for _ in 0..<64 where isLossy { harness.machine.losses.updateAverages(failed: true) }
+        harness.machine.nodes.touch(hash) { $0.failedAt = harness.now }
+        harness.machine.setState(hash, .suspect)
+        harness.machine.setState(hash, .unreachable)
+        _ = harness.receive(harness.item("n0", .identity(identity(of: node("n0"))), sequence: 2))
+        #expect(harness.machine.nodes.state(of: hash) == (isLossy ? .suspect : .alive))
         guard isLossy else { return }
         // It does not answer: back to the verdict, without another round of witnesses.
         var ticks = 0
-        while bench.machine.nodes.state(of: hash) == .suspect, ticks < 200 {
-            _ = bench.tick(after: 0.1)
+        while harness.machine.nodes.state(of: hash) == .suspect, ticks < 200 {
+            _ = harness.tick(after: 0.1)
             ticks += 1
         }
-        #expect(bench.machine.nodes.state(of: hash) == .unreachable)
+        #expect(harness.machine.nodes.state(of: hash) == .unreachable)
     }
 }

@@ -3,9 +3,9 @@ import Testing
 @testable import Gossip
 
 @Suite struct NodeTableTests {
-    /// Whatever is done to it, lists and hashes are those of a table made anew from its entries.
+    /// After every random operation, the lists and hashes equal those recomputed from the entries.
     @Test(arguments: UInt64(1)...10)
-    func listsAndHashesAreKeptTrue(seed: UInt64) {
+    func listsAndHashesStayConsistent(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         let me = node("me")
         var table = NodeTable(me: me.digestHash)
@@ -65,9 +65,9 @@ import Testing
         }
         let neighbours = tables.map { $0.table.neighbours(of: $0.hash) }
         #expect(neighbours.allSatisfy { Set($0).count == 3 })
-        // Once as the next, once as the one after that, once as the one before.
+        // Once as first successor, once as second, and once as predecessor.
         for id in ids { #expect(neighbours.reduce(0) { $0 + $1.filter { $0 == id.digestHash }.count } == 3) }
-        // One who is suspected is passed over.
+        // A suspect is skipped.
         var table = tables[0].table
         let next = neighbours[0][0]
         table.update(next) { $0.state = .suspect }

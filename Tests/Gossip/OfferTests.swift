@@ -1,7 +1,8 @@
+import FoundationEssentials
 import Gossip
 import Testing
 
-@Suite struct OfferTests {
+@Suite struct DirectOfferTests {
     /// A dead node whose catalog lets others use its endpoints is kept for that, and no longer.
     @Test func aNodeThatOffersItsEndpointsIsKeptLonger() throws {
         var settings = Settings()
@@ -22,4 +23,29 @@ import Testing
         network.perform(.run(250))
         #expect(network.machines[node("s0")]?.view[node("s1")] == nil)
     }
+}
+
+@Suite struct StartOfferTests {
+    private func read(_ json: String) throws -> StartOffer {
+        try JSONDecoder().decode(StartOffer.self, from: Data(json.utf8))
+    }
+
+    /// Earlier versions send neither `guess` nor `kept`, and both are omitted when false.
+    @Test func offersOfEarlierVersionsAreDecoded() throws {
+        #expect(try read(#"{"sites":["a"],"seconds":5}"#) == StartOffer(sites: ["a"], seconds: 5))
+        let plain = try JSONEncoder().encode(StartOffer(sites: ["a"], seconds: 5))
+        #expect(!String(decoding: plain, as: UTF8.self).contains("kept"))
+        for offer in [
+            StartOffer(sites: ["a"], seconds: 5, isGuess: true), StartOffer(sites: [], seconds: 5, isKept: true),
+        ] {
+            #expect(try JSONDecoder().decode(StartOffer.self, from: JSONEncoder().encode(offer)) == offer)
+        }
+        #expect(StartOffer(sites: [], seconds: 5).knownSeconds == 5)
+        #expect(StartOffer(sites: [], seconds: 5, isGuess: true).knownSeconds == nil)
+    }
+
+    @Test(arguments: [
+        #"{"sites":["a"],"seconds":-1}"#, #"{"sites":["a"],"seconds":1e300}"#, #"{"sites":["a"],"seconds":5,"kept":"yes"}"#,
+    ])
+    func invalidOffersAreRefused(json: String) { #expect(throws: (any Error).self) { try read(json) } }
 }

@@ -13,7 +13,7 @@ enum Operation {
     case heal
     /// Runs for so many virtual seconds.
     case run(Double)
-    /// The process stands still: nothing is handled, what comes is kept.
+    /// SIGSTOP: events are deferred until `resume`.
     case pause(String)
     case resume(String)
 }
@@ -41,10 +41,10 @@ final class TestNetwork {
 
     private var epochs: [NodeID: Int] = [:]
     private var queue: [Event] = []
-    private var answered: Set<String> = []
+    private var completed: Set<String> = []
     private var cuts: Set<[NodeID]> = []
     private var paused: Set<NodeID> = []
-    private var kept: [NodeID: [Event]] = [:]
+    private var deferred: [NodeID: [Event]] = [:]
 
     /// Each directive with its time, for comparing runs.
     private(set) var trace: [String] = []
@@ -91,7 +91,7 @@ final class TestNetwork {
         case .pause(let name): paused.insert(node(name))
         case .resume(let name):
             paused.remove(node(name))
-            for event in kept.removeValue(forKey: node(name)) ?? [] { schedule(event.kind, at: now) }
+            for event in deferred.removeValue(forKey: node(name)) ?? [] { schedule(event.kind, at: now) }
         }
     }
 
@@ -128,6 +128,14 @@ final class TestNetwork {
         }
     }
 
+    /// Hands a request directly to a machine and discards the reply.
+    func inject(_ message: Message, from: NodeID, to: NodeID) {
+        act(to) {
+            $0.onExchange(message, from: from, now: now, wallSeconds: wallSeconds, authority: FakeAuthority(signer: to))
+                .directives
+        }
+    }
+
     private func send(
         _ message: Message, from: NodeID, epoch: Int, _ id: ExchangeID, to contact: Contact, _ timeoutSeconds: Double
     ) {
@@ -160,11 +168,11 @@ final class TestNetwork {
     }
 
     private func run(until end: Instant) {
-        var atOnce = 0
+        var eventsAtInstant = 0
         while let event = queue.first, event.at <= end {
             queue.removeFirst()
-            atOnce = event.at > now ? 0 : atOnce + 1
-            precondition(atOnce < 100_000, "time stands still: a machine asks to be called at once for ever")
+            eventsAtInstant = event.at > now ? 0 : eventsAtInstant + 1
+            precondition(eventsAtInstant < 100_000, "time stands still: a machine asks to be called at once for ever")
             now = max(now, event.at)
             handle(event)
         }
@@ -175,21 +183,21 @@ final class TestNetwork {
         switch event.kind {
         case .tick(let id, let epoch):
             guard epochs[id] == epoch else { return }
-            if paused.contains(id) { return kept[id, default: []].append(event) }
+            if paused.contains(id) { return deferred[id, default: []].append(event) }
             act(id) { $0.onTick(now: now, wallSeconds: wallSeconds, authority: FakeAuthority(signer: id)) }
         case .request(let from, let to, let epoch, let id, let bytes):
-            if paused.contains(to) { return kept[to, default: []].append(event) }
+            if paused.contains(to) { return deferred[to, default: []].append(event) }
             guard machines[to] != nil, let message = try? Message.decode(bytes) else {
                 return schedule(.failure(from, epoch: epoch, id: id), at: now.adding(seconds: latencySeconds))
             }
-            var answered: Message?
+            var response: Message?
             act(to) { machine in
-                let answer = machine.onExchange(
+                let result = machine.onExchange(
                     message, from: from, now: now, wallSeconds: wallSeconds, authority: FakeAuthority(signer: to))
-                answered = answer.reply
-                return answer.directives
+                response = result.reply
+                return result.directives
             }
-            guard let reply = answered else {
+            guard let reply = response else {
                 return schedule(.failure(from, epoch: epoch, id: id), at: now.adding(seconds: latencySeconds))
             }
             if isTracing { trace.append("\(now.nanoseconds) \(to) replies \(reply)") }
@@ -198,8 +206,8 @@ final class TestNetwork {
                 .reply(from: to, to: from, epoch: epoch, id: id, bytes: count(reply)),
                 at: now.adding(seconds: latencySeconds))
         case .reply(let from, let to, let epoch, let id, let bytes):
-            if paused.contains(to) { return kept[to, default: []].append(event) }
-            guard epochs[to] == epoch, answered.insert("\(to) \(epoch) \(id.value)").inserted else { return }
+            if paused.contains(to) { return deferred[to, default: []].append(event) }
+            guard epochs[to] == epoch, completed.insert("\(to) \(epoch) \(id.value)").inserted else { return }
             guard let message = try? Message.decode(bytes) else { return }
             act(to) {
                 $0.onReply(
@@ -207,13 +215,13 @@ final class TestNetwork {
                     authority: FakeAuthority(signer: to))
             }
         case .failure(let to, let epoch, let id):
-            if paused.contains(to) { return kept[to, default: []].append(event) }
-            guard epochs[to] == epoch, answered.insert("\(to) \(epoch) \(id.value)").inserted else { return }
+            if paused.contains(to) { return deferred[to, default: []].append(event) }
+            guard epochs[to] == epoch, completed.insert("\(to) \(epoch) \(id.value)").inserted else { return }
             act(to) { $0.onExchangeFailed(id, now: now, wallSeconds: wallSeconds) }
         }
     }
 
-    // MARK: - Questions
+    // MARK: - Queries
 
     func state(of name: String, at observer: String) -> NodeState? { machines[node(observer)]?.view[node(name)]?.state }
 
@@ -232,7 +240,7 @@ final class TestNetwork {
         return Set(views).count == 1
     }
 
-    /// Virtual seconds until the condition holds, looked at every 10 ms; nil if it does not within the limit.
+    /// Virtual seconds until the condition holds, checked every 10 ms; nil if it does not within the limit.
     func seconds(until limit: Double, _ condition: () -> Bool) -> Double? {
         let start = now
         while !condition() {

@@ -2,8 +2,7 @@ import Testing
 
 @testable import Gossip
 
-/// Version 1 of the wire form, byte for byte as programs wrote it that knew no other: what they send must be read for what they meant, and
-/// what they are sent must be what they would have written. The bytes were written by the last such program, not by this one.
+/// Golden vectors for wire version 1. The bytes were written by the last release that supported only that version, not by this code.
 @Suite struct Version1Tests {
     struct Vector: Sendable, CustomTestStringConvertible {
         let message: Message
@@ -28,24 +27,24 @@ import Testing
     }
 
     @Test(arguments: vectors)
-    func isReadAsItWasMeant(vector: Vector) throws {
+    func vectorsDecode(vector: Vector) throws {
         #expect(try Message.decode(vector.bytes) == vector.message)
     }
 
     @Test(arguments: vectors)
-    func isWrittenAsItWas(vector: Vector) {
+    func vectorsEncode(vector: Vector) {
         #expect(vector.message.encode() == vector.bytes)
         #expect(vector.message.encodedByteCount == vector.hex.utf8.count / 2)
     }
 
-    @Test func everyKindAndEveryStateIsThere() {
+    @Test func vectorsCoverEveryKindAndState() {
         #expect(Set(Self.vectors.map(\.message.body.code)) == Set(1...9))
         #expect(Set(Self.everyState.map(\.state)) == Set([.alive, .suspect, .unreachable, .dead, .left]))
     }
 
-    // MARK: - What was written
+    // MARK: - Vectors
 
-    private static let unconfirmedSuspicions = [
+    private static let sampleClaims = [
         Claim(
             node: NodeID(site: "argonne", node: "n1"), version: Version(generation: 1_700_000_000, sequence: 2),
             state: .suspect),
@@ -73,13 +72,13 @@ import Testing
 
     static let vectors = [
         Vector(
-            .summary(Summary(hash: 0x0102_0304_0506_0708, nodes: .max)), claims: unconfirmedSuspicions,
+            .summary(Summary(hash: 0x0102_0304_0506_0708, nodes: .max)), claims: sampleClaims,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040101020304\
             05060708ffffffff
             """),
         Vector(
-            .buckets((0..<64).map { UInt64($0) &* 0x9e37_79b9_7f4a_7c15 }), claims: unconfirmedSuspicions,
+            .buckets((0..<64).map { UInt64($0) &* 0x9e37_79b9_7f4a_7c15 }), claims: sampleClaims,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040200000000\
             000000009e3779b97f4a7c153c6ef372fe94f82adaa66d2c7ddf743f78dde6e5fd29f0541715609f7c746c69b54cda58\
@@ -95,14 +94,14 @@ import Testing
             d57514ecb338013354bf9101516f7aecd40a0d16efa6f4a65354892b
             """),
         Vector(
-            .digest(mask: 0x8000_0000_0000_0001, [typical, largest]), claims: unconfirmedSuspicions,
+            .digest(mask: 0x8000_0000_0000_0001, [typical, largest]), claims: sampleClaims,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040380000000\
             0000000100020123456789abcdef006553f1000000030000010200010001ffffffffffffffffffffffffffffffffffff\
             ffffffffffff
             """),
         Vector(
-            .delta(Delta(items: items, wants: [typical, largest], isAnnounced: true)), claims: unconfirmedSuspicions,
+            .delta(Delta(items: items, wants: [typical, largest], isAnnounced: true)), claims: sampleClaims,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040401000003\
             0123456789abcdef01006553f100000000030000000d6f6e652e74776f2e746872656500000000000000070200000000\
@@ -111,22 +110,22 @@ import Testing
             """),
         Vector(.delta(Delta(hasMore: true)), "01000004000100000000"),
         Vector(
-            .announce([largest, typical]), claims: unconfirmedSuspicions,
+            .announce([largest, typical]), claims: sampleClaims,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff04050002ffff\
             ffffffffffffffffffffffffffffffffffffffffffff0123456789abcdef006553f1000000030000010200010001
             """),
         Vector(
-            .ping, claims: unconfirmedSuspicions,
+            .ping, claims: sampleClaims,
             "010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff0406"),
         Vector(
-            .probe(target), claims: unconfirmedSuspicions,
+            .probe(target), claims: sampleClaims,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040706746172\
             676574026e31
             """),
         Vector(
-            .probeResult(target, reachable: true), claims: unconfirmedSuspicions,
+            .probeResult(target, reachable: true), claims: sampleClaims,
             """
             010002076172676f6e6e65026e31006553f1000000020103622d32066c6f67696e30ffffffffffffffff040806746172\
             676574026e3101

@@ -76,12 +76,12 @@ private let claims: [VouchedClaim] = [
     VouchedClaim("its own site's nodes are bound too", alice, vouching(["uchicago.edu"], own: true), .domain("anl.gov")),
 ]
 
-@Test(arguments: claims) func aSiteSpeaksForItsDomainsAlone(_ claim: VouchedClaim) {
+@Test(arguments: claims) func aSiteVouchesOnlyForItsDomains(_ claim: VouchedClaim) {
     #expect(claim.by.refusal(of: claim.user)?.reason == claim.expected)
     if let refusal = claim.by.refusal(of: claim.user) { #expect(refusal.description.contains("alpha")) }
 }
 
-@Test func whatNoDomainProvesIsNotBelievedOfABoundSite() {
+@Test func aRestrictedSiteCannotAssertSubjectsOrProviders() {
     let subjects = AccessRule(users: ["9c8f"])
     let providers = AccessRule(identityProviders: ["idp-anl"])
     let names = AccessRule(users: ["alice@anl.gov"])
@@ -91,12 +91,12 @@ private let claims: [VouchedClaim] = [
     #expect(admitted(vouching(["*"])) == [true, true, true])
     #expect(admitted(vouching(["anl.gov"])) == [false, false, true])
     #expect(admitted(vouching(["*"], narrowed: ["anl.gov"])) == [false, false, true])
-    // Groups and what the login met are told of users of its domains.
+    // Groups and policies are accepted for users of the site's domains.
     #expect(vouching(["anl.gov"]).seen(alice).groups == ["g1"])
     #expect(vouching(["anl.gov"]).seen(alice).policies == ["p1"])
 }
 
-@Test func aPersonIsNoProgramBecauseASiteSaysSo() {
+@Test func aSiteCannotTurnAPersonIntoAServiceAccount() {
     // Programs are not asked how they logged in.
     let rule = AccessRule(policies: ["p9"], users: ["alice@anl.gov", "c1"])
     let claimed = edited { $0.isServiceAccount = true }
@@ -110,21 +110,21 @@ private let claims: [VouchedClaim] = [
     #expect(AccessRule(users: ["c2"]).refusal(of: clients.seen(other), rule: "r", nowSeconds: 200) != nil)
 }
 
-@Test func aStaticTokenIsKnownByItsSite() {
+@Test func aStaticTokenIsQualifiedByItsSite() {
     var claimed = UserIdentity(staticToken: "ci")
     claimed.username = "alice@anl.gov"
     claimed.groups = ["g1"]
     claimed.domain = "anl.gov"
-    let seen = vouching(["*"]).seen(claimed)
-    #expect(seen == UserIdentity(staticToken: "ci@alpha"))
+    let effective = vouching(["*"]).seen(claimed)
+    #expect(effective == UserIdentity(staticToken: "ci@alpha"))
     func admits(_ rule: AccessRule, _ user: UserIdentity) -> Bool {
         rule.refusal(of: user, rule: "r", nowSeconds: 200) == nil
     }
-    #expect(!admits(AccessRule(users: ["static:ci", "ci", "alice@anl.gov"]), seen))
-    #expect(!admits(AccessRule(domains: ["anl.gov"]), seen))
-    #expect(!admits(AccessRule(groups: ["g1"]), seen))
-    #expect(admits(AccessRule(users: ["static:ci@alpha"]), seen))
-    #expect(admits(AccessRule(users: ["ci@alpha"]), seen))
+    #expect(!admits(AccessRule(users: ["static:ci", "ci", "alice@anl.gov"]), effective))
+    #expect(!admits(AccessRule(domains: ["anl.gov"]), effective))
+    #expect(!admits(AccessRule(groups: ["g1"]), effective))
+    #expect(admits(AccessRule(users: ["static:ci@alpha"]), effective))
+    #expect(admits(AccessRule(users: ["ci@alpha"]), effective))
     // A site cannot speak for another's by its name.
     let foreign = vouching(["*"]).seen(UserIdentity(staticToken: "ci@beta"))
     #expect(!admits(AccessRule(users: ["static:ci@beta", "ci@beta"]), foreign))
@@ -132,14 +132,14 @@ private let claims: [VouchedClaim] = [
     #expect(vouching(["*"], own: true).seen(claimed) == UserIdentity(staticToken: "ci"))
 }
 
-@Test func whoHasNoDomainMeetsNoRule() {
+@Test func aUserWithoutADomainMatchesNoRule() {
     let nameless = UserIdentity(subject: "9c8f", username: "alice", identityProvider: "idp-anl", groups: ["g1"])
     #expect(vouching(["anl.gov"]).refusal(of: nameless) == nil)
-    let seen = vouching(["*"]).seen(nameless)
+    let effective = vouching(["*"]).seen(nameless)
     for rule in [
         AccessRule(users: ["9c8f", "alice", "alice@alpha"]), AccessRule(groups: ["g1"]),
         AccessRule(identityProviders: ["idp-anl"]),
     ] {
-        #expect(rule.refusal(of: seen, rule: "r", nowSeconds: 200) != nil)
+        #expect(rule.refusal(of: effective, rule: "r", nowSeconds: 200) != nil)
     }
 }

@@ -19,11 +19,11 @@ struct HashIndex: Sendable {
 
     private var mask: Int { buckets.count - 1 }
 
-    private func home(of key: UInt64) -> Int { Int(truncatingIfNeeded: key) & mask }
+    private func homeBucket(of key: UInt64) -> Int { Int(truncatingIfNeeded: key) & mask }
 
     /// The bucket that holds a key, or where it would be inserted.
     private func position(of key: UInt64) -> Int {
-        var position = home(of: key)
+        var position = homeBucket(of: key)
         while buckets[position].value >= 0, buckets[position].key != key { position = (position + 1) & mask }
         return position
     }
@@ -59,7 +59,7 @@ struct HashIndex: Sendable {
         var next = (hole + 1) & mask
         while buckets[next].value >= 0 {
             // An entry whose home bucket is not between the hole and here was displaced past the hole, so move it back.
-            if (next - home(of: buckets[next].key)) & mask >= (next - hole) & mask {
+            if (next - homeBucket(of: buckets[next].key)) & mask >= (next - hole) & mask {
                 buckets[hole] = buckets[next]
                 buckets[next].value = -1
                 hole = next
@@ -70,7 +70,7 @@ struct HashIndex: Sendable {
 
     private mutating func grow() {
         var larger = HashIndex(capacity: buckets.count)
-        for position in buckets where position.value >= 0 { larger.set(position.value, for: position.key) }
+        for bucket in buckets where bucket.value >= 0 { larger.set(bucket.value, for: bucket.key) }
         self = larger
     }
 }

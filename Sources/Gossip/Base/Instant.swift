@@ -3,17 +3,17 @@ public struct Instant: Hashable, Comparable, Sendable {
     /// Nanoseconds since an arbitrary fixed origin. Never decreases.
     public var nanoseconds: UInt64
 
-    public init(nanoseconds: UInt64) {
-        self.nanoseconds = nanoseconds
-    }
+    static let distantFuture = Instant(nanoseconds: .max)
+
+    public init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
 
     /// The instant `seconds` later (earlier if negative), clamped to the representable range.
     public func adding(seconds: Double) -> Instant {
-        let step = (seconds.magnitude * 1e9).rounded()
-        guard step < 9e18 else { return Instant(nanoseconds: seconds < 0 ? 0 : .max) }
-        let whole = UInt64(step)
-        if seconds < 0 { return Instant(nanoseconds: nanoseconds > whole ? nanoseconds - whole : 0) }
-        let (sum, overflow) = nanoseconds.addingReportingOverflow(whole)
+        let rounded = (seconds.magnitude * 1e9).rounded()
+        guard rounded < 9e18 else { return Instant(nanoseconds: seconds < 0 ? 0 : .max) }
+        let step = UInt64(rounded)
+        if seconds < 0 { return Instant(nanoseconds: nanoseconds > step ? nanoseconds - step : 0) }
+        let (sum, overflow) = nanoseconds.addingReportingOverflow(step)
         return Instant(nanoseconds: overflow ? .max : sum)
     }
 

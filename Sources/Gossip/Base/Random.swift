@@ -30,11 +30,11 @@ package struct SeededGenerator: RandomNumberGenerator, Sendable {
     /// Up to `count` different elements, in random order.
     package mutating func pick<Element>(_ count: Int, of elements: [Element]) -> [Element] {
         var pool = elements
-        let taken = min(count, pool.count)
-        for index in 0..<max(taken, 0) {
+        let taken = max(0, min(count, pool.count))
+        for index in 0..<taken {
             pool.swapAt(index, Int.random(in: index..<pool.count, using: &self))
         }
-        return Array(pool.prefix(max(taken, 0)))
+        return Array(pool.prefix(taken))
     }
 }
 

@@ -13,9 +13,9 @@ struct Fetch: Sendable {
     let expected: DigestEntry
     /// The peer that announced the version.
     let from: UInt64
-    let until: Instant
-    /// A fallback peer, which is asked if the record has not arrived by `until`.
-    var other: UInt64?
+    let expiresAt: Instant
+    /// A fallback peer, which is asked if the record has not arrived by `expiresAt`.
+    var fallback: UInt64?
 }
 
 extension GossipMachine {
@@ -37,23 +37,23 @@ extension GossipMachine {
 
     /// The earliest time for the next announcement, given the minimum interval and the per-tick peer limit.
     var announceDueAt: Instant {
-        let spaced = announcedAt?.adding(seconds: settings.announceIntervalSeconds) ?? now
+        let earliest = announcedAt?.adding(seconds: settings.announceIntervalSeconds) ?? now
         // Leave room for probing accused nodes, and for urgent changes after many catalog changes. One announcement per round is always allowed.
         let maximum = pendingUpdates.contains(where: \.isUrgent) ? settings.peersPerTick * 5 / 8 : settings.peersPerTick / 2
         let hasRoom = startedInRound + settings.announceFanout <= maximum
-        return hasRoom || !hasAnnouncedInRound ? spaced : max(spaced, nextRoundAt)
+        return hasRoom || !hasAnnouncedInRound ? earliest : max(earliest, nextRoundAt)
     }
 
     /// Announces all pending changes to a few peers: the successor on the ring, so that every node is covered, and others at random (RingCast).
     /// Each change is announced once; regular rounds repair any losses.
-    mutating func announceWhatIsDue() {
+    mutating func announceIfDue() {
         guard !pendingUpdates.isEmpty || !pendingClaims.isEmpty else { return }
         guard announceDueAt <= now, !hasLeft else { return }
         // Skip the peer that the changes came from, but only if there is nothing else to announce.
         let sources = Set(pendingUpdates.map(\.from))
         let source = sources.count == 1 && pendingClaims.isEmpty ? pendingUpdates.first?.from?.digestHash : nil
-        let audience = audience(besides: source)
-        guard !audience.isEmpty else {
+        let targets = pickTargets(excluding: source)
+        guard !targets.isEmpty else {
             pendingUpdates = []
             pendingClaims = []
             return
@@ -65,32 +65,36 @@ extension GossipMachine {
         pendingClaims.removeFirst(claims.count)
         announcedAt = now
         hasAnnouncedInRound = true
-        for hash in audience { exchange(with: hash, .announce(entries), .announce, claims: claims) }
+        for hash in targets { exchange(with: hash, .announce(entries), .announce, claims: claims) }
     }
 
-    private mutating func audience(besides source: UInt64?) -> [UInt64] {
+    private mutating func pickTargets(excluding source: UInt64?) -> [UInt64] {
         // The active view may be a round old, so skip peers that are no longer alive.
         let neighbours = usesActiveView && !active.isEmpty ? active.neighbours : nodes.neighbours(of: myHash)
-        let near = neighbours.filter { $0 != source && nodes.state(of: $0) == .alive }
-        let isWide = nodes.live.count > settings.widerAbove
+        let aliveNeighbours = neighbours.filter { $0 != source && nodes.state(of: $0) == .alive }
+        let isLargeMesh = nodes.live.count > settings.widerAbove
         // In a large mesh, send in both directions on the ring, so that nodes missed by the random picks are reached from two sides.
-        let sure = isWide && near.count > 1 ? [near[0], near[near.count - 1]] : Array(near.prefix(1))
+        let ringTargets =
+            isLargeMesh && aliveNeighbours.count > 1
+            ? [aliveNeighbours[0], aliveNeighbours[aliveNeighbours.count - 1]] : Array(aliveNeighbours.prefix(1))
         let accused = pendingClaims.map(\.node.digestHash)
-        let others = partners().filter { $0 != source && !sure.contains($0) && !accused.contains($0) }
-        return sure + random.pick(settings.announceFanout + (isWide ? 1 : 0) - sure.count, of: others)
+        let others = partners().filter { $0 != source && !ringTargets.contains($0) && !accused.contains($0) }
+        return ringTargets + random.pick(settings.announceFanout + (isLargeMesh ? 1 : 0) - ringTargets.count, of: others)
     }
 
     /// Retries overdue fetches with their fallback peers.
     mutating func retryOverdueFetches() {
         guard let due = fetchDueAt, due <= now else { return }
-        fetchDueAt = fetches.values.filter { $0.other != nil && $0.until > now }.map(\.until).min()
+        fetchDueAt = fetches.values.filter { $0.fallback != nil && $0.expiresAt > now }.map(\.expiresAt).min()
         var wants: [UInt64: [DigestEntry]] = [:]
-        for (origin, fetch) in fetches where fetch.until <= now {
+        for (origin, fetch) in fetches where fetch.expiresAt <= now {
             fetches[origin] = nil
-            guard let other = fetch.other, held(of: origin).isBehind(fetch.expected), !hasLeft else { continue }
-            wants[other, default: []].append(held(of: origin))
+            guard let fallback = fetch.fallback, heldVersions(of: origin).isBehind(fetch.expected), !hasLeft else {
+                continue
+            }
+            wants[fallback, default: []].append(heldVersions(of: origin))
             fetches[origin] = Fetch(
-                expected: fetch.expected, from: other, until: now.adding(seconds: settings.fetchPatienceSeconds))
+                expected: fetch.expected, from: fallback, expiresAt: now.adding(seconds: settings.fetchPatienceSeconds))
         }
         for peer in wants.keys.sorted() {
             let requested = (wants[peer] ?? []).sorted { $0.origin < $1.origin }
@@ -100,6 +104,6 @@ extension GossipMachine {
 
     mutating func forgetOldFetches() {
         guard !fetches.isEmpty else { return }
-        fetches = fetches.filter { $0.value.until > now }
+        fetches = fetches.filter { $0.value.expiresAt > now }
     }
 }

@@ -7,7 +7,7 @@ extension GossipMachine {
             // Also claim `left`: a node that contacts us after leaving must rejoin with a new generation.
             guard nodes.entries[slot].state != .alive else { return [] }
             let entry = nodes.entries[slot]
-            return [Claim(node: id, version: wireVersion(entry.identityVersion), state: entry.state)]
+            return [Claim(node: id, version: entry.wireVersion, state: entry.state)]
         }
         guard !tombstones.isEmpty, let tombstone = tombstones[id.digestHash] else { return [] }
         return [Claim(node: id, version: Version(generation: tombstone.generation, sequence: 0), state: tombstone.state)]
@@ -19,12 +19,12 @@ extension GossipMachine {
         switch body {
         case .summary:
             guard !recentFailures.isEmpty || !nodes.down.isEmpty else { return [] }
-            let fresh = recentFailures.reversed().lazy.filter { hash in
+            let recent = recentFailures.reversed().lazy.filter { hash in
                 nodes.slot(of: hash).map { now.seconds(since: nodes.entries[$0].stateSince) <= settings.troubleSeconds }
                     ?? false
             }
-            let latest = max(settings.troubleClaims / 2, settings.troubleClaims - nodes.down.count)
-            let claims = Array(fresh.prefix(latest)).compactMap { failureClaim(with: $0) }
+            let maxRecent = max(settings.troubleClaims / 2, settings.troubleClaims - nodes.down.count)
+            let claims = Array(recent.prefix(maxRecent)).compactMap { failureClaim(with: $0) }
             // Fill the rest with older verdicts, so that a peer that missed them eventually learns of them.
             let room = min(settings.troubleClaims - claims.count, nodes.down.count)
             guard room > 0 else { return claims }
@@ -46,7 +46,7 @@ extension GossipMachine {
         guard let entry = nodes[hash], entry.state == .suspect || entry.state == .unreachable else { return nil }
         // Do not repeat a suspicion that came from others; they spread it themselves.
         if let suspicion = entry.suspicion, !suspicion.isOwn { return nil }
-        return Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: entry.state)
+        return entry.claim(entry.state)
     }
 
     mutating func apply(_ claims: [Claim], from peer: NodeID, _ authority: some RecordAuthority) {
@@ -57,7 +57,7 @@ extension GossipMachine {
                 // Refute even a sender that we consider dead, since it may think the same of us.
                 refute(claim, authority)
             } else if isTrusted, claim.state == .suspect || claim.state == .unreachable, claim.node != peer {
-                consider(claim, by: peer)
+                handleAccusation(claim, by: peer)
             }
         }
     }
@@ -67,29 +67,26 @@ extension GossipMachine {
     }
 
     /// Handles a peer's claim against a node. It is not a verdict: it makes us probe the node ourselves.
-    private mutating func consider(_ claim: Claim, by peer: NodeID) {
-        guard !hasLeft, let entry = nodes[claim.node], isNoOlder(claim.version, than: wireVersion(entry.identityVersion))
-        else {
-            return
-        }
+    private mutating func handleAccusation(_ claim: Claim, by peer: NodeID) {
+        guard !hasLeft, let entry = nodes[claim.node], isNoOlder(claim.version, than: entry.wireVersion) else { return }
         // A first-hand accuser may already know an identity that has not reached us yet.
-        if !claim.isRumor { nodes.touch(entry.hash) { $0.accused = max($0.accused, claim.version) } }
+        if !claim.isRumor { nodes.touch(entry.hash) { $0.accusedVersion = max($0.accusedVersion, claim.version) } }
         switch entry.state {
         case .alive:
-            if entry.answered(within: settings.periodSeconds * 3, of: now) {
+            if entry.hasResponded(within: settings.periodSeconds * 3, of: now) {
                 warn(claim)
             } else if newlyAdmitted.contains(entry.hash), claim.state == .unreachable, !claim.isRumor {
                 // This message brought both the node and its verdict: accept the verdict until we have probed it.
                 setState(entry.hash, .unreachable)
             } else {
-                noteUnconfirmed(claim, entry.hash, by: peer)
+                recordUnconfirmed(claim, entry.hash, by: peer)
             }
         case .suspect:
             hasNewEvidence = true
-            if !claim.isRumor { nodes.touch(entry.hash) { _ = $0.suspicion?.confirm(by: peer) } }
-            if claim.state == .unreachable, entry.suspicion?.isDecided == false {
-                nodes.touch(entry.hash) { $0.suspicion?.isDecided = true }
-                passOn(claim)
+            if !claim.isRumor { nodes.touch(entry.hash) { $0.suspicion?.confirm(by: peer) } }
+            if claim.state == .unreachable, entry.suspicion?.hasVerdict == false {
+                nodes.touch(entry.hash) { $0.suspicion?.hasVerdict = true }
+                forwardAsRumor(claim)
             }
         case .unreachable, .dead, .left: break
         }
@@ -105,31 +102,30 @@ extension GossipMachine {
 
     /// Records the accuser and schedules a probe: immediately for a suspicion, which few nodes receive, and staggered for a verdict, which all
     /// do.
-    private mutating func noteUnconfirmed(_ claim: Claim, _ hash: UInt64, by peer: NodeID) {
-        let isDecided = claim.state != .suspect
-        var unconfirmed = unconfirmedSuspicions[hash].flatMap { $0.until > now ? $0 : nil }
-        let isNew = isDecided && !(unconfirmed?.isDecided ?? false)
+    private mutating func recordUnconfirmed(_ claim: Claim, _ hash: UInt64, by peer: NodeID) {
+        let hasVerdict = claim.state != .suspect
+        var unconfirmed = unconfirmedSuspicions[hash].flatMap { $0.expiresAt > now ? $0 : nil }
+        let isNew = hasVerdict && !(unconfirmed?.hasVerdict ?? false)
         if unconfirmed == nil {
             guard unconfirmedSuspicions.count < GossipMachine.maximumUnconfirmedSuspicions else { return }
-            let delay = isDecided ? random.unit() * Double(nodes.count) / settings.triesPerSecond : 0
+            let delay = hasVerdict ? random.unit() * Double(nodes.count) / settings.triesPerSecond : 0
             unconfirmed = UnconfirmedSuspicion(
-                accusers: [], firstReporter: peer, since: now, until: now.adding(seconds: settings.troubleSeconds),
-                tryAt: now.adding(seconds: delay),
-                isDecided: isDecided)
+                accusers: [], firstReporter: peer, since: now, expiresAt: now.adding(seconds: settings.troubleSeconds),
+                probeAt: now.adding(seconds: delay), hasVerdict: hasVerdict)
             urgentProbes.append(hash)
         }
         guard var unconfirmed else { return }
-        unconfirmed.isDecided = unconfirmed.isDecided || isDecided
+        unconfirmed.hasVerdict = unconfirmed.hasVerdict || hasVerdict
         if !claim.isRumor, unconfirmed.accusers.count < settings.suspicionConfirmations, !unconfirmed.accusers.contains(peer)
         {
             unconfirmed.accusers.append(peer)
         }
         unconfirmedSuspicions[hash] = unconfirmed
-        if isNew { passOn(claim) }
+        if isNew { forwardAsRumor(claim) }
     }
 
     /// Forwards a verdict immediately, marked as unverified, so that every node probes for itself.
-    private mutating func passOn(_ claim: Claim) {
+    private mutating func forwardAsRumor(_ claim: Claim) {
         guard rumorsInRound < GossipMachine.maximumRumorsPerRound else { return }
         rumorsInRound += 1
         var rumor = claim
@@ -159,11 +155,16 @@ extension GossipMachine {
         nodes.touch(hash) { $0.warnedAt = now }
         exchange(with: hash, .ping, .warn, claims: [claim])
     }
+}
 
-    /// Clamps a version to the range that a claim can encode.
-    func wireVersion(_ version: Version) -> Version {
+extension NodeEntry {
+    /// The claim that this node, as of the identity that we hold, is in a state.
+    func claim(_ state: NodeState) -> Claim { Claim(node: id, version: wireVersion, state: state) }
+
+    /// The identity's version, clamped to the range that a claim can encode.
+    fileprivate var wireVersion: Version {
         Version(
-            generation: min(version.generation, DigestEntry.maximumGeneration),
-            sequence: min(version.sequence, DigestEntry.maximumSequence(of: .identity)))
+            generation: min(identityVersion.generation, DigestEntry.maximumGeneration),
+            sequence: min(identityVersion.sequence, DigestEntry.maximumSequence(of: .identity)))
     }
 }

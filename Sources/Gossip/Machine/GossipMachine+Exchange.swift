@@ -21,7 +21,7 @@ extension GossipMachine {
         }
         // 2. Collect our claims against the peer before they are cleared. It must refute them, since we may have spread them.
         let warnings = claims(about: peer)
-        let body = answer(message, from: peer, authority)
+        let body = replyBody(message, from: peer, authority)
         recordContact(from: peer)
         apply(message.claims, from: peer, authority)
         // 3. A peer that only this message introduced may have a tombstone here.
@@ -40,22 +40,22 @@ extension GossipMachine {
             recordContact(from: peer)
             return finish()
         }
-        counters.bytesReceived += UInt64(settings.answerBytes(message))
+        counters.bytesReceived += UInt64(settings.replyBytes(message))
         // 1. Check the peer's identity.
-        noteSeed(exchange.contact.address, is: peer)
+        identifySeed(exchange.contact.address, is: peer)
         guard peer != me else { return finish() }
         if let expected = exchange.contact.node, expected != peer {
             directives.append(.log(.wrongNode(expected: expected, found: peer)))
-            failed(exchange)
+            handleFailure(exchange)
             return finish()
         }
         // 2. Record that it is alive.
         recordContact(from: peer)
-        measure(exchange, with: peer)
+        recordRoundTrip(exchange, with: peer)
         if case .relay(let target, let requester) = exchange.purpose { report(target, reachable: true, to: requester) }
         // 3. Process the message.
         guard !isGreylisted(peer) else { return finish() }
-        proceed(message.body, after: exchange, with: peer, authority)
+        handleReply(message.body, after: exchange, with: peer, authority)
         apply(message.claims, from: peer, authority)
         return finish()
     }
@@ -63,20 +63,20 @@ extension GossipMachine {
     /// One of our requests got no reply: refused, reset, timed out, or the peer's certificate was not accepted.
     public mutating func onExchangeFailed(_ id: ExchangeID, now: Instant, wallSeconds: UInt64) -> [Directive] {
         begin(now, wallSeconds)
-        if let exchange = pending.removeValue(forKey: id) { failed(exchange) }
+        if let exchange = pending.removeValue(forKey: id) { handleFailure(exchange) }
         return finish()
     }
 
     // MARK: - Handling requests
 
-    private mutating func answer(
+    private mutating func replyBody(
         _ message: Message, from peer: NodeID, _ authority: some RecordAuthority
     ) -> Message.Body {
         switch message.body {
         case .summary(let theirs):
             let mine = nodes.hashes.summary
             if mine == theirs { return .ack }
-            // In a small mesh a newcomer gets all at once.
+            // In a large mesh a newcomer gets only a short introduction.
             if usesActiveView, isQuarantined(peer), !hasLeft { return .delta(introduction(of: peer)) }
             // Usually the difference is just a change that is still propagating. Version 1 cannot reply with an announcement.
             if message.version > 1, let behind = nodes.changes(since: theirs.hash) {
@@ -85,13 +85,13 @@ extension GossipMachine {
             if Int(max(mine.nodes, theirs.nodes)) > settings.bucketNodes { return .buckets(nodes.hashes.buckets) }
             return .digest(mask: .max, digest(mask: .max))
         case .buckets(let theirs):
-            let mask = differing(theirs)
+            let mask = differingBuckets(theirs)
             return mask == 0 ? .ack : .digest(mask: mask, digest(mask: mask))
         case .digest(let mask, let theirs):
             return .delta(difference(mask: mask, theirs, with: peer))
         case .delta(let delta):
             accept(delta, from: peer, authority)
-            return delta.wants.isEmpty ? .ack : .delta(wanted(delta.wants, by: peer, isAnnounced: false))
+            return delta.wants.isEmpty ? .ack : .delta(requestedRecords(delta.wants, by: peer, isAnnounced: false))
         case .announce(let theirs):
             let wants = hasLeft || isQuarantined(peer) ? [] : wantsForAnnouncement(theirs, from: peer)
             return wants.isEmpty ? .ack : .delta(Delta(wants: wants))
@@ -112,37 +112,37 @@ extension GossipMachine {
 
     // MARK: - Handling replies
 
-    private mutating func proceed(
+    private mutating func handleReply(
         _ body: Message.Body, after exchange: PendingExchange, with peer: NodeID, _ authority: some RecordAuthority
     ) {
         let depth = exchange.depth + 1
         switch body {
         case .buckets(let theirs):
-            let mask = differing(theirs)
-            if mask != 0 { follow(peer, exchange.contact, .digest(mask: mask, digest(mask: mask)), depth) }
+            let mask = differingBuckets(theirs)
+            if mask != 0 { sendFollowUp(peer, exchange.contact, .digest(mask: mask, digest(mask: mask)), depth) }
         case .digest(let mask, let theirs):
             let delta = difference(mask: mask, theirs, with: peer)
-            if !delta.items.isEmpty || !delta.wants.isEmpty { follow(peer, exchange.contact, .delta(delta), depth) }
+            if !delta.items.isEmpty || !delta.wants.isEmpty { sendFollowUp(peer, exchange.contact, .delta(delta), depth) }
             if delta.hasMore, delta.wants.isEmpty { catchUp(with: peer, exchange.contact) }
         case .delta(let delta):
             accept(delta, from: peer, authority)
             if !delta.wants.isEmpty {
-                let items = wanted(delta.wants, by: peer, isAnnounced: exchange.purpose == .announce)
-                if !items.items.isEmpty { follow(peer, exchange.contact, .delta(items), depth) }
+                let items = requestedRecords(delta.wants, by: peer, isAnnounced: exchange.purpose == .announce)
+                if !items.items.isEmpty { sendFollowUp(peer, exchange.contact, .delta(items), depth) }
             }
             if delta.hasMore { catchUp(with: peer, exchange.contact) }
         case .probeResult(let target, let reachable):
-            if exchange.purpose == .ask(target: target) { onProbeResult(target, reachable: reachable, from: peer) }
+            if exchange.purpose == .requestProbe(target: target) { onProbeResult(target, reachable: reachable, from: peer) }
         case .announce(let theirs):
             let wants = wantsForAnnouncement(theirs, from: peer)
-            if !wants.isEmpty { follow(peer, exchange.contact, .delta(Delta(wants: wants)), depth) }
+            if !wants.isEmpty { sendFollowUp(peer, exchange.contact, .delta(Delta(wants: wants)), depth) }
         case .summary, .probe, .ping, .ack:
             break
         }
     }
 
     /// Sends the next message of a conversation. An honest peer needs at most four.
-    private mutating func follow(_ peer: NodeID, _ contact: Contact, _ body: Message.Body, _ depth: Int) {
+    private mutating func sendFollowUp(_ peer: NodeID, _ contact: Contact, _ body: Message.Body, _ depth: Int) {
         guard depth < 4, !hasLeft else { return }
         exchange(with: Contact(node: peer, address: contact.address), body, .transfer, depth: depth)
     }
@@ -165,20 +165,20 @@ extension GossipMachine {
 
     /// Fails the exchanges for which the shell has reported no outcome within twice their timeout.
     mutating func expireExchanges() {
-        guard pending.contains(where: { $0.value.lostAt <= now }) else { return }
-        let lost = pending.filter { $0.value.lostAt <= now }.keys.sorted()
-        for id in lost {
-            if let exchange = pending.removeValue(forKey: id) { failed(exchange) }
+        guard pending.contains(where: { $0.value.overdueAt <= now }) else { return }
+        let overdue = pending.filter { $0.value.overdueAt <= now }.keys.sorted()
+        for id in overdue {
+            if let exchange = pending.removeValue(forKey: id) { handleFailure(exchange) }
         }
     }
 
-    private mutating func measure(_ exchange: PendingExchange, with peer: NodeID) {
+    private mutating func recordRoundTrip(_ exchange: PendingExchange, with peer: NodeID) {
         switch exchange.purpose {
         case .probe, .announce:
             nodes.touch(peer.digestHash) { $0.roundTripSeconds = now.seconds(since: exchange.sentAt) }
             healthPenalty = max(0, healthPenalty - 1)
-            losses.learn(failed: false)
-            losses.note(peer.digestHash, failed: false)
+            losses.updateAverages(failed: false)
+            losses.recordLatest(peer.digestHash, failed: false)
         default: break
         }
     }
@@ -188,7 +188,7 @@ extension GossipMachine {
 
 extension GossipMachine {
     /// The buckets in which these hashes differ from ours.
-    func differing(_ theirs: [UInt64]) -> UInt64 {
+    func differingBuckets(_ theirs: [UInt64]) -> UInt64 {
         let mine = nodes.hashes.buckets
         guard theirs.count == mine.count else { return 0 }
         return mine.indices.reduce(UInt64(0)) { mine[$1] == theirs[$1] ? $0 : $0 | 1 << UInt64($1) }
@@ -212,7 +212,7 @@ extension GossipMachine {
             let isFirst = listed[entry.origin] == nil
             listed[entry.origin] = index
             guard isFirst else { continue }
-            let mine = held(of: entry.origin)
+            let mine = heldVersions(of: entry.origin)
             if mine.isBehind(entry), !isTerminated(entry), !isBeingFetched(entry) { wants.append(mine) }
         }
         let hash = peer.digestHash
@@ -231,12 +231,12 @@ extension GossipMachine {
         return delta
     }
 
-    /// The records asked for.
-    mutating func wanted(_ wants: [DigestEntry], by peer: NodeID, isAnnounced: Bool) -> Delta {
+    /// The requested records that are newer than the peer's.
+    mutating func requestedRecords(_ wants: [DigestEntry], by peer: NodeID, isAnnounced: Bool) -> Delta {
         let hash = peer.digestHash
-        var seen: Set<UInt64> = []
+        var visited: Set<UInt64> = []
         var candidates: [Candidate] = []
-        for want in wants.prefix(WireLimits.entries) where seen.insert(want.origin).inserted {
+        for want in wants.prefix(WireLimits.entries) where visited.insert(want.origin).inserted {
             guard let slot = nodes.slot(of: want.origin), nodes.isShared(slot) || want.origin == hash,
                 want.isBehind(nodes.digests[slot])
             else { continue }
@@ -251,22 +251,22 @@ extension GossipMachine {
     /// The announced versions that we lack and are not already fetching.
     mutating func wantsForAnnouncement(_ theirs: [DigestEntry], from peer: NodeID) -> [DigestEntry] {
         let hash = peer.digestHash
-        var promised = fetches.values.reduce(0) { $1.from == hash ? $0 + 1 : $0 }
+        var fetchCount = fetches.values.reduce(0) { $1.from == hash ? $0 + 1 : $0 }
         var wants: [DigestEntry] = []
         let maximum = min(WireLimits.entries, budget.allowance(.state, settings) / DigestEntry.byteCount)
         for entry in theirs {
             guard wants.count < maximum else { break }
-            let mine = held(of: entry.origin)
+            let mine = heldVersions(of: entry.origin)
             guard mine.isBehind(entry), !isTerminated(entry) else { continue }
             guard !isBeingFetched(entry) else {
                 recordFallback(hash, for: entry.origin)
                 continue
             }
             // Track only a few fetches per peer, so that a peer that never delivers does little harm.
-            if promised < GossipMachine.maximumFetchesPerPeer, fetches.count < WireLimits.entries {
-                promised += 1
+            if fetchCount < GossipMachine.maximumFetchesPerPeer, fetches.count < WireLimits.entries {
+                fetchCount += 1
                 fetches[entry.origin] = Fetch(
-                    expected: entry, from: hash, until: now.adding(seconds: settings.fetchPatienceSeconds))
+                    expected: entry, from: hash, expiresAt: now.adding(seconds: settings.fetchPatienceSeconds))
             }
             wants.append(mine)
         }
@@ -275,9 +275,9 @@ extension GossipMachine {
 
     /// Records a fallback peer for a fetch in flight.
     private mutating func recordFallback(_ peer: UInt64, for origin: UInt64) {
-        guard let fetch = fetches[origin], fetch.other == nil, fetch.from != peer else { return }
-        fetches[origin]?.other = peer
-        fetchDueAt = min(fetchDueAt ?? fetch.until, fetch.until)
+        guard let fetch = fetches[origin], fetch.fallback == nil, fetch.from != peer else { return }
+        fetches[origin]?.fallback = peer
+        fetchDueAt = min(fetchDueAt ?? fetch.expiresAt, fetch.expiresAt)
     }
 
     /// Maximum number of tracked fetches from one peer.
@@ -286,15 +286,14 @@ extension GossipMachine {
     /// Whether a version at least this new is already being fetched.
     private func isBeingFetched(_ entry: DigestEntry) -> Bool {
         guard let fetch = fetches[entry.origin] else { return false }
-        return fetch.until > now && !fetch.expected.isBehind(entry)
+        return fetch.expiresAt > now && !fetch.expected.isBehind(entry)
     }
 
     /// The reply to an unknown peer: our identity, those of a few other nodes to continue with, and a request for its own. It is small enough for
     /// a seed to serve a thousand joins at once. The other nodes learn of the peer from us and contact it.
     mutating func introduction(of peer: NodeID) -> Delta {
-        let strangers = random.pick(GossipMachine.introductionSize, of: nodes.live).map { nodes.entries[$0].hash }
-        var delta = items(of: ([myHash] + strangers).map { Candidate(hash: $0, theirs: DigestEntry(origin: $0)) }, for: peer)
-        {
+        let others = random.pick(GossipMachine.introductionSize, of: nodes.live).map { nodes.entries[$0].hash }
+        var delta = items(of: ([myHash] + others).map { Candidate(hash: $0, theirs: DigestEntry(origin: $0)) }, for: peer) {
             $0 == .identity
         }
         // Makes the peer continue immediately, with us or one of those nodes.
@@ -315,7 +314,7 @@ extension GossipMachine {
         }
     }
 
-    func held(of origin: UInt64) -> DigestEntry { nodes.digest(of: origin) ?? DigestEntry(origin: origin) }
+    func heldVersions(of origin: UInt64) -> DigestEntry { nodes.digest(of: origin) ?? DigestEntry(origin: origin) }
 
     /// Whether the entry belongs to a generation that we consider dead or left.
     private func isTerminated(_ digest: DigestEntry) -> Bool {
@@ -336,7 +335,7 @@ extension GossipMachine {
         guard candidates.count > 1 else { return }
         let start = Int.random(in: 0..<candidates.count, using: &random)
         candidates = Array(candidates[start...] + candidates[..<start])
-        if let own = candidates.firstIndex(where: { $0.hash == myHash }) { candidates.swapAt(0, own) }
+        if let ownIndex = candidates.firstIndex(where: { $0.hash == myHash }) { candidates.swapAt(0, ownIndex) }
     }
 
     /// Selects the candidates' records that are newer than the peer's: identities, then catalogs, then loads, within the byte and record limits
@@ -348,8 +347,8 @@ extension GossipMachine {
         var bytes = settings.requestOverheadBytes + Delta.headBytes
         let reputation = reputations[peer.digestHash]
         for kind in RecordKind.allCases where isWanted(kind) {
-            let part = reputation?.replyAllowance(kind.urgency, settings, now: now) ?? .max
-            let maximum = min(budget.allowance(kind.urgency, settings), part)
+            let peerAllowance = reputation?.replyAllowance(kind.urgency, settings, now: now) ?? .max
+            let maximum = min(budget.allowance(kind.urgency, settings), peerAllowance)
             let allowance = min(settings.deltaBytes, maximum)
             for candidate in candidates {
                 guard let slot = nodes.slot(of: candidate.hash), let signed = nodes.entries[slot][kind],

@@ -11,16 +11,16 @@ extension GossipMachine {
     mutating func recordContact(from hash: UInt64) {
         guard let state = nodes.state(of: hash) else { return }
         anyContactAt = now
-        var unexplained = 0
+        var unexplainedFailures = 0
         nodes.touch(hash) {
             $0.lastSuccessAt = now
             $0.lastContactAt = now
             $0.failedAt = nil
-            unexplained = $0.unexplained
-            $0.unexplained = 0
+            unexplainedFailures = $0.unexplainedFailures
+            $0.unexplainedFailures = 0
         }
         // The node is alive, so the failed probes were network losses.
-        for _ in 0..<min(unexplained, GossipMachine.maximumLossesPerRecovery) { losses.learn(failed: true) }
+        for _ in 0..<min(unexplainedFailures, GossipMachine.maximumLossesPerRecovery) { losses.updateAverages(failed: true) }
         if !indirect.isEmpty { indirect[hash] = nil }
         if !unconfirmedSuspicions.isEmpty { clearUnconfirmed(hash) }
         if state == .suspect || state == .unreachable { setState(hash, .alive) }
@@ -37,19 +37,17 @@ extension GossipMachine {
             $0.stateSince = now
             if state == .alive, wasOnlySlow { $0.recordFalseSuspicion(settings, now: now) }
             if state != .suspect { $0.suspicion = nil }
-            if state == .suspect { $0.accused = max($0.accused, $0.identityVersion) }
-            if state == .unreachable { $0.unexplained = 0 }
+            if state == .suspect { $0.accusedVersion = max($0.accusedVersion, $0.identityVersion) }
+            if state == .unreachable { $0.unexplainedFailures = 0 }
         }
+        recentFailures.removeAll { $0 == hash }
         switch state {
         case .alive:
             pendingClaims.removeAll { $0.node == entry.id }
-            recentFailures.removeAll { $0 == hash }
         case .suspect, .unreachable:
-            recentFailures.removeAll { $0 == hash }
             recentFailures.append(hash)
             if state == .unreachable { retireAt = min(retireAt, now.adding(seconds: settings.deadAfterSeconds)) }
         case .dead, .left:
-            recentFailures.removeAll { $0 == hash }
             retireAt = min(retireAt, now.adding(seconds: settings.forgetAfterSeconds))
         }
         directives.append(.changed(.nodeState(entry.id, from: entry.state, to: state)))
@@ -66,23 +64,23 @@ extension GossipMachine {
         let decades = max(1, binaryLogarithm(Double(count)) / binaryLogarithm(10))
         let minimum = settings.suspicionMultiplier * decades * settings.periodSeconds
         // With too few other nodes to confirm a suspicion, waiting for confirmations is pointless (memberlist's rule).
-        let needed = count - 2 < settings.suspicionConfirmations ? 0 : settings.suspicionConfirmations
+        let confirmationsNeeded = count - 2 < settings.suspicionConfirmations ? 0 : settings.suspicionConfirmations
         let unconfirmed = unconfirmedSuspicions.removeValue(forKey: hash)
         var suspicion = Suspicion(
             startedAt: unconfirmed?.since ?? now, minSeconds: minimum,
             maxSeconds: minimum * settings.suspicionMaximumMultiplier,
-            needed: needed,
+            confirmationsNeeded: confirmationsNeeded,
             accusers: [me])
         suspicion.failures = failures
         suspicion.isOwn = unconfirmed == nil
-        suspicion.isDecided = unconfirmed?.isDecided ?? false
-        for accuser in unconfirmed?.accusers ?? [] { _ = suspicion.confirm(by: accuser) }
+        suspicion.hasVerdict = unconfirmed?.hasVerdict ?? false
+        for accuser in unconfirmed?.accusers ?? [] { suspicion.confirm(by: accuser) }
         setState(hash, .suspect)
         nodes.touch(hash) { $0.suspicion = suspicion }
-        let claim = Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .suspect)
+        let claim = entry.claim(.suspect)
         guard let unconfirmed else { return enqueueAnnouncement(claim) }
         // Send our confirmation to the accusers, who need it to reach a verdict.
-        if !unconfirmed.isDecided {
+        if !unconfirmed.hasVerdict {
             for accuser in unconfirmed.accusers { exchange(with: accuser.digestHash, .ping, .report, claims: [claim]) }
         }
     }
@@ -96,9 +94,9 @@ extension GossipMachine {
         guard isLossy, let entry = nodes[hash], entry.state == .unreachable, entry.id != peer,
             let failedAt = entry.failedAt, now.seconds(since: failedAt) < settings.troubleSeconds
         else { return setState(hash, .alive) }
-        var suspicion = Suspicion(startedAt: now, minSeconds: 0, maxSeconds: 0, needed: 0, accusers: [me])
+        var suspicion = Suspicion(startedAt: now, minSeconds: 0, maxSeconds: 0, confirmationsNeeded: 0, accusers: [me])
         suspicion.isOwn = false
-        suspicion.isDecided = true
+        suspicion.hasVerdict = true
         setState(hash, .suspect)
         nodes.touch(hash) { $0.suspicion = suspicion }
     }
@@ -110,23 +108,23 @@ extension GossipMachine {
         let due = nodes.suspected.filter { hash in
             guard let suspicion = nodes[hash]?.suspicion else { return false }
             let bits = losses.bits(against: hash)
-            if suspicion.isDecided { return Double(suspicion.failures) * bits >= settings.ownEvidenceBits }
+            if suspicion.hasVerdict { return Double(suspicion.failures) * bits >= settings.ownEvidenceBits }
             guard suspicion.deadline <= now else { return false }
             if bits >= 2 {
                 // A first verdict makes every node probe the suspect, which would overwhelm a slow one. One short probe does not justify that.
                 return (suspicion.isOwn || suspicion.failures > 1)
-                    && Double(suspicion.findings) * bits >= settings.evidenceBits
+                    && Double(suspicion.evidenceCount) * bits >= settings.evidenceBits
             }
-            let evidence = isSilent(since: suspicion.startedAt) ? silence : Double(suspicion.failures) * bits
+            let evidence = isSilent(since: suspicion.startedAt) ? evidenceInSilence : Double(suspicion.failures) * bits
             return evidence >= settings.lossyEvidenceBits
         }
-        let clear = due.filter { hash in nodes[hash]?.suspicion.map { !mayBeIsolated($0) } ?? false }
-        guard !suspendsVerdicts(majorityLooksDead || (clear.isEmpty && !due.isEmpty)) else { return }
-        for hash in clear {
-            let isNew = nodes[hash]?.suspicion.map { !$0.isDecided } ?? false
+        let decidable = due.filter { hash in nodes[hash]?.suspicion.map { !mayBeIsolated($0) } ?? false }
+        guard !suspendsVerdicts(majorityLooksDead || (decidable.isEmpty && !due.isEmpty)) else { return }
+        for hash in decidable {
+            let isNew = nodes[hash]?.suspicion.map { !$0.hasVerdict } ?? false
             setState(hash, .unreachable)
             guard isNew, let entry = nodes[hash] else { continue }
-            enqueueAnnouncement(Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .unreachable))
+            enqueueAnnouncement(entry.claim(.unreachable))
         }
     }
 
@@ -135,7 +133,7 @@ extension GossipMachine {
 
     /// The evidence, in bits, that we cannot reach the others while no peer responds, whichever side is at fault. All failed probes count
     /// together.
-    private var silence: Double {
+    private var evidenceInSilence: Double {
         let failures = nodes.suspected.reduce(0) { $0 + (nodes[$1]?.suspicion?.failures ?? 0) }
         return Double(failures) * losses.bitsInSilence
     }
@@ -145,16 +143,18 @@ extension GossipMachine {
     /// Whether no peer has been heard from since the suspicion began, so that this node may be the isolated one. Applies for at most
     /// `doubtSeconds`.
     private func mayBeIsolated(_ suspicion: Suspicion) -> Bool {
-        guard suspicion.needed > 0, now.seconds(since: suspicion.startedAt) < settings.doubtSeconds else { return false }
+        guard suspicion.confirmationsNeeded > 0, now.seconds(since: suspicion.startedAt) < settings.doubtSeconds else {
+            return false
+        }
         return isSilent(since: suspicion.startedAt)
     }
 
     /// When verdicts resume; now if they are not suspended.
-    private var heldBackUntil: Instant { verdictsSuspendedSince?.adding(seconds: settings.doubtSeconds) ?? now }
+    private var verdictsResumeAt: Instant { verdictsSuspendedSince?.adding(seconds: settings.doubtSeconds) ?? now }
 
     /// Whether verdicts are suspended. When most peers seem dead at once, the fault is probably local. Verdicts resume after `doubtSeconds`.
-    private mutating func suspendsVerdicts(_ isLikelyOurs: Bool) -> Bool {
-        guard isLikelyOurs else {
+    private mutating func suspendsVerdicts(_ isLikelyLocalFault: Bool) -> Bool {
+        guard isLikelyLocalFault else {
             resumeVerdicts()
             return false
         }
@@ -162,7 +162,7 @@ extension GossipMachine {
             verdictsSuspendedSince = now
             directives.append(.log(.doubting(true)))
         }
-        return now < heldBackUntil
+        return now < verdictsResumeAt
     }
 
     private mutating func resumeVerdicts() {
@@ -173,21 +173,21 @@ extension GossipMachine {
 
     /// Whether more than half of the recently alive peers are suspect or just became unreachable.
     private var majorityLooksDead: Bool {
-        let gone = recentFailures.reduce(0) { sum, hash in
+        let newlyUnreachable = recentFailures.reduce(0) { sum, hash in
             guard let entry = nodes[hash], entry.state == .unreachable, entry.lastSuccessAt != nil else { return sum }
             return now.seconds(since: entry.stateSince) < settings.doubtSeconds ? sum + 1 : sum
         }
-        let lately = nodes.live.count + gone
-        return lately >= settings.doubtPeers && (nodes.suspected.count + gone) * 2 > lately
+        let recentlyAlive = nodes.live.count + newlyUnreachable
+        return recentlyAlive >= settings.doubtPeers && (nodes.suspected.count + newlyUnreachable) * 2 > recentlyAlive
     }
 
     // MARK: - Expiry
 
     /// Marks long-unreachable nodes as dead and forgets long-dead ones. Scans only when the earliest transition is due.
     mutating func retireOldStates() {
-        let lately = max(settings.troubleSeconds, settings.doubtSeconds)
+        let retentionSeconds = max(settings.troubleSeconds, settings.doubtSeconds)
         while let oldest = recentFailures.first, let entry = nodes[oldest], entry.state != .suspect,
-            now.seconds(since: entry.stateSince) > lately
+            now.seconds(since: entry.stateSince) > retentionSeconds
         {
             recentFailures.removeFirst()
         }
@@ -197,11 +197,11 @@ extension GossipMachine {
             guard now.seconds(since: entry.stateSince) >= stateLifetime(with: entry) else { continue }
             if entry.state == .unreachable { setState(entry.hash, .dead) }
         }
-        let over = (nodes.down + nodes.left).map { nodes.entries[$0] }.filter {
+        let expired = (nodes.down + nodes.left).map { nodes.entries[$0] }.filter {
             $0.state != .unreachable && now.seconds(since: $0.stateSince) >= stateLifetime(with: $0)
         }
-        for entry in over { replaceWithTombstone(entry.hash) }
-        tombstones = tombstones.filter { !isPast($0.value.endsAt) }
+        for entry in expired { replaceWithTombstone(entry.hash) }
+        tombstones = tombstones.filter { !isPast($0.value.expiresAt) }
         let next = (nodes.down + nodes.left).map { slot in
             nodes.entries[slot].stateSince.adding(seconds: stateLifetime(with: nodes.entries[slot]))
         }
@@ -225,12 +225,12 @@ extension GossipMachine {
     mutating func replaceWithTombstone(_ hash: UInt64) {
         guard let entry = nodes[hash] else { return }
         if tombstones.count >= settings.maximumTombstones,
-            let oldest = tombstones.min(by: { ($0.value.endsAt, $0.key) < ($1.value.endsAt, $1.key) })
+            let oldest = tombstones.min(by: { ($0.value.expiresAt, $0.key) < ($1.value.expiresAt, $1.key) })
         {
             tombstones[oldest.key] = nil
         }
         tombstones[hash] = Tombstone(
-            generation: entry.generation, state: entry.state, endsAt: entry.identity?.certificateExpires ?? wallSeconds)
+            generation: entry.generation, state: entry.state, expiresAt: entry.identity?.certificateExpires ?? wallSeconds)
         remove(hash)
         directives.append(.changed(.forgotten(entry.id)))
     }
@@ -240,8 +240,4 @@ extension NodeEntry {
     fileprivate var offersEndpoints: Bool {
         catalogRecord?.record.catalog?.models.contains { $0.direct != nil } ?? false
     }
-}
-
-extension Instant {
-    static let distantFuture = Instant(nanoseconds: .max)
 }

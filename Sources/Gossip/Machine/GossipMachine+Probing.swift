@@ -7,7 +7,7 @@ extension GossipMachine {
         catchUpsLeft = settings.catchUpRounds
         if usesActiveView { active.refresh(nodes, me: myHash, settings: settings, now: now, random: &random) }
         if let next = nextProbe() { probe(next) }
-        watchNeighbour()
+        probeSuccessor()
         let live = nodes.live.count
         if live == 0 {
             probeSeeds(settings.seedFanout)
@@ -31,7 +31,7 @@ extension GossipMachine {
     }
 
     /// Probes the ring successor every round. In a large mesh, random choice alone would leave some nodes unprobed for many seconds.
-    private mutating func watchNeighbour() {
+    private mutating func probeSuccessor() {
         guard usesActiveView, let next = active.neighbours.first, nodes.state(of: next) == .alive, !hasProbeInFlight(next)
         else { return }
         exchange(with: next, .ping, .probe)
@@ -62,15 +62,15 @@ extension GossipMachine {
     mutating func probeSuspects() {
         guard !nodes.suspected.isEmpty || !indirect.isEmpty else { return }
         var inFlight: [NodeID: Int] = [:]
-        for exchange in pending.values where exchange.purpose == .verify {
+        for exchange in pending.values where exchange.purpose == .probeSuspect {
             if let id = exchange.contact.node { inFlight[id, default: 0] += 1 }
         }
         // Also probe the nodes that have an indirect probe in flight.
-        let tried = nodes.suspected + (indirect.isEmpty ? [] : indirect.keys.sorted())
-        for hash in random.pick(settings.suspectTries, of: tried) {
+        let targets = nodes.suspected + (indirect.isEmpty ? [] : indirect.keys.sorted())
+        for hash in random.pick(settings.suspectTries, of: targets) {
             // Do not flood a node that is merely slow.
             guard let entry = nodes[hash], inFlight[entry.id] ?? 0 < maximumConcurrentProbes(of: entry) else { continue }
-            exchange(with: hash, .ping, .verify)
+            exchange(with: hash, .ping, .probeSuspect)
         }
     }
 
@@ -88,25 +88,25 @@ extension GossipMachine {
     /// Probes each node accused by others once, at its scheduled time.
     mutating func probeAccusedNodes() {
         guard !urgentProbes.isEmpty else { return }
-        if !unconfirmedSuspicions.isEmpty, unconfirmedSuspicions.contains(where: { $0.value.until <= now }) {
-            unconfirmedSuspicions = unconfirmedSuspicions.filter { $0.value.until > now }
+        if !unconfirmedSuspicions.isEmpty, unconfirmedSuspicions.contains(where: { $0.value.expiresAt <= now }) {
+            unconfirmedSuspicions = unconfirmedSuspicions.filter { $0.value.expiresAt > now }
         }
         urgentProbes.removeAll { hash in nodes.state(of: hash) != .alive || unconfirmedSuspicions[hash] == nil }
-        var tried = 0
+        var probeCount = 0
         urgentProbes = urgentProbes.filter { hash in
-            guard let unconfirmed = unconfirmedSuspicions[hash], unconfirmed.tryAt <= now, tried < settings.suspectTries,
-                exchange(with: hash, .ping, .look, claims: unconfirmed.isDecided ? [] : suspicion(of: hash))
+            guard let unconfirmed = unconfirmedSuspicions[hash], unconfirmed.probeAt <= now,
+                probeCount < settings.suspectTries,
+                exchange(with: hash, .ping, .probeAccused, claims: unconfirmed.hasVerdict ? [] : suspicionClaims(of: hash))
             else { return true }
-            tried += 1
+            probeCount += 1
             return false
         }
     }
 
     /// The claim that a witness forwards to a suspect. The accuser may be unable to reach it, and a witness that succeeds reports nothing, so
     /// only the suspect's refutation can end the suspicion before a second isolated node confirms it.
-    private func suspicion(of hash: UInt64) -> [Claim] {
-        guard let entry = nodes[hash] else { return [] }
-        return [Claim(node: entry.id, version: wireVersion(entry.identityVersion), state: .suspect)]
+    private func suspicionClaims(of hash: UInt64) -> [Claim] {
+        nodes[hash].map { [$0.claim(.suspect)] } ?? []
     }
 
     // MARK: - Seeds
@@ -114,21 +114,21 @@ extension GossipMachine {
     private mutating func probeSeeds(_ count: Int) {
         let isAlone = nodes.live.isEmpty
         let busy = pending.values.map(\.contact.address)
-        let open = seeds.filter { seed in
+        let candidates = seeds.filter { seed in
             guard !busy.contains(seed.address), isAlone || !seed.isRemembered else { return false }
             guard let node = seed.node, let entry = nodes[node] else { return true }
             return !entry.isLive
         }
-        guard !open.isEmpty else { return }
-        for offset in 0..<min(count, open.count) {
-            let seed = open[(seedIndex + offset) % open.count]
+        guard !candidates.isEmpty else { return }
+        for offset in 0..<min(count, candidates.count) {
+            let seed = candidates[(seedIndex + offset) % candidates.count]
             // A different node may have the address by now, so do not expect a particular one.
             exchange(with: Contact(node: nil, address: seed.address), .summary(nodes.hashes.summary), .probe)
         }
         seedIndex = (seedIndex + count) % max(seeds.count, 1)
     }
 
-    mutating func noteSeed(_ address: String, is node: NodeID) {
+    mutating func identifySeed(_ address: String, is node: NodeID) {
         guard let index = seeds.firstIndex(where: { $0.address == address }) else { return }
         guard node != me else {
             seeds.remove(at: index)
@@ -140,16 +140,16 @@ extension GossipMachine {
 
     // MARK: - Failure
 
-    mutating func failed(_ exchange: PendingExchange) {
+    mutating func handleFailure(_ exchange: PendingExchange) {
         counters.exchangesFailed += 1
         guard !exchange.spansPause else { return }
         switch exchange.purpose {
-        case .probe, .announce, .look, .verify:
-            if let id = exchange.contact.node { failedDirectly(id.digestHash, exchange.purpose) }
+        case .probe, .announce, .probeAccused, .probeSuspect:
+            if let id = exchange.contact.node { handleFailedProbe(id.digestHash, exchange.purpose) }
         case .relay(let target, let requester):
             nodes.touch(target.digestHash) { $0.failedAt = now }
             report(target, reachable: false, to: requester)
-        case .ask, .report, .warn:
+        case .requestProbe, .report, .warn:
             if let id = exchange.contact.node { nodes.touch(id.digestHash) { $0.failedAt = now } }
         case .transfer:
             break
@@ -160,15 +160,15 @@ extension GossipMachine {
     static let maximumLossesPerRecovery = 8
 
     /// Handles a failed direct probe: asks other peers to probe the node before suspecting it.
-    private mutating func failedDirectly(_ hash: UInt64, _ purpose: PendingExchange.Purpose) {
+    private mutating func handleFailedProbe(_ hash: UInt64, _ purpose: PendingExchange.Purpose) {
         guard let entry = nodes[hash] else { return }
         // Routine probes are a fair sample of network loss. Probes of accused nodes are not.
         let isSample = entry.isLive && (purpose == .probe || purpose == .announce)
         nodes.touch(hash) {
             $0.failedAt = now
-            if isSample { $0.unexplained += 1 }
+            if isSample { $0.unexplainedFailures += 1 }
         }
-        if isSample { losses.note(hash, failed: true) }
+        if isSample { losses.recordLatest(hash, failed: true) }
         hasNewEvidence = true
         if entry.state == .suspect {
             nodes.touch(hash) { $0.suspicion?.failures += 1 }
@@ -186,15 +186,15 @@ extension GossipMachine {
         }
         let helpers = helpers(for: entry)
         guard !helpers.isEmpty else {
-            healthPenalty = min(healthPenalty + 1, settings.maximumHealthPenalty)
+            raiseHealthPenalty()
             suspect(hash)
             return
         }
         // Allow time for the helper's probe of the target plus our exchange with the helper.
         let waitSeconds = settings.probeTimeoutSeconds * timeoutStretch * 0.7
-        let asked = helpers.filter { exchange(with: $0.digestHash, .probe(entry.id), .ask(target: entry.id)) }
+        let requested = helpers.filter { exchange(with: $0.digestHash, .probe(entry.id), .requestProbe(target: entry.id)) }
         indirect[hash] = IndirectProbe(
-            helpers: asked.sorted(), asked: asked.count, deadline: now.adding(seconds: waitSeconds))
+            helpers: requested.sorted(), helperCount: requested.count, deadline: now.adding(seconds: waitSeconds))
     }
 
     /// Picks peers for an indirect probe, preferring sites other than the target's, because an outage usually isolates a whole site.
@@ -230,9 +230,7 @@ extension GossipMachine {
         guard !indirect.isEmpty else { return }
         for hash in indirect.filter({ $0.value.deadline <= now }).keys.sorted() {
             guard let probe = indirect.removeValue(forKey: hash) else { continue }
-            if probe.helpers.count * 2 > probe.asked {
-                healthPenalty = min(healthPenalty + 1, settings.maximumHealthPenalty)
-            }
+            if probe.helpers.count * 2 > probe.helperCount { raiseHealthPenalty() }
             suspect(hash, failures: probe.failures)
         }
     }
@@ -250,7 +248,7 @@ extension GossipMachine {
             relays < settings.maximumPendingExchanges / 4
         else { return .ack }
         // The target has responded to us since the requester's probe began. Another ping would only lengthen its queue.
-        if nodes[target]?.answered(within: settings.probeTimeoutSeconds * settings.hasteShare, of: now) == true {
+        if nodes[target]?.hasResponded(within: settings.probeTimeoutSeconds * settings.hasteShare, of: now) == true {
             return .probeResult(target, reachable: true)
         }
         // If we have no capacity to probe, the requester gets no result, which is not evidence against the target.

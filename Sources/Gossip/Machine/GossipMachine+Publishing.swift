@@ -1,6 +1,6 @@
 // Publishing this node's own records, which no other node can sign.
 
-/// Our own records as wanted and as published.
+/// The latest content of our own records, and when they were published.
 struct OwnRecords: Sendable {
     var identity: Identity?
     var catalog: Catalog?
@@ -111,18 +111,18 @@ extension GossipMachine {
     }
 
     /// Minimum seconds between generations forced by claims. Each one makes the whole mesh fetch all our records again.
-    private static let raiseSeconds = 10.0
+    private static let minRaiseIntervalSeconds = 10.0
 
     /// Refutes a claim against this node with a newer identity, or with a new generation if the claim is `dead` or `left`.
     mutating func refute(_ claim: Claim, _ authority: some RecordAuthority) {
         guard !hasLeft, claim.state != .alive, let identity = own.identity else { return }
         let isFinal = claim.state == .dead || claim.state == .left
         // A lossy network causes many suspicions, and ordinary replies clear them too, so refute less often.
-        let spacing =
+        let minIntervalSeconds =
             isFinal
-            ? GossipMachine.raiseSeconds
+            ? GossipMachine.minRaiseIntervalSeconds
             : settings.refutationSeconds * (isLossy && claim.state == .suspect ? 5 : 1)
-        if let last = isFinal ? own.raisedAt : own.refutedAt, now.seconds(since: last) < spacing { return }
+        if let last = isFinal ? own.raisedAt : own.refutedAt, now.seconds(since: last) < minIntervalSeconds { return }
         if claim.version.generation > generation {
             // The claim is unverified: accept only a generation that a correct clock could have produced.
             guard claim.version.generation <= wallSeconds + UInt64(settings.futureLeewaySeconds) else { return }
@@ -133,11 +133,11 @@ extension GossipMachine {
             raiseGeneration(above: generation, authority)
         } else if claim.version.generation == generation, claim.version.sequence >= own.sequences[.identity] ?? 0 {
             own.refutedAt = now
-            healthPenalty = min(healthPenalty + 1, settings.maximumHealthPenalty)
+            raiseHealthPenalty()
             // Exceed the claimed sequence, even if we never signed it.
             let sequence = own.sequences[.identity] ?? 0
-            let named = min(claim.version.sequence, sequence + GossipMachine.maximumIdentitiesInFlight)
-            own.sequences[.identity] = min(max(sequence, named), DigestEntry.maximumSequence(of: .identity))
+            let claimed = min(claim.version.sequence, sequence + GossipMachine.maximumIdentitiesInFlight)
+            own.sequences[.identity] = min(max(sequence, claimed), DigestEntry.maximumSequence(of: .identity))
             sign(.identity(identity), authority)
         }
     }
@@ -185,14 +185,14 @@ extension GossipMachine {
 extension Load {
     /// Whether any model was added or removed, changed its slots, or changed its running plus waiting requests by this fraction of its slots (or
     /// of the previous count, if that is larger).
-    func differs(from old: Load, by part: Double) -> Bool {
+    func differs(from old: Load, by fraction: Double) -> Bool {
         guard models.count == old.models.count else { return true }
         return zip(models, old.models).contains { new, old in
             guard new.id == old.id, new.slots == old.slots else { return true }
             // As floating point, so that no number from a backend can overflow.
             let before = Double(old.running) + Double(old.waiting)
             let after = Double(new.running) + Double(new.waiting)
-            return (after - before).magnitude >= part * max(Double(old.slots), before, 1) && after != before
+            return (after - before).magnitude >= fraction * max(Double(old.slots), before, 1) && after != before
         }
     }
 }

@@ -14,7 +14,7 @@ extension GossipMachine {
         do throws(RecordRefusal) {
             let signed = try open(token, identity: entry.identityRecord, authority)
             guard signed.record.origin == peer, signed.record.body.kind != .identity else { throw RecordRefusal.wrongOrigin }
-            try take(signed, from: peer, isAnnounced: false, authority)
+            try store(signed, from: peer, isAnnounced: false, authority)
         } catch {
             refuse(error, from: peer, origin: peer)
         }
@@ -55,10 +55,10 @@ extension GossipMachine {
                 counters.recordsKnown += 1
                 return
             }
-            let isOlderInside = item.version.generation == generation && item.version.sequence < sequence
-            if item.origin != myHash, item.version.generation < generation || isOlderInside { throw .stale }
-        } else if let marker = tombstones[item.origin], item.version.generation <= marker.generation {
-            if item.kind == .identity, item.version.generation == marker.generation {
+            let isOlderSequence = item.version.generation == generation && item.version.sequence < sequence
+            if item.origin != myHash, item.version.generation < generation || isOlderSequence { throw .stale }
+        } else if let tombstone = tombstones[item.origin], item.version.generation <= tombstone.generation {
+            if item.kind == .identity, item.version.generation == tombstone.generation {
                 try notifyOfTombstone(item, from: peer, authority)
             }
             throw .buried
@@ -81,7 +81,7 @@ extension GossipMachine {
         else {
             throw .malformed
         }
-        try take(signed, from: peer, isAnnounced: isAnnounced, authority)
+        try store(signed, from: peer, isAnnounced: isAnnounced, authority)
     }
 
     /// Notifies a node that we hold a tombstone for it while others consider it alive, so that it returns with a higher generation. In a large
@@ -113,7 +113,7 @@ extension GossipMachine {
         do throws(RecordRefusal) {
             return try open(token, identity: identity, authority)
         } catch {
-            refused.note(token, from: peer.digestHash, error)
+            refused.insert(token, from: peer.digestHash, error)
             throw error
         }
     }
@@ -131,8 +131,7 @@ extension GossipMachine {
         guard signed.record.origin.isValid, (1...DigestEntry.maximumGeneration).contains(signed.record.version.generation),
             (1...DigestEntry.maximumSequence(of: signed.record.body.kind)).contains(signed.record.version.sequence)
         else { throw .malformed }
-        let (leeway, _) = wallSeconds.addingReportingOverflow(UInt64(settings.futureLeewaySeconds))
-        guard signed.record.issuedAt <= leeway else { throw .futureDated }
+        guard signed.record.issuedAt <= wallSeconds &+ UInt64(settings.futureLeewaySeconds) else { throw .futureDated }
         if case .identity(let identity) = signed.record.body {
             guard identity.isWithinSizeLimits else { throw .malformed }
             if isPast(identity.certificateExpires) { throw .expired }
@@ -140,22 +139,15 @@ extension GossipMachine {
         return signed
     }
 
-    /// Takes a checked record into the view if it is newer than what is there.
-    private mutating func take(
+    /// Stores a verified record if it is newer than the one held.
+    private mutating func store(
         _ signed: SignedRecord, from peer: NodeID, isAnnounced: Bool, _ authority: some RecordAuthority
     ) throws(RecordRefusal) {
         let record = signed.record
         let kind = record.body.kind
         let hash = record.origin.digestHash
-        // 1. A record of our own, from an earlier run or a duplicate node: move to a higher generation.
-        if record.origin == me {
-            guard record.version.generation >= generation else { return }
-            if let held = nodes[myHash]?[kind]?.record, record.version <= held.version {
-                guard record.version == held.version, record != held else { return }
-            }
-            raiseGeneration(above: record.version.generation, authority)
-            return
-        }
+        // 1. Records of our own are never stored.
+        if record.origin == me { return supersedeOwn(record, authority) }
         // 2. Reject generations covered by a tombstone.
         if let tombstone = tombstones[hash], record.version.generation <= tombstone.generation { throw .buried }
         guard let slot = nodes.slot(of: hash) else {
@@ -185,14 +177,14 @@ extension GossipMachine {
         }
         // 4. Make room.
         let freedBytes = isNewGeneration ? nodes.entries[slot].recordBytes : nodes.entries[slot][kind]?.token.count ?? 0
-        let accused = nodes.entries[slot].accused
-        try makeRoom(for: signed.token.count - freedBytes, besides: hash)
+        let accusedVersion = nodes.entries[slot].accusedVersion
+        try makeRoom(for: signed.token.count - freedBytes, excluding: hash)
         // 5. Store the record.
         nodes.update(hash) {
             if isNewGeneration {
                 $0.dropRecords()
                 $0.generation = record.version.generation
-                $0.unexplained = 0
+                $0.unexplainedFailures = 0
             }
             $0[kind] = signed
             $0.lastContactAt = now
@@ -203,11 +195,20 @@ extension GossipMachine {
         if case .identity(let identity) = record.body {
             if identity.left {
                 setState(hash, .left)
-            } else if record.version > accused {
+            } else if record.version > accusedVersion {
                 acceptRefutation(hash, from: peer)
             }
         }
-        passOn(record, hash, from: peer, isAnnounced: isAnnounced)
+        announceIfNeeded(record, hash, from: peer, isAnnounced: isAnnounced)
+    }
+
+    /// Moves to a higher generation if a record in our name is from an earlier run or a duplicate node.
+    private mutating func supersedeOwn(_ record: Record, _ authority: some RecordAuthority) {
+        guard record.version.generation >= generation else { return }
+        if let held = nodes[myHash]?[record.body.kind]?.record, record.version <= held.version {
+            guard record.version == held.version, record != held else { return }
+        }
+        raiseGeneration(above: record.version.generation, authority)
     }
 
     /// Adds an unknown node. Only an identity record can do so.
@@ -216,10 +217,10 @@ extension GossipMachine {
         guard case .identity(let identity) = record.body else { throw .unknownOrigin }
         let hash = record.origin.digestHash
         if nodes.count >= settings.maximumNodes {
-            guard let oldest = oldestTerminated(besides: hash) else { throw .full }
+            guard let oldest = oldestTerminated(excluding: hash) else { throw .full }
             replaceWithTombstone(oldest)
         }
-        try makeRoom(for: signed.token.count, besides: hash)
+        try makeRoom(for: signed.token.count, excluding: hash)
         tombstones[hash] = nil
         var entry = NodeEntry(id: record.origin, hash: hash, generation: record.version.generation, now: now)
         entry[.identity] = signed
@@ -231,30 +232,27 @@ extension GossipMachine {
         counters.recordsAccepted += 1
         directives.append(.changed(.record(entry.id, .identity)))
         directives.append(.changed(.nodeState(entry.id, from: nil, to: entry.state)))
-        passOn(record, hash, from: peer, isAnnounced: isAnnounced)
+        announceIfNeeded(record, hash, from: peer, isAnnounced: isAnnounced)
     }
 
     /// Evicts dead and left nodes until `bytes` more fit.
-    private mutating func makeRoom(for bytes: Int, besides hash: UInt64) throws(RecordRefusal) {
-        while nodes.recordBytes + bytes > settings.memoryBytes {
-            guard bytes > 0, let oldest = oldestTerminated(besides: hash) else {
-                if bytes <= 0 { return }
-                throw .full
-            }
+    private mutating func makeRoom(for bytes: Int, excluding hash: UInt64) throws(RecordRefusal) {
+        while bytes > 0, nodes.recordBytes + bytes > settings.memoryBytes {
+            guard let oldest = oldestTerminated(excluding: hash) else { throw .full }
             replaceWithTombstone(oldest)
         }
     }
 
     /// The node that has been dead or left the longest.
-    private func oldestTerminated(besides hash: UInt64) -> UInt64? {
-        let over = (nodes.down + nodes.left).map { nodes.entries[$0] }.filter {
+    private func oldestTerminated(excluding hash: UInt64) -> UInt64? {
+        let terminated = (nodes.down + nodes.left).map { nodes.entries[$0] }.filter {
             $0.state != .unreachable && $0.hash != hash
         }
-        return over.min { ($0.stateSince, $0.hash) < ($1.stateSince, $1.hash) }?.hash
+        return terminated.min { ($0.stateSince, $0.hash) < ($1.stateSince, $1.hash) }?.hash
     }
 
     /// Announces a new record immediately. Records received while catching up are announced only if they came directly from their origin.
-    private mutating func passOn(_ record: Record, _ hash: UInt64, from peer: NodeID, isAnnounced: Bool) {
+    private mutating func announceIfNeeded(_ record: Record, _ hash: UInt64, from peer: NodeID, isAnnounced: Bool) {
         guard record.body.kind != .load, isAnnounced || record.origin == peer else { return }
         enqueueAnnouncement(PendingAnnouncement(origin: hash, from: peer, isUrgent: record.body.kind == .identity))
     }
@@ -302,8 +300,8 @@ extension GossipMachine {
 extension Identity {
     /// Whether all fields are within their size limits.
     var isWithinSizeLimits: Bool {
-        scope?.utf8.count ?? 0 <= Self.scopeBytesAllowed && issuers?.count ?? 0 <= Self.issuersAllowed
-            && (issuers ?? []).allSatisfy { $0.utf8.count <= Self.issuerBytesAllowed }
-            && ledger?.utf8.count ?? 0 <= Self.ledgerBytesAllowed && via?.count ?? 0 <= Self.maximumRelays
+        scope?.utf8.count ?? 0 <= Self.maxScopeBytes && issuers?.count ?? 0 <= Self.maxIssuers
+            && (issuers ?? []).allSatisfy { $0.utf8.count <= Self.maxIssuerBytes }
+            && ledger?.utf8.count ?? 0 <= Self.maxLedgerBytes && via?.count ?? 0 <= Self.maximumRelays
     }
 }

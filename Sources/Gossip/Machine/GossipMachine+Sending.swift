@@ -45,10 +45,10 @@ extension GossipMachine {
         counters.bytesSent += UInt64(bytes)
         // 3. Send.
         let timeout = timeout(of: purpose) * (contact.node.map(timeoutMultiplier) ?? 1)
-        lastExchange += 1
-        let id = ExchangeID(value: lastExchange)
+        lastExchangeID += 1
+        let id = ExchangeID(value: lastExchangeID)
         pending[id] = PendingExchange(
-            contact: contact, purpose: purpose, sentAt: now, lostAt: now.adding(seconds: timeout * 2 + 1), depth: depth)
+            contact: contact, purpose: purpose, sentAt: now, overdueAt: now.adding(seconds: timeout * 2 + 1), depth: depth)
         counters.exchangesStarted += 1
         directives.append(.exchange(id: id, with: contact, message: message, timeoutSeconds: timeout))
         return true
@@ -59,17 +59,17 @@ extension GossipMachine {
         to request: Message, from peer: NodeID, _ body: Message.Body, claims: [Claim] = []
     ) -> Message? {
         let version = min(max(request.version, settings.lowestVersion), settings.highestVersion)
-        for choice in [Message(body, claims: claims, version: version), Message(.ack, version: version)] {
-            let bytes = settings.answerBytes(choice)
+        for candidate in [Message(body, claims: claims, version: version), Message(.ack, version: version)] {
+            let bytes = settings.replyBytes(candidate)
             // Limit each peer to its share of the budget.
-            let admitReply =
-                choice.body == .ack || reputations[peer.digestHash]?.admitReply(bytes, settings, now: now) ?? true
-            guard admitReply, budget.take(bytes, choice.body.urgency, settings) else {
+            let isWithinShare =
+                candidate.body == .ack || reputations[peer.digestHash]?.admitReply(bytes, settings, now: now) ?? true
+            guard isWithinShare, budget.take(bytes, candidate.body.urgency, settings) else {
                 counters.repliesCut += 1
                 continue
             }
             counters.bytesSent += UInt64(bytes)
-            return choice
+            return candidate
         }
         return nil
     }
@@ -97,11 +97,13 @@ extension GossipMachine {
         // Short, because a first failure only triggers indirect probes and a retry with a longer timeout.
         case .probe, .announce, .relay: settings.probeTimeoutSeconds * settings.hasteShare * timeoutStretch
         // The full timeout, because a failure here counts as evidence.
-        case .look, .ask, .report, .warn: settings.probeTimeoutSeconds * timeoutStretch
+        case .probeAccused, .requestProbe, .report, .warn: settings.probeTimeoutSeconds * timeoutStretch
         // Give a slow node time to respond.
-        case .verify: settings.probeTimeoutSeconds * (isLossy ? 1 : 2) * timeoutStretch
+        case .probeSuspect: settings.probeTimeoutSeconds * (isLossy ? 1 : 2) * timeoutStretch
         }
     }
+
+    mutating func raiseHealthPenalty() { healthPenalty = min(healthPenalty + 1, settings.maximumHealthPenalty) }
 
     /// Timeouts are longer while our own health is poor (Lifeguard): up to five times.
     var timeoutStretch: Double {
@@ -119,10 +121,10 @@ extension GossipMachine {
     mutating func admitRequest(_ peer: NodeID) -> Bool {
         let hash = peer.digestHash
         guard var reputation = reputation(of: hash) else { return false }
-        reputation.forgive(settings, now: now)
-        let may = reputation.admitRequest(settings, now: now)
+        reputation.decay(settings, now: now)
+        let isAllowed = reputation.admitRequest(settings, now: now)
         reputations[hash] = reputation
-        return may
+        return isAllowed
     }
 
     /// Counts a token verification and returns whether it is within the peer's rate limit.

@@ -32,7 +32,7 @@ public struct GossipMachine: Sendable {
     var refused = RefusedTokens()
 
     var pending: [ExchangeID: PendingExchange] = [:]
-    var lastExchange: UInt64 = 0
+    var lastExchangeID: UInt64 = 0
     var catchUpsLeft = 0
     /// Conversations begun since the round began.
     var startedInRound = 0
@@ -101,7 +101,7 @@ public struct GossipMachine: Sendable {
         for address in seeds where !self.seeds.contains(where: { $0.address == address }) {
             self.seeds.append(Seed(address: address))
         }
-        for address in remembered.prefix(GossipMachine.rememberedAllowed)
+        for address in remembered.prefix(GossipMachine.maxRememberedAddresses)
         where !self.seeds.contains(where: { $0.address == address }) {
             self.seeds.append(Seed(address: address, isRemembered: true))
         }
@@ -118,12 +118,12 @@ public struct GossipMachine: Sendable {
     }
 
     /// Maximum number of addresses used from the last known mesh.
-    public static let rememberedAllowed = 256
+    public static let maxRememberedAddresses = 256
 
     /// This node's view of the federation. Rebuilt on every access.
     public var view: MeshView { MeshView(at: now, nodes: nodes.byName.map { nodes.entries[$0].view }) }
 
-    /// One node as seen from here.
+    /// This node's view of one node.
     public func node(_ id: NodeID) -> NodeView? { nodes[id]?.view }
 
     /// Our latest signed record of a kind, for attaching to responses.
@@ -139,7 +139,7 @@ public struct GossipMachine: Sendable {
     /// Whether the peer's messages are being ignored.
     public func isGreylisted(_ peer: NodeID) -> Bool { reputations[peer.digestHash]?.isGreylisted ?? false }
 
-    /// When `onTick` is to be called at the latest.
+    /// The latest time at which `onTick` must be called.
     public var nextTick: Instant {
         guard !hasLeft else { return max(nextRoundAt, now) }
         var next = nextRoundAt
@@ -164,7 +164,7 @@ public struct GossipMachine: Sendable {
         expireIndirectProbes()
         retryOverdueFetches()
         publishDueLoad(authority)
-        // 2. A round, if it is time for one.
+        // 2. Start a round if one is due.
         if self.now >= nextRoundAt, !deferRoundIfNeeded() {
             counters.ticks += 1
             startedInRound = 0
@@ -206,13 +206,13 @@ public struct GossipMachine: Sendable {
 
     /// Advances the clock and detects process pauses. Timeouts during a pause are not evidence of failure.
     mutating func begin(_ now: Instant, _ wallSeconds: UInt64) {
-        let late = now.seconds(since: nextTick)
+        let delaySeconds = now.seconds(since: nextTick)
         self.now = max(self.now, now)
         self.wallSeconds = wallSeconds
         newlyAdmitted.removeAll(keepingCapacity: true)
         budget.fill(settings, now: self.now)
-        guard late > settings.pauseSeconds, !hasLeft else { return }
-        directives.append(.log(.paused(seconds: late)))
+        guard delaySeconds > settings.pauseSeconds, !hasLeft else { return }
+        directives.append(.log(.paused(seconds: delaySeconds)))
         for id in pending.keys { pending[id]?.spansPause = true }
         indirect.removeAll()
         unconfirmedSuspicions.removeAll()
@@ -230,7 +230,7 @@ public struct GossipMachine: Sendable {
     mutating func finish() -> [Directive] {
         if hasNewEvidence, !hasLeft { advanceSuspicions() }
         hasNewEvidence = false
-        announceWhatIsDue()
+        announceIfDue()
         defer { directives = [] }
         return directives
     }
@@ -261,7 +261,7 @@ struct Seed: Sendable {
     var isRemembered = false
 }
 
-/// An exchange that we began.
+/// An outgoing exchange that is in flight.
 struct PendingExchange: Sendable {
     enum Purpose: Sendable, Equatable {
         /// A routine probe, such as the first message of a round. Its failure suggests that the node is down.
@@ -269,13 +269,13 @@ struct PendingExchange: Sendable {
         /// An announcement. Its failure also suggests that the node is down.
         case announce
         /// The first probe of a node that others have accused.
-        case look
+        case probeAccused
         /// A probe of a suspected node, which yields evidence for or against it.
-        case verify
+        case probeSuspect
         /// A transfer of records, which can be slow for many reasons.
         case transfer
         /// A request to a helper to probe `target`.
-        case ask(target: NodeID)
+        case requestProbe(target: NodeID)
         /// A probe of `target` on behalf of `requester`.
         case relay(target: NodeID, requester: NodeID)
         /// A report of a probe's result to its requester.
@@ -287,7 +287,7 @@ struct PendingExchange: Sendable {
         var isForOthers: Bool {
             switch self {
             case .relay, .report, .warn: true
-            case .probe, .announce, .look, .verify, .transfer, .ask: false
+            case .probe, .announce, .probeAccused, .probeSuspect, .transfer, .requestProbe: false
             }
         }
     }
@@ -296,7 +296,7 @@ struct PendingExchange: Sendable {
     let purpose: Purpose
     let sentAt: Instant
     /// When the exchange counts as failed if the shell has reported nothing.
-    let lostAt: Instant
+    let overdueAt: Instant
     /// Messages exchanged before it in the same conversation.
     let depth: Int
     /// Whether this process was paused during the exchange, so that a failure is not evidence.
@@ -306,7 +306,7 @@ struct PendingExchange: Sendable {
 /// A probe that other peers perform on our behalf.
 struct IndirectProbe: Sendable {
     var helpers: [NodeID]
-    let asked: Int
+    let helperCount: Int
     /// Number of our own probes that have failed meanwhile.
     var failures = 1
     let deadline: Instant

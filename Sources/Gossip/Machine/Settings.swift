@@ -163,7 +163,31 @@ extension Settings {
     public func requestBytes(_ message: Message) -> Int { message.encodedByteCount + requestOverheadBytes }
 
     /// Bytes of TLS payload that a reply takes.
-    public func answerBytes(_ message: Message) -> Int {
+    public func replyBytes(_ message: Message) -> Int {
         message.isBareAcknowledgement ? acknowledgementBytes : message.encodedByteCount + answerOverheadBytes
     }
+}
+
+/// A setting clamped to a range. NaN becomes the lower bound. `$setting` is the range, which a configuration reader uses for validation and error
+/// messages.
+@propertyWrapper
+public struct Limited<Value: Comparable & Sendable>: Equatable, Sendable {
+    private var value: Value
+    private let allowed: ClosedRange<Value>
+
+    public init(wrappedValue: Value, _ allowed: ClosedRange<Value>) {
+        self.allowed = allowed
+        self.value = allowed.contains(wrappedValue) ? wrappedValue : allowed.lowerBound
+    }
+
+    public var wrappedValue: Value {
+        get { value }
+        set {
+            value =
+                allowed.contains(newValue)
+                ? newValue : newValue > allowed.upperBound ? allowed.upperBound : allowed.lowerBound
+        }
+    }
+
+    public var projectedValue: ClosedRange<Value> { allowed }
 }

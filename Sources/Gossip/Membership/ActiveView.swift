@@ -7,7 +7,7 @@ struct ActiveView: Sendable {
     private(set) var others: [UInt64] = []
     private var rotatedAt: Instant?
     /// `NodeTable.liveChanges` at the last refresh.
-    private var drawnAt: UInt64?
+    private var liveChangesAtRefresh: UInt64?
 
     var members: [UInt64] { neighbours + others }
 
@@ -22,8 +22,8 @@ struct ActiveView: Sendable {
         _ table: NodeTable, me: UInt64, settings: Settings, now: Instant, random: inout SeededGenerator
     ) {
         let isDue = rotatedAt.map { now.seconds(since: $0) >= settings.rotationSeconds } ?? true
-        guard isDue || drawnAt != table.liveChanges else { return }
-        drawnAt = table.liveChanges
+        guard isDue || liveChangesAtRefresh != table.liveChanges else { return }
+        liveChangesAtRefresh = table.liveChanges
         neighbours = table.neighbours(of: me)
         others.removeAll { hash in neighbours.contains(hash) || table.state(of: hash) != .alive }
         let wanted = max(0, settings.activePeers - neighbours.count)

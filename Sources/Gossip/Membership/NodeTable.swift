@@ -76,8 +76,8 @@ struct NodeTable: Sendable {
 
     mutating func remove(_ hash: UInt64) {
         guard let slot = slots[hash] else { return }
-        delist(slot, from: entries[slot].state)
-        withdraw(slot)
+        removeFromList(slot, from: entries[slot].state)
+        removeFromHashes(slot)
         recordBytes -= entries[slot].recordBytes
         slots[hash] = nil
         let last = entries.count - 1
@@ -101,7 +101,7 @@ struct NodeTable: Sendable {
         change(&entries[slot])
         recordBytes += entries[slot].recordBytes - bytes
         if entries[slot].state != state {
-            delist(slot, from: state)
+            removeFromList(slot, from: state)
             addToList(slot)
         }
         rehash(slot)
@@ -122,7 +122,7 @@ struct NodeTable: Sendable {
         if changes.count == NodeTable.changeHistoryLength { changes.removeFirst() }
         changes.append(
             HashChange(hash: entries[slot].hash, difference: contribution ^ contributions[slot]))
-        withdraw(slot)
+        removeFromHashes(slot)
         contributions[slot] = contribution
         guard contribution != 0 else { return }
         hashes.add(contribution, of: entries[slot].hash)
@@ -130,10 +130,10 @@ struct NodeTable: Sendable {
 
     /// The nodes whose latest changes fully explain the difference between a peer's hash and ours; nil if they do not.
     func changes(since total: UInt64) -> [UInt64]? {
-        for chosen in 1..<max(1 << changes.count, 2) {
+        for subset in 1..<max(1 << changes.count, 2) {
             var before = hashes.total
             var found: [UInt64] = []
-            for (index, change) in changes.enumerated() where chosen & (1 << index) != 0 {
+            for (index, change) in changes.enumerated() where subset & (1 << index) != 0 {
                 before ^= change.difference
                 if !found.contains(change.hash) { found.append(change.hash) }
             }
@@ -144,7 +144,7 @@ struct NodeTable: Sendable {
 
     private static let changeHistoryLength = 4
 
-    private mutating func withdraw(_ slot: Int) {
+    private mutating func removeFromHashes(_ slot: Int) {
         guard contributions[slot] != 0 else { return }
         hashes.remove(contributions[slot], of: entries[slot].hash)
         contributions[slot] = 0
@@ -171,7 +171,7 @@ struct NodeTable: Sendable {
         }
     }
 
-    private mutating func delist(_ slot: Int, from state: NodeState) {
+    private mutating func removeFromList(_ slot: Int, from state: NodeState) {
         let hash = entries[slot].hash
         guard hash != me else { return }
         if state == .alive || state == .suspect { liveChanges += 1 }
@@ -269,12 +269,12 @@ struct NodeEntry: Sendable {
     var roundTripSeconds: Double?
     /// Routine exchanges that failed since the node was last heard from. They count as network losses if it responds in the same generation,
     /// before it is marked unreachable.
-    var unexplained = 0
+    var unexplainedFailures = 0
     /// Number of recent false suspicions. The node may be slow, so each one lengthens its timeouts.
     private(set) var falseSuspicions = 0.0
     private(set) var falselySuspectedAt: Instant?
     /// The newest identity version that is known not to refute the claims against the node.
-    var accused = Version(generation: 0, sequence: 0)
+    var accusedVersion = Version(generation: 0, sequence: 0)
     var suspicion: Suspicion?
     /// When the node was last notified of a claim against it that we do not share.
     var warnedAt: Instant?
@@ -350,8 +350,8 @@ struct NodeEntry: Sendable {
 
     var isLive: Bool { state == .alive || state == .suspect }
 
-    /// Whether our latest own evidence is that it answers.
-    func answered(within seconds: Double, of now: Instant) -> Bool {
+    /// Whether an exchange with the node succeeded within `seconds`, and none has failed since.
+    func hasResponded(within seconds: Double, of now: Instant) -> Bool {
         guard let lastSuccessAt, failedAt.map({ $0 <= lastSuccessAt }) ?? true else { return false }
         return now.seconds(since: lastSuccessAt) <= seconds
     }
@@ -373,7 +373,7 @@ struct Tombstone: Sendable {
     let generation: UInt64
     let state: NodeState
     /// When the node's certificate expires and the tombstone is no longer needed, in seconds since 1970.
-    let endsAt: UInt64
+    let expiresAt: UInt64
     /// When the node, which others consider alive, was last notified of this tombstone.
     var notifiedAt: Instant?
 }

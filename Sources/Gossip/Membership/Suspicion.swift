@@ -4,29 +4,27 @@ struct Suspicion: Sendable {
     let minSeconds: Double
     let maxSeconds: Double
     /// Confirmations that shorten the timeout from its maximum to its minimum. With 0, the minimum applies from the start.
-    let needed: Int
+    let confirmationsNeeded: Int
     var accusers: [NodeID]
     /// Number of our own probes that failed since the node was last heard from.
     var failures = 0
     /// True if we raised the suspicion and must spread it; false if we confirmed another node's.
     var isOwn = true
     /// Whether another node has already reached a verdict.
-    var isDecided = false
+    var hasVerdict = false
 
     /// Failed probes plus confirmations, which weigh the same.
-    var findings: Int { failures + min(accusers.count - 1, 3) }
+    var evidenceCount: Int { failures + min(accusers.count - 1, 3) }
 
     var deadline: Instant {
-        guard needed > 0 else { return startedAt.adding(seconds: minSeconds) }
-        let confirmations = min(accusers.count - 1, needed)
-        let part = binaryLogarithm(Double(confirmations + 1)) / binaryLogarithm(Double(needed + 1))
-        return startedAt.adding(seconds: maxSeconds - (maxSeconds - minSeconds) * part)
+        guard confirmationsNeeded > 0 else { return startedAt.adding(seconds: minSeconds) }
+        let confirmations = min(accusers.count - 1, confirmationsNeeded)
+        let fraction = binaryLogarithm(Double(confirmations + 1)) / binaryLogarithm(Double(confirmationsNeeded + 1))
+        return startedAt.adding(seconds: maxSeconds - (maxSeconds - minSeconds) * fraction)
     }
 
-    mutating func confirm(by accuser: NodeID) -> Bool {
-        guard accusers.count <= needed, !accusers.contains(accuser) else { return false }
-        accusers.append(accuser)
-        return true
+    mutating func confirm(by accuser: NodeID) {
+        if accusers.count <= confirmationsNeeded, !accusers.contains(accuser) { accusers.append(accuser) }
     }
 }
 
@@ -37,11 +35,11 @@ struct UnconfirmedSuspicion: Sendable {
     /// The peer that first sent us the claim.
     let firstReporter: NodeID
     let since: Instant
-    let until: Instant
+    let expiresAt: Instant
     /// When to probe the node.
-    var tryAt: Instant
+    var probeAt: Instant
     /// Whether some node has reached a verdict, rather than only a suspicion.
-    var isDecided: Bool
+    var hasVerdict: Bool
 }
 
 /// Estimates the failure rate of small exchanges, which determines how much evidence one failure gives against a peer.
@@ -57,21 +55,21 @@ struct LossEstimator: Sendable {
     static let minimum = 0.05
     private static let maximum = 0.7
     /// Number of exchanges that the average spans.
-    private static let memory = 64.0
-    private static let quickMemory = 16.0
+    private static let span = 64.0
+    private static let quickSpan = 16.0
     private static let window = 10
 
-    mutating func learn(failed: Bool) {
-        LossEstimator.move(&mean, failed, LossEstimator.memory)
-        LossEstimator.move(&quickMean, failed, LossEstimator.quickMemory)
+    mutating func updateAverages(failed: Bool) {
+        LossEstimator.move(&mean, failed, LossEstimator.span)
+        LossEstimator.move(&quickMean, failed, LossEstimator.quickSpan)
     }
 
-    private static func move(_ mean: inout Double, _ failed: Bool, _ memory: Double) {
-        mean += ((failed ? 1 : 0) - mean) / memory
+    private static func move(_ mean: inout Double, _ failed: Bool, _ span: Double) {
+        mean += ((failed ? 1 : 0) - mean) / span
         mean = min(max(mean, minimum), 1)
     }
 
-    mutating func note(_ peer: UInt64, failed: Bool) {
+    mutating func recordLatest(_ peer: UInt64, failed: Bool) {
         if latest.count < LossEstimator.window {
             latest.append((peer, failed))
         } else {
@@ -85,8 +83,8 @@ struct LossEstimator: Sendable {
         var failures = 0
         for exchange in latest where exchange.failed && exchange.peer != peer { failures += 1 }
         // The sample is small, so overweight failures (Laplace's rule). Otherwise a network that has just turned bad would look healthy.
-        let lately = failures == 0 ? 0 : Double(failures + 1) / Double(LossEstimator.window + 1)
-        return -binaryLogarithm(min(max(mean, quickMean, lately), LossEstimator.maximum))
+        let latestRate = failures == 0 ? 0 : Double(failures + 1) / Double(LossEstimator.window + 1)
+        return -binaryLogarithm(min(max(mean, quickMean, latestRate), LossEstimator.maximum))
     }
 
     /// The evidence of one failure while no peer responds, when the latest exchanges say nothing about the network. At most two bits.

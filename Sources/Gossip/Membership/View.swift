@@ -32,7 +32,7 @@ public struct NodeView: Sendable, Equatable {
     public var loadVersion: Version? { loadRecord?.record.version }
 }
 
-/// The federation as seen from here at one moment.
+/// This node's view of the federation at one moment.
 public struct MeshView: Sendable, Equatable {
     public var at: Instant
     /// Sorted by id; this node is among them.

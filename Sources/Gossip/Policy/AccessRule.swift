@@ -173,33 +173,67 @@ extension AccessRule: Codable {
     ///
     /// - Throws: if a list exceeds `entriesAllowed` or an entry exceeds `entryBytesAllowed`.
     public init(from decoder: any Decoder) throws {
-        let members = try decoder.container(keyedBy: Key.self)
+        let container = try decoder.container(keyedBy: Key.self)
         func list(_ name: String) throws -> [String] {
-            let entries = try members.decodeIfPresent([String].self, forKey: Key(stringValue: name)) ?? []
+            let entries = try container.decodeIfPresent([String].self, forKey: Key(stringValue: name)) ?? []
             guard entries.count <= Self.entriesAllowed, entries.allSatisfy({ $0.utf8.count <= Self.entryBytesAllowed })
             else {
                 throw DecodingError.dataCorrupted(
-                    DecodingError.Context(codingPath: members.codingPath, debugDescription: "an access rule is too long"))
+                    DecodingError.Context(codingPath: container.codingPath, debugDescription: "an access rule is too long"))
             }
             return entries
         }
         self.init(
             domains: try list("domains"), identityProviders: try list("identityProviders"), groups: try list("groups"),
             policies: try list("policies"), users: try list("users"),
-            authenticatedWithinSeconds: try members.decodeIfPresent(
+            authenticatedWithinSeconds: try container.decodeIfPresent(
                 UInt64.self, forKey: Key(stringValue: "authenticatedWithinSeconds")))
-        isUnderstood = members.allKeys.allSatisfy { Self.keys.contains($0.stringValue) }
+        isUnderstood = container.allKeys.allSatisfy { Self.keys.contains($0.stringValue) }
     }
 
     /// Omits empty fields, because catalogs hold many rules.
     public func encode(to encoder: any Encoder) throws {
-        var members = encoder.container(keyedBy: Key.self)
+        var container = encoder.container(keyedBy: Key.self)
         for (name, entries) in [
             ("domains", domains), ("identityProviders", identityProviders), ("groups", groups), ("policies", policies),
             ("users", users),
         ] where !entries.isEmpty {
-            try members.encode(entries, forKey: Key(stringValue: name))
+            try container.encode(entries, forKey: Key(stringValue: name))
         }
-        try members.encodeIfPresent(authenticatedWithinSeconds, forKey: Key(stringValue: "authenticatedWithinSeconds"))
+        try container.encodeIfPresent(authenticatedWithinSeconds, forKey: Key(stringValue: "authenticatedWithinSeconds"))
+    }
+}
+
+/// A named group of users, defined by a site, to which requests are charged.
+public struct Project: Sendable, Hashable {
+    public var name: String
+    /// The rule that defines the members.
+    public var members: AccessRule
+    /// Whether a member's request that names no project is charged to this one. The first matching default wins.
+    public var isDefault: Bool
+
+    /// Maximum projects per site, and bytes of a name.
+    public static let allowed = 256
+    public static let nameBytesAllowed = 64
+
+    public init(name: String, members: AccessRule, isDefault: Bool = false) {
+        self.name = name
+        self.members = members
+        self.isDefault = isDefault
+    }
+
+    /// Whether a string is a valid project name: letters and digits, with `-_.` allowed in the middle. Names appear unescaped in headers, logs
+    /// and messages.
+    public static func isName(_ text: String) -> Bool {
+        let bytes = text.utf8
+        func isLetterOrDigit(_ byte: UInt8) -> Bool {
+            (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 0x20)
+                || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)
+        }
+        guard (1...nameBytesAllowed).contains(bytes.count), let first = bytes.first, let last = bytes.last else {
+            return false
+        }
+        return isLetterOrDigit(first) && isLetterOrDigit(last)
+            && bytes.allSatisfy { isLetterOrDigit($0) || "-_.".utf8.contains($0) }
     }
 }

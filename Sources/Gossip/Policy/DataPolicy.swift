@@ -51,25 +51,26 @@ public struct DataPolicy: Sendable, Hashable {
         of user: UserIdentity?, requested: [String], nowSeconds: UInt64
     ) throws(UnknownDataClass) -> DataRestrictions {
         if self == .none, requested.isEmpty { return .none }
-        func binds(_ rule: AccessRule) -> Bool {
+        func applies(_ rule: AccessRule) -> Bool {
             guard let user else { return true }
             return rule.isEmpty || rule.refusal(of: user, rule: "", nowSeconds: nowSeconds) == nil
         }
-        var demands = DataRestrictions.none
-        for name in requested + assumed.filter({ binds($0.users) }).map(\.dataClass) where !demands.classes.contains(name) {
+        var restrictions = DataRestrictions.none
+        for name in requested + assumed.filter({ applies($0.users) }).map(\.dataClass)
+        where !restrictions.classes.contains(name) {
             guard let known = self[name] else { throw UnknownDataClass(name: name, known: classes.map(\.name)) }
-            demands.add(known)
+            restrictions.add(known)
         }
-        for rule in residency where binds(rule.users) { demands.restrictSites(at: rule.sites) }
-        return demands
+        for rule in residency where applies(rule.users) { restrictions.restrictSites(at: rule.sites) }
+        return restrictions
     }
 
     /// The restrictions that a serving site applies to its own model for classes reported by another node. No model here accepts an unknown
     /// class.
     public func demands(forwarded classes: [String]) -> DataRestrictions {
-        var demands = DataRestrictions.none
-        for name in classes { demands.add(self[name] ?? DataClass(name: name, paths: [])) }
-        return demands
+        var restrictions = DataRestrictions.none
+        for name in classes { restrictions.add(self[name] ?? DataClass(name: name, paths: [])) }
+        return restrictions
     }
 }
 
@@ -179,8 +180,8 @@ public struct DataRestrictions: Sendable, Hashable {
         if let sites, !sites.contains(site) { return .residency(sites.sorted()) }
         guard let paths else { return nil }
         if let missing = classes.first(where: { !variant.dataClasses.contains($0) }) { return .classNotAccepted(missing) }
-        guard let own = variant.path else { return .pathUnknown(classes) }
-        if !paths.contains(own) { return .path(own, classes) }
+        guard let path = variant.path else { return .pathUnknown(classes) }
+        if !paths.contains(path) { return .path(path, classes) }
         return isAway && !paths.contains(.peer) ? .path(.peer, classes) : nil
     }
 }

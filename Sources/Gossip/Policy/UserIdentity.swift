@@ -77,12 +77,12 @@ extension UserIdentity {
             self.init(staticToken: String(name.dropFirst(Self.staticPrefix.count)))
             return
         }
-        let own = name.lastIndex(of: "@").map { String(name[name.index(after: $0)...]).lowercased() }
-        let domain = domain?.lowercased() ?? own
-        let isProgram = own == Vouching.serviceAccountDomain && domain == own
+        let nameDomain = name.lastIndex(of: "@").map { String(name[name.index(after: $0)...]).lowercased() }
+        let domain = domain?.lowercased() ?? nameDomain
+        let isProgram = nameDomain == Vouching.serviceAccountDomain && domain == nameDomain
         let subject = isProgram ? String(name.prefix { $0 != "@" }) : name
         self.init(
-            subject: subject, username: own == nil ? domain.map { "\(name)@\($0)" } ?? name : name,
+            subject: subject, username: nameDomain == nil ? domain.map { "\(name)@\($0)" } ?? name : name,
             identityProvider: identityProvider, domain: domain,
             groups: groups.sorted(), policies: policies.sorted(), authenticatedAt: nowSeconds,
             isServiceAccount: isProgram)
@@ -169,14 +169,14 @@ public struct Vouching: Sendable, Hashable {
             let name = "unknown:\(user.username)@\(site)"
             return UserIdentity(subject: name, username: name)
         }
-        var seen = user
-        seen.isServiceAccount = domain == Self.serviceAccountDomain && user.username == "\(user.subject)@\(domain)"
+        var effective = user
+        effective.isServiceAccount = domain == Self.serviceAccountDomain && user.username == "\(user.subject)@\(domain)"
         if !isUnrestricted {
             // A node could forge these attributes alongside one of its own domains.
-            seen.provesSubject = seen.isServiceAccount
-            seen.identityProvider = nil
+            effective.provesSubject = effective.isServiceAccount
+            effective.identityProvider = nil
         }
-        return seen
+        return effective
     }
 }
 

@@ -23,7 +23,7 @@ public struct LocalQuota: Sendable {
 
     public mutating func take(_ amount: Int, limit: Int, wall: UInt64) -> QuotaDecision {
         update(limit, wall)
-        return account.take(QuotaAccount.bounded(amount))
+        return account.take(QuotaAccount.clamped(amount))
             ? .taken(account.status(now: wall)) : .refused(account.status(now: wall))
     }
 
@@ -42,12 +42,12 @@ public struct LocalQuota: Sendable {
 
     public mutating func remember(_ count: QuotaSnapshot.Count, wall: UInt64) {
         update(count.quota.limit, wall)
-        account.remember(count)
+        account.restore(count)
     }
 
     private mutating func update(_ limit: Int, _ wall: UInt64) {
         account.update(limit: limit, now: wall)
-        if account.round == 0 { account.setShare(account.quota.limit, round: 1) }
+        if account.membershipVersion == 0 { account.setShare(account.quota.limit, membershipVersion: 1) }
     }
 }
 
@@ -80,15 +80,15 @@ public struct QuotaKey: Hashable, Codable, Sendable {
     }
 
     /// Maximum total bytes of a key's strings that other nodes accept. A longer key is limited to this node's own share.
-    static let textBytes = 1024
+    static let maxTextBytes = 1024
 
-    var isSendable: Bool { rule.utf8.count + subject.utf8.count + (site?.utf8.count ?? 0) <= Self.textBytes }
+    var isSendable: Bool { rule.utf8.count + subject.utf8.count + (site?.utf8.count ?? 0) <= Self.maxTextBytes }
 
     /// Whether the key belongs to one person or program, which is active at few sites.
     var isPersonal: Bool { subject.hasPrefix("user:") || subject.hasPrefix("key:") }
 
     /// A hash that, unlike `hashValue`, is the same on every node (64-bit FNV-1a).
-    var placement: UInt64 {
+    var stableHash: UInt64 {
         var hash: UInt64 = 0xcbf2_9ce4_8422_2325
         for text in [rule, subject, unit.rawValue, window.rawValue] {
             for byte in text.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
@@ -121,7 +121,7 @@ public struct QuotaWindows: Hashable, Codable, Sendable {
 
     /// Whether shares were used in a window, given that these are the latest used ones. The window before the latest counts too, because a window
     /// can be lent from before it begins.
-    func cover(_ window: QuotaKey.Window, _ number: UInt64) -> Bool {
+    func covers(_ window: QuotaKey.Window, _ number: UInt64) -> Bool {
         let latest = self[window]
         return latest > 0 && (number == latest || number &+ 1 == latest)
     }
@@ -159,7 +159,7 @@ public struct QuotaReport: Sendable, Equatable {
             return nil
         }
         status = account.status(now: wall)
-        count = account.memory
+        count = account.snapshot
     }
 
     /// The fraction of the limit taken at this node.

@@ -1,7 +1,7 @@
 /// One node's share and usage of one limit in one window.
 struct QuotaAccount: Sendable {
     /// The upper bound on every limit and sum, which prevents overflow.
-    static let maximum = 1 << 50
+    static let maxAmount = 1 << 50
     /// An exhausted lender is asked again after the window length divided by this, or after a minute at most.
     private static let retryDivisor: UInt64 = 12
     /// Borrow ahead by the expected use in one window divided by this.
@@ -10,17 +10,17 @@ struct QuotaAccount: Sendable {
     private static let reserveDivisor = 32
 
     private(set) var quota: Quota
-    let placement: UInt64
+    let stableHash: UInt64
     /// The site whose request created this account; nil if this node's own users did.
     let openedBy: String?
-    private let span: UInt64
+    private let windowMilliseconds: UInt64
     private let isPersonal: Bool
     /// The current window's number, counted from 1970.
     private(set) var window: UInt64
 
-    /// Our own share as of the membership version `round`. A `round` of 0 means that it must be recomputed.
+    /// Our own share as of the membership version `membershipVersion`. A `membershipVersion` of 0 means that it must be recomputed.
     private(set) var share = 0
-    private(set) var round: UInt64 = 0
+    private(set) var membershipVersion: UInt64 = 0
     private var isLimitNew = false
     private(set) var taken = 0
     /// Usage in earlier windows, halved for each window of age.
@@ -40,46 +40,46 @@ struct QuotaAccount: Sendable {
         self.openedBy = openedBy
         isPersonal = quota.isShared && quota.key.isPersonal
         self.quota = quota
-        self.quota.limit = Self.bounded(quota.limit)
-        placement = quota.isShared ? quota.key.placement : 0
-        span = quota.key.window.milliseconds
-        window = now / span
+        self.quota.limit = Self.clamped(quota.limit)
+        stableHash = quota.isShared ? quota.key.stableHash : 0
+        windowMilliseconds = quota.key.window.milliseconds
+        window = now / windowMilliseconds
     }
 
-    static func bounded(_ amount: Int) -> Int { min(max(amount, 0), maximum) }
+    static func clamped(_ amount: Int) -> Int { min(max(amount, 0), maxAmount) }
 
     /// Decays a past need by half per window.
     static func decayed(_ need: Int, windows: UInt64) -> Int { need >> Int(min(windows, 63)) }
 
     var available: Int { share + borrowed - lent - taken }
-    private var retry: UInt64 { min(span / Self.retryDivisor, 60_000) }
+    private var retryMilliseconds: UInt64 { min(windowMilliseconds / Self.retryDivisor, 60_000) }
 
     /// Advances the time and applies a changed limit.
     mutating func update(limit: Int, now: UInt64) {
-        let found = now / span
-        let limit = Self.bounded(limit)
+        let current = now / windowMilliseconds
+        let limit = Self.clamped(limit)
         if quota.limit != limit {
             quota.limit = limit
             isLimitNew = true
-            round = 0
+            membershipVersion = 0
         }
         // One window back means a caller that read the clock slightly earlier, or a small clock correction, so keep the usage. Further back means
         // that the clock was wrong before, so reset rather than wait for it to catch up.
-        guard found > window || window - found > 1 else { return }
-        let isNext = found == window &+ 1
+        guard current > window || window - current > 1 else { return }
+        let isNext = current == window &+ 1
         // After a clock error, discard all history.
-        let passed = found > window ? found - window : .max
-        takenBefore = Self.decayed(max(taken, takenBefore / 2), windows: passed - 1)
-        borrowers.begin(passed: passed)
+        let windowsPassed = current > window ? current - window : .max
+        takenBefore = Self.decayed(max(taken, takenBefore / 2), windows: windowsPassed - 1)
+        borrowers.begin(windowsPassed: windowsPassed)
         lent = isNext ? lentAhead : 0
-        (taken, borrowed, lentAhead, exhaustedUntil, round) = (0, 0, 0, 0, 0)
+        (taken, borrowed, lentAhead, exhaustedUntil, membershipVersion) = (0, 0, 0, 0, 0)
         lenders.removeAll(keepingCapacity: true)
-        window = found
+        window = current
     }
 
-    mutating func setShare(_ share: Int, round: UInt64) {
+    mutating func setShare(_ share: Int, membershipVersion: UInt64) {
         self.share = share
-        self.round = round
+        self.membershipVersion = membershipVersion
         // The membership changed, so there may be new lenders.
         exhaustedUntil = 0
         // A borrower may have named any limit; that must not make our balance negative.
@@ -101,12 +101,12 @@ struct QuotaAccount: Sendable {
 
     /// Adjusts the amount taken at `moment`. Has no effect if that window has ended.
     mutating func settle(_ difference: Int, takenAt moment: UInt64) {
-        guard moment / span == window else { return }
-        taken = Self.bounded(taken + min(max(difference, -Self.maximum), Self.maximum))
+        guard moment / windowMilliseconds == window else { return }
+        taken = Self.clamped(taken + min(max(difference, -Self.maxAmount), Self.maxAmount))
     }
 
     func status(now: UInt64) -> QuotaStatus {
-        let end = (window &+ 1) &* span
+        let end = (window &+ 1) &* windowMilliseconds
         // Count what other nodes could still lend, unless they are known to be exhausted.
         let maximum = now < exhaustedUntil ? available : max(available, quota.limit - taken - lent)
         return QuotaStatus(
@@ -114,23 +114,23 @@ struct QuotaAccount: Sendable {
     }
 
     /// Whether the account's window has ended.
-    func isOver(now: UInt64) -> Bool { now / span > window }
+    func isOver(now: UInt64) -> Bool { now / windowMilliseconds > window }
 
     // MARK: Borrowing
 
     /// The amount to request, given the shortfall.
     func wanted(missing: Int, now: UInt64) -> Int {
-        min(quota.limit, missing + Int(min(rate(now: now) / Self.borrowAheadDivisor, Double(Self.maximum))))
+        min(quota.limit, missing + Int(min(rate(now: now) / Self.borrowAheadDivisor, Double(Self.maxAmount))))
     }
 
     /// The most that a lender may still have for us; 0 if it should not be asked now.
     func room(_ node: NodeID, share: Int, now: UInt64) -> Int {
         guard let lender = lenders.first(where: { $0.node == node }) else { return share }
-        return lender.requested == 0 && lender.emptyUntil <= now ? share - lender.given : 0
+        return lender.requested == 0 && lender.exhaustedUntil <= now ? share - lender.granted : 0
     }
 
     /// Number of exhausted lenders. The more there are, the more lenders are asked in parallel.
-    func emptied(now: UInt64) -> Int { lenders.count { $0.emptyUntil > now } }
+    func exhaustedLenderCount(now: UInt64) -> Int { lenders.count { $0.exhaustedUntil > now } }
 
     /// - Parameter share: the lender's own share, which bounds what it can lend.
     mutating func requested(_ node: NodeID, share: Int, for amount: Int) {
@@ -143,7 +143,7 @@ struct QuotaAccount: Sendable {
 
     /// Records that no lender is left to ask.
     mutating func markExhausted(now: UInt64) {
-        exhaustedUntil = lenders.map(\.emptyUntil).filter { $0 > now }.min() ?? now &+ retry
+        exhaustedUntil = lenders.map(\.exhaustedUntil).filter { $0 > now }.min() ?? now &+ retryMilliseconds
     }
 
     /// Records a lender's reply. `amount` is 0 if the request failed.
@@ -152,10 +152,10 @@ struct QuotaAccount: Sendable {
     mutating func receive(_ amount: Int, of requested: Int, from node: NodeID, now: UInt64) -> Int {
         guard let index = lenders.firstIndex(where: { $0.node == node }) else { return 0 }
         // A node never holds more than the whole limit, whatever lenders grant.
-        let taken = max(0, min(amount, lenders[index].share - lenders[index].given, quota.limit - share - borrowed))
-        lenders[index].given += taken
+        let taken = max(0, min(amount, lenders[index].share - lenders[index].granted, quota.limit - share - borrowed))
+        lenders[index].granted += taken
         lenders[index].requested = 0
-        if taken < requested { lenders[index].emptyUntil = now &+ retry }
+        if taken < requested { lenders[index].exhaustedUntil = now &+ retryMilliseconds }
         borrowed += taken
         return taken
     }
@@ -166,7 +166,7 @@ struct QuotaAccount: Sendable {
     struct Requester {
         let site: String
         /// Whether it is this node's own site.
-        let isOurs: Bool
+        let isOwnSite: Bool
         /// The total number of sites.
         let sites: Int
     }
@@ -179,15 +179,18 @@ struct QuotaAccount: Sendable {
     mutating func lend(_ amount: Int, to requester: Requester, of window: UInt64, next: Int, now: UInt64) -> Int {
         let isAhead = window == self.window &+ 1
         guard isAhead || window == self.window else { return 0 }
-        let amount = Self.bounded(amount)
-        borrowers.note(requester.site, wants: amount, isAhead: isAhead)
-        let whole = isAhead ? next : share
-        let left = isAhead ? 1 : 1 - elapsed(now: now)
+        let amount = Self.clamped(amount)
+        borrowers.recordDemand(requester.site, wants: amount, isAhead: isAhead)
+        let totalShare = isAhead ? next : share
+        let fractionLeft = isAhead ? 1 : 1 - elapsed(now: now)
         let spare = isAhead ? next - lentAhead : min(available, share - lent)
-        let kept = max(isAhead ? taken : likelyNeed(now: now), whole / Self.reserveDivisor)
-        let reserved = borrowers.reserved(from: requester.site, of: whole - kept, left: left, isAhead: isAhead)
-        let room = maximumLoan(by: requester, of: whole, left: left) - borrowers.lent(to: requester.site, isAhead: isAhead)
-        let granted = min(amount, spare - kept - reserved, room)
+        let ownReserve = max(isAhead ? taken : likelyNeed(now: now), totalShare / Self.reserveDivisor)
+        let reserved = borrowers.reserved(
+            from: requester.site, of: totalShare - ownReserve, fractionLeft: fractionLeft, isAhead: isAhead)
+        let room =
+            maximumLoan(by: requester, of: totalShare, fractionLeft: fractionLeft)
+            - borrowers.lent(to: requester.site, isAhead: isAhead)
+        let granted = min(amount, spare - ownReserve - reserved, room)
         guard granted > 0 else { return 0 }
         if isAhead { lentAhead += granted } else { lent += granted }
         borrowers.lend(granted, to: requester.site, isAhead: isAhead)
@@ -196,19 +199,21 @@ struct QuotaAccount: Sendable {
 
     /// The most that a site may hold of our share. For a user who was active here within a day, that is an equal split between sites, growing as
     /// the window passes.
-    private func maximumLoan(by requester: Requester, of whole: Int, left: Double) -> Int {
-        guard isPersonal, !requester.isOurs, let takenIn, window - min(takenIn, window) <= Self.dayMilliseconds / span else {
-            return Self.maximum
+    private func maximumLoan(by requester: Requester, of totalShare: Int, fractionLeft: Double) -> Int {
+        guard isPersonal, !requester.isOwnSite, let takenIn,
+            window - min(takenIn, window) <= Self.dayMilliseconds / windowMilliseconds
+        else {
+            return Self.maxAmount
         }
-        let even = whole / max(1, requester.sites)
-        return even + Int(Double(whole - even) * (1 - left))
+        let equalSplit = totalShare / max(1, requester.sites)
+        return equalSplit + Int(Double(totalShare - equalSplit) * (1 - fractionLeft))
     }
 
     private static let dayMilliseconds = QuotaKey.Window.day.milliseconds
 
     private func elapsed(now: UInt64) -> Double {
-        let start = window &* span
-        return now > start ? min(1, Double(now - start) / Double(span)) : 0
+        let start = window &* windowMilliseconds
+        return now > start ? min(1, Double(now - start) / Double(windowMilliseconds)) : 0
     }
 
     /// The usage of a whole window, extrapolated from the current rate.
@@ -218,32 +223,33 @@ struct QuotaAccount: Sendable {
 
     /// Our expected need until the window ends, from the usage so far and, with decreasing weight, that of earlier windows.
     private func likelyNeed(now: UInt64) -> Int {
-        let left = 1 - elapsed(now: now)
-        return Int(min(max(rate(now: now), Double(takenBefore) * left) * left, Double(Self.maximum)))
+        let fractionLeft = 1 - elapsed(now: now)
+        return Int(min(max(rate(now: now), Double(takenBefore) * fractionLeft) * fractionLeft, Double(Self.maxAmount)))
     }
 
     // MARK: Persistence
 
-    var memory: QuotaSnapshot.Count {
+    var snapshot: QuotaSnapshot.Count {
         QuotaSnapshot.Count(
             quota: quota, window: window, taken: taken, borrowed: borrowed,
-            lenders: lenders.map { QuotaSnapshot.Lender(node: $0.node, given: $0.given) }, lent: lent, lentAhead: lentAhead,
-            borrowers: borrowers.memory)
+            lenders: lenders.map { QuotaSnapshot.Lender(node: $0.node, given: $0.granted) }, lent: lent,
+            lentAhead: lentAhead,
+            borrowers: borrowers.snapshot)
     }
 
-    mutating func remember(_ count: QuotaSnapshot.Count) {
+    mutating func restore(_ count: QuotaSnapshot.Count) {
         // A lease for the current window may have been granted during the previous one.
         if count.window &+ 1 == window {
-            lent = Self.bounded(count.lentAhead)
+            lent = Self.clamped(count.lentAhead)
             borrowers = QuotaBorrowers(count.borrowers)
-            borrowers.begin(passed: 1)
+            borrowers.begin(windowsPassed: 1)
         }
         guard count.window == window else { return }
-        lentAhead = Self.bounded(count.lentAhead)
-        taken = Self.bounded(count.taken)
-        borrowed = Self.bounded(count.borrowed)
-        lenders = count.lenders.map { QuotaLender(node: $0.node, given: Self.bounded($0.given)) }
-        lent = Self.bounded(count.lent)
+        lentAhead = Self.clamped(count.lentAhead)
+        taken = Self.clamped(count.taken)
+        borrowed = Self.clamped(count.borrowed)
+        lenders = count.lenders.map { QuotaLender(node: $0.node, granted: Self.clamped($0.given)) }
+        lent = Self.clamped(count.lent)
         borrowers = QuotaBorrowers(count.borrowers)
         if taken > 0 { takenIn = window }
     }
@@ -254,11 +260,11 @@ struct QuotaLender: Sendable {
     let node: NodeID
     /// The lender's own share.
     var share = 0
-    var given = 0
+    var granted = 0
     /// The amount of the outstanding request.
     var requested = 0
     /// The lender was exhausted; do not ask again before this time, in milliseconds since 1970.
-    var emptyUntil: UInt64 = 0
+    var exhaustedUntil: UInt64 = 0
 }
 
 /// How much of this node's share of one limit other sites hold and want. A lender uses it to keep one site from leasing what the others are
@@ -283,12 +289,12 @@ struct QuotaBorrowers: Sendable {
 
     /// Starts a new window.
     ///
-    /// - Parameter passed: the number of windows since the previous one.
-    mutating func begin(passed: UInt64) {
+    /// - Parameter windowsPassed: the number of windows since the previous one.
+    mutating func begin(windowsPassed: UInt64) {
         for index in all.indices {
-            let isNext = passed == 1
+            let isNext = windowsPassed == 1
             let before = max(all[index].wanted, all[index].wantedBefore / 2)
-            all[index].wantedBefore = QuotaAccount.decayed(before, windows: passed &- 1)
+            all[index].wantedBefore = QuotaAccount.decayed(before, windows: windowsPassed &- 1)
             all[index].lent = isNext ? all[index].lentAhead : 0
             all[index].wanted = isNext ? all[index].wantedAhead : 0
             (all[index].lentAhead, all[index].wantedAhead) = (0, 0)
@@ -297,11 +303,11 @@ struct QuotaBorrowers: Sendable {
     }
 
     /// Records a site's demand, whether or not it is granted.
-    mutating func note(_ site: String, wants amount: Int, isAhead: Bool) {
+    mutating func recordDemand(_ site: String, wants amount: Int, isAhead: Bool) {
         let index = index(of: site)
         let (held, wanted) = isAhead ? (\Borrower.lentAhead, \Borrower.wantedAhead) : (\Borrower.lent, \Borrower.wanted)
         all[index][keyPath: wanted] = max(
-            all[index][keyPath: wanted], QuotaAccount.bounded(all[index][keyPath: held] + QuotaAccount.bounded(amount)))
+            all[index][keyPath: wanted], QuotaAccount.clamped(all[index][keyPath: held] + QuotaAccount.clamped(amount)))
     }
 
     mutating func lend(_ amount: Int, to site: String, isAhead: Bool) {
@@ -318,13 +324,14 @@ struct QuotaBorrowers: Sendable {
     ///
     /// - Parameters:
     ///   - lendable: the amount that can be lent in the whole window, including what is already lent.
-    ///   - left: the remaining fraction of the window.
-    func reserved(from site: String, of lendable: Int, left: Double, isAhead: Bool) -> Int {
+    ///   - fractionLeft: the remaining fraction of the window.
+    func reserved(from site: String, of lendable: Int, fractionLeft: Double, isAhead: Bool) -> Int {
         let others = all.filter { $0.site != site && $0.need > 0 }
-        let even = max(0, lendable) / (others.count + 1)
+        let equalSplit = max(0, lendable) / (others.count + 1)
         return others.reduce(0) { sum, other in
-            let due = min(other.need, even)
-            return sum + max(0, min(due - (isAhead ? other.lentAhead : other.lent), Int((Double(due) * left).rounded())))
+            let due = min(other.need, equalSplit)
+            return sum
+                + max(0, min(due - (isAhead ? other.lentAhead : other.lent), Int((Double(due) * fractionLeft).rounded())))
         }
     }
 
@@ -337,19 +344,17 @@ struct QuotaBorrowers: Sendable {
     // MARK: Persistence
 
     /// The state to persist; nil if no site has borrowed.
-    var memory: [QuotaSnapshot.Borrower]? {
+    var snapshot: [QuotaSnapshot.Borrower]? {
         all.isEmpty
             ? nil
             : all.map { QuotaSnapshot.Borrower(site: $0.site, lent: $0.lent, lentAhead: $0.lentAhead, wanted: $0.need) }
     }
 
-    init() {}
-
-    init(_ memory: [QuotaSnapshot.Borrower]?) {
-        all = (memory ?? []).map {
+    init(_ snapshot: [QuotaSnapshot.Borrower]? = nil) {
+        all = (snapshot ?? []).map {
             Borrower(
-                site: $0.site, lent: QuotaAccount.bounded($0.lent), lentAhead: QuotaAccount.bounded($0.lentAhead),
-                wanted: QuotaAccount.bounded($0.wanted))
+                site: $0.site, lent: QuotaAccount.clamped($0.lent), lentAhead: QuotaAccount.clamped($0.lentAhead),
+                wanted: QuotaAccount.clamped($0.wanted))
         }
     }
 }
@@ -363,7 +368,7 @@ struct QuotaTable: Sendable {
 
     var count: Int { accounts.count }
 
-    func holds(_ key: QuotaKey) -> Bool { indexByKey[key] != nil }
+    func contains(_ key: QuotaKey) -> Bool { indexByKey[key] != nil }
 
     subscript(key: QuotaKey) -> QuotaAccount? { indexByKey[key].map { accounts[$0] } }
 
@@ -376,7 +381,7 @@ struct QuotaTable: Sendable {
 
     /// Mutates an account, creating it first if needed.
     mutating func change<Result>(
-        _ key: QuotaKey, orMake account: @autoclosure () -> QuotaAccount, _ body: (inout QuotaAccount) -> Result
+        _ key: QuotaKey, orCreate account: @autoclosure () -> QuotaAccount, _ body: (inout QuotaAccount) -> Result
     ) -> Result {
         let index: Int
         if let known = indexByKey[key] {
@@ -391,8 +396,8 @@ struct QuotaTable: Sendable {
         return body(&accounts[index])
     }
 
-    mutating func retain(_ isKept: (QuotaAccount) -> Bool) {
-        accounts.removeAll { !isKept($0) }
+    mutating func retain(_ shouldKeep: (QuotaAccount) -> Bool) {
+        accounts.removeAll { !shouldKeep($0) }
         indexByKey.removeAll(keepingCapacity: true)
         openedBy.removeAll()
         for (index, account) in accounts.enumerated() {

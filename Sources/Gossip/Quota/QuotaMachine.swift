@@ -12,11 +12,11 @@ public struct QuotaMachine: Sendable {
     var used = QuotaWindows()
     var now: Instant
     /// The latest minute in which room was made for other sites' keys.
-    var clearedIn: UInt64 = 0
+    var lastEvictionMinute: UInt64 = 0
 
     var conversations: [NodeID: QuotaConversation] = [:]
     /// The last reply to each peer, kept in case it was lost.
-    var answered: [NodeID: QuotaReply] = [:]
+    var lastReplies: [NodeID: QuotaReply] = [:]
     var lastNumber: UInt64
 
     /// The FIFO queue of callers waiting for a loan, by key.
@@ -36,7 +36,7 @@ public struct QuotaMachine: Sendable {
         self.now = now
         lastNumber = seed
         members = QuotaMembers(me: me, isAlone: isAlone, settings: settings, now: now)
-        if let memory { remember(memory, wall: wall) }
+        if let memory { restore(memory, wall: wall) }
     }
 
     /// Whether this node uses shares of its own.
@@ -48,9 +48,9 @@ public struct QuotaMachine: Sendable {
     ///
     /// - Returns: nil if that is not enough but other nodes may have some left. Call `wait` then.
     public mutating func take(_ amount: Int, of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaDecision? {
-        let amount = QuotaAccount.bounded(amount)
+        let amount = QuotaAccount.clamped(amount)
         let isSettled = members.isSettled
-        let (answer, window) = withAccount(of: key, limit: limit, wall: wall) { account -> (QuotaDecision?, UInt64) in
+        let (decision, window) = withAccount(of: key, limit: limit, wall: wall) { account -> (QuotaDecision?, UInt64) in
             if account.take(amount) { return (.taken(account.status(now: wall)), account.window) }
             // Do not wait if the amount exceeds the whole limit, or if all lenders were exhausted a moment ago.
             guard account.quota.limit > 0, amount <= account.quota.limit, !isSettled || wall >= account.exhaustedUntil else {
@@ -58,8 +58,8 @@ public struct QuotaMachine: Sendable {
             }
             return (nil, account.window)
         }
-        if case .taken = answer { noteUse(key.window, window) }
-        return answer
+        if case .taken = decision { recordUse(key.window, window) }
+        return decision
     }
 
     /// Corrects what was taken at `moment`, in milliseconds since 1970.
@@ -74,7 +74,7 @@ public struct QuotaMachine: Sendable {
     /// Reports for the limits with any amount taken, lent or borrowed. Unordered.
     public func reports(wall: UInt64) -> [QuotaReport] { accounts.accounts.compactMap { QuotaReport($0, wall: wall) } }
 
-    mutating func noteUse(_ window: QuotaKey.Window, _ number: UInt64) {
+    mutating func recordUse(_ window: QuotaKey.Window, _ number: UInt64) {
         let last = used[window]
         // Using borrowed quota does not count as using our share.
         if number > last || last - number > 1, members.owns(window, number) { used[window] = number }
@@ -85,13 +85,13 @@ public struct QuotaMachine: Sendable {
     mutating func withAccount<Result>(
         of key: QuotaKey, limit: Int, openedBy site: String? = nil, wall: UInt64, _ body: (inout QuotaAccount) -> Result
     ) -> Result {
-        if accounts.count >= settings.maxKeys, !accounts.holds(key) { makeRoom(wall: wall) }
+        if accounts.count >= settings.maxKeys, !accounts.contains(key) { makeRoom(wall: wall) }
         let quota = Quota(key: key, limit: limit, isShared: true)
-        return accounts.change(key, orMake: QuotaAccount(quota, openedBy: site, now: wall)) {
+        return accounts.change(key, orCreate: QuotaAccount(quota, openedBy: site, now: wall)) {
             $0.update(limit: limit, now: wall)
-            if $0.round != members.round {
-                let share = members.share($0.placement, limit: $0.quota.limit, key, $0.window)
-                $0.setShare(share, round: members.round)
+            if $0.membershipVersion != members.membershipVersion {
+                let share = members.share($0.stableHash, limit: $0.quota.limit, key, $0.window)
+                $0.setShare(share, membershipVersion: members.membershipVersion)
             }
             return body(&$0)
         }
@@ -99,11 +99,11 @@ public struct QuotaMachine: Sendable {
 
     /// Drops expired accounts. If that frees too little, also drops those far from their limit, which restart from zero.
     private mutating func makeRoom(wall: UInt64) {
-        let enough = settings.maxKeys / 8 * 7
+        let targetCount = settings.maxKeys / 8 * 7
         accounts.retain { !$0.isOver(now: wall) }
-        guard accounts.count > enough else { return }
+        guard accounts.count > targetCount else { return }
         accounts.retain { $0.taken > $0.quota.limit / 2 }
-        if accounts.count > enough { accounts = QuotaTable() }
+        if accounts.count > targetCount { accounts = QuotaTable() }
     }
 }
 
@@ -124,7 +124,7 @@ public struct QuotaCounters: Sendable, Equatable {
 /// The request state for one lender. Only one request is in flight at a time; new demand is batched into the next.
 struct QuotaConversation: Sendable {
     /// The request that is in flight, or that must be resent because it got no reply.
-    var question: QuotaLoanRequest?
+    var request: QuotaLoanRequest?
     var isInFlight = false
     var next: [QuotaLoanRequest.Want] = []
 }
@@ -147,7 +147,7 @@ extension QuotaMachine {
         }
         let isFirst = queues[key] == nil
         queues[key, default: []].append(
-            QuotaWaiter(ticket: ticket, amount: QuotaAccount.bounded(amount), limit: limit, deadline: deadline))
+            QuotaWaiter(ticket: ticket, amount: QuotaAccount.clamped(amount), limit: limit, deadline: deadline))
         waitingCount += 1
         counters.waited &+= 1
         var directives: [QuotaDirective] = []
@@ -158,18 +158,18 @@ extension QuotaMachine {
 
     /// Handles a lender's reply.
     public mutating func onReply(_ reply: QuotaReply, from peer: NodeID, wall: UInt64) -> [QuotaDirective] {
-        guard let question = conversations[peer]?.question, reply.answers(question) else {
+        guard let request = conversations[peer]?.request, reply.matches(request) else {
             counters.refusedReplies &+= 1
             return onFailure(from: peer, wall: wall)
         }
         let wasSettled = members.isSettled
         members.onReply(reply, from: peer, present: QuotaWindows(at: wall), now: now)
-        conversations[peer]?.question = nil
+        conversations[peer]?.request = nil
         conversations[peer]?.isInFlight = false
-        for (lease, want) in zip(reply.leases, question.wants) { receive(lease.amount, for: want, from: peer, wall: wall) }
+        for (lease, want) in zip(reply.leases, request.wants) { receive(lease.amount, for: want, from: peer, wall: wall) }
         var directives: [QuotaDirective] = []
         sendNextRequest(to: peer, &directives)
-        serve(wasSettled == members.isSettled ? question.wants.map(\.key) : waitingKeys, wall: wall, &directives)
+        serve(wasSettled == members.isSettled ? request.wants.map(\.key) : waitingKeys, wall: wall, &directives)
         return directives
     }
 
@@ -177,7 +177,7 @@ extension QuotaMachine {
     public mutating func onFailure(from peer: NodeID, wall: UInt64) -> [QuotaDirective] {
         guard var conversation = conversations[peer], conversation.isInFlight else { return [] }
         counters.failures &+= 1
-        let wants = (conversation.question?.wants ?? []) + conversation.next
+        let wants = (conversation.request?.wants ?? []) + conversation.next
         conversation.isInFlight = false
         conversation.next = []
         conversations[peer] = conversation
@@ -197,7 +197,7 @@ extension QuotaMachine {
     // MARK: - Waiters
 
     /// The keys that have waiters, in a deterministic order.
-    var waitingKeys: [QuotaKey] { queues.keys.sorted { $0.placement < $1.placement } }
+    var waitingKeys: [QuotaKey] { queues.keys.sorted { $0.stableHash < $1.stableHash } }
 
     mutating func serve(_ keys: [QuotaKey], wall: UInt64, _ directives: inout [QuotaDirective]) {
         for key in keys { serve(key, wall: wall, &directives) }
@@ -210,12 +210,12 @@ extension QuotaMachine {
         var hasRequested = false
         while served < queue.count {
             let first = queue[served]
-            if let answer = take(first.amount, of: key, limit: first.limit, wall: wall) {
-                directives.append(.answer(ticket: first.ticket, answer))
+            if let decision = take(first.amount, of: key, limit: first.limit, wall: wall) {
+                directives.append(.answer(ticket: first.ticket, decision))
                 served += 1
             } else if !hasRequested {
                 hasRequested = true
-                borrow(queue[served...].reduce(0) { QuotaAccount.bounded($0 + $1.amount) }, of: key, wall, &directives)
+                borrow(queue[served...].reduce(0) { QuotaAccount.clamped($0 + $1.amount) }, of: key, wall, &directives)
             } else {
                 break
             }
@@ -231,13 +231,14 @@ extension QuotaMachine {
         var directives: [QuotaDirective] = []
         for key in waitingKeys {
             guard let queue = queues[key] else { continue }
-            let left = queue.filter { $0.deadline > self.now }
-            guard left.count < queue.count else { continue }
-            for late in queue where late.deadline <= self.now {
-                directives.append(.answer(ticket: late.ticket, .refused(status(of: key, limit: late.limit, wall: wall))))
+            let remaining = queue.filter { $0.deadline > self.now }
+            guard remaining.count < queue.count else { continue }
+            for expired in queue where expired.deadline <= self.now {
+                directives.append(
+                    .answer(ticket: expired.ticket, .refused(status(of: key, limit: expired.limit, wall: wall))))
             }
-            waitingCount -= queue.count - left.count
-            queues[key] = left.isEmpty ? nil : left
+            waitingCount -= queue.count - remaining.count
+            queues[key] = remaining.isEmpty ? nil : remaining
         }
         return directives
     }
@@ -250,15 +251,15 @@ extension QuotaMachine {
         let wanted = account.wanted(missing: max(1, demand - account.available), now: wall)
         var missing = wanted
         for lender in account.lenders { missing -= lender.requested }
-        let minimum = account.emptied(now: wall) + 1
+        let minimum = account.exhaustedLenderCount(now: wall) + 1
         var requested = account.lenders.count { $0.requested > 0 }
-        for lender in members.lenders(account.placement, limit: account.quota.limit, key, account.window)
+        for lender in members.lenders(account.stableHash, limit: account.quota.limit, key, account.window)
         where missing > 0 || requested < minimum {
             let room = account.room(lender.id, share: lender.share, now: wall)
             guard room > 0 else { continue }
             let amount = min(room, missing > 0 ? missing : wanted)
             let want = QuotaLoanRequest.Want(key: key, limit: account.quota.limit, window: account.window, amount: amount)
-            guard ask(lender.id, for: want, &directives) else { continue }
+            guard enqueueWant(lender.id, for: want, &directives) else { continue }
             accounts.change(key) { $0.requested(lender.id, share: lender.share, for: amount) }
             missing -= amount
             requested += 1
@@ -266,11 +267,11 @@ extension QuotaMachine {
         if requested == 0 { accounts.change(key) { $0.markExhausted(now: wall) } }
     }
 
-    private mutating func ask(
+    private mutating func enqueueWant(
         _ node: NodeID, for want: QuotaLoanRequest.Want, _ directives: inout [QuotaDirective]
     ) -> Bool {
         let waiting = conversations[node]?.next.count ?? 0
-        guard waiting < QuotaLoanRequest.maximum else { return false }
+        guard waiting < QuotaLoanRequest.maxWants else { return false }
         conversations[node, default: QuotaConversation()].next.append(want)
         sendNextRequest(to: node, &directives)
         return true
@@ -280,38 +281,38 @@ extension QuotaMachine {
     mutating func sendNextRequest(to node: NodeID, isGreeting: Bool = false, _ directives: inout [QuotaDirective]) {
         var conversation = conversations[node] ?? QuotaConversation()
         guard !conversation.isInFlight else { return }
-        let question: QuotaLoanRequest
-        if let unanswered = conversation.question {
-            question = unanswered
+        let request: QuotaLoanRequest
+        if let unanswered = conversation.request {
+            request = unanswered
         } else {
             guard isGreeting || !conversation.next.isEmpty else { return }
             lastNumber &+= 1
-            question = QuotaLoanRequest(number: lastNumber, isNew: !members.isSettled, wants: conversation.next)
+            request = QuotaLoanRequest(number: lastNumber, isNew: !members.isSettled, wants: conversation.next)
             conversation.next = []
         }
-        conversation.question = question
+        conversation.request = request
         conversation.isInFlight = true
         conversations[node] = conversation
         counters.questions &+= 1
-        directives.append(.ask(node, question))
+        directives.append(.ask(node, request))
     }
 
     /// Handles a peer's request for a loan, or only to be counted as a member.
     ///
     /// - Returns: nil if the request is invalid.
-    public mutating func onQuery(_ question: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
-        guard question.wants.count <= QuotaLoanRequest.maximum, question.wants.allSatisfy(\.key.isSendable) else {
+    public mutating func onQuery(_ request: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
+        guard request.wants.count <= QuotaLoanRequest.maxWants, request.wants.allSatisfy(\.key.isSendable) else {
             return nil
         }
         let member = members.addMember(peer, used: used, now: now)
-        if question.isNew { members.markNotified(peer) }
+        if request.isNew { members.markNotified(peer) }
         // The peer missed our reply. Repeat it rather than lending twice.
-        if let cachedReply = answered[peer], cachedReply.answers(question) { return cachedReply }
-        let leases = question.wants.map { want in
+        if let cachedReply = lastReplies[peer], cachedReply.matches(request) { return cachedReply }
+        let leases = request.wants.map { want in
             QuotaReply.Lease(key: want.key, window: want.window, amount: lend(want, to: peer, wall: wall))
         }
-        let reply = QuotaReply(number: question.number, leases: leases, members: members.counts, used: member.used)
-        answered[peer] = reply
+        let reply = QuotaReply(number: request.number, leases: leases, members: members.counts, used: member.used)
+        lastReplies[peer] = reply
         return reply
     }
 
@@ -324,14 +325,14 @@ extension QuotaMachine {
         let known = accounts[want.key]
         guard known != nil || hasRoom(for: peer.site, wall: wall) else { return 0 }
         let limit = known?.quota.limit ?? want.limit
-        let next = members.share(want.key.placement, limit: QuotaAccount.bounded(limit), want.key, want.window)
+        let next = members.share(want.key.stableHash, limit: QuotaAccount.clamped(limit), want.key, want.window)
         let requester = QuotaAccount.Requester(
-            site: peer.site, isOurs: peer.site == members.site, sites: members.siteCount)
+            site: peer.site, isOwnSite: peer.site == members.site, sites: members.siteCount)
         let amount = withAccount(of: want.key, limit: limit, openedBy: peer.site, wall: wall) {
             $0.lend(want.amount, to: requester, of: want.window, next: next, now: wall)
         }
         guard amount > 0 else { return 0 }
-        noteUse(want.key.window, want.window)
+        recordUse(want.key.window, want.window)
         counters.lent &+= UInt64(amount)
         return amount
     }
@@ -346,8 +347,8 @@ extension QuotaMachine {
             accounts.count >= maximum || accounts.openedBy[site, default: 0] >= maximum / Self.perSiteDivisor
         }
         let minute = QuotaWindows(at: wall).minute
-        if isFull, minute != clearedIn {
-            clearedIn = minute
+        if isFull, minute != lastEvictionMinute {
+            lastEvictionMinute = minute
             accounts.retain { !$0.isOver(now: wall) }
         }
         return !isFull
@@ -361,7 +362,7 @@ extension QuotaMachine {
     ) -> [QuotaDirective] {
         var directives = onDeadlines(now: now, wall: wall)
         members.observe(nodes, used: used, now: self.now, wall: wall)
-        answered = answered.filter { members.byName[$0.key] != nil }
+        lastReplies = lastReplies.filter { members.byName[$0.key] != nil }
         conversations = conversations.filter { $0.value.isInFlight || members.byName[$0.key] != nil }
         for node in members.membersToGreet(now: self.now) { sendNextRequest(to: node, isGreeting: true, &directives) }
         serve(waitingKeys, wall: wall, &directives)
@@ -376,23 +377,23 @@ extension QuotaMachine {
     public func memory(isComplete: Bool = false, wall: UInt64) -> QuotaSnapshot {
         let counts = reports(wall: wall).map(\.count).filter { isComplete || $0.quota.key.window == .day }
         return QuotaSnapshot(
-            at: wall, isComplete: isComplete, members: members.memory(now: now), barred: members.barredWindowPairs,
+            at: wall, isComplete: isComplete, members: members.snapshot(now: now), barred: members.excludedWindowPairs,
             counts: counts)
     }
 
-    mutating func remember(_ memory: QuotaSnapshot, wall: UInt64) {
+    mutating func restore(_ snapshot: QuotaSnapshot, wall: UInt64) {
         let present = QuotaWindows(at: wall)
         // If the clock was set back meanwhile, the downtime is unknown.
-        let down = wall > memory.at ? Double(wall - memory.at) / 1000 : 0
-        members.remember(memory, downSeconds: down, present: present, now: now)
-        for count in memory.counts.prefix(settings.maxKeys) where count.quota.isShared {
-            withAccount(of: count.quota.key, limit: count.quota.limit, wall: wall) { $0.remember(count) }
+        let downSeconds = wall > snapshot.at ? Double(wall - snapshot.at) / 1000 : 0
+        members.restore(snapshot, downSeconds: downSeconds, present: present, now: now)
+        for count in snapshot.counts.prefix(settings.maxKeys) where count.quota.isShared {
+            withAccount(of: count.quota.key, limit: count.quota.limit, wall: wall) { $0.restore(count) }
             used[count.quota.key.window] = max(used[count.quota.key.window], count.window)
         }
-        guard !memory.isComplete else { return }
+        guard !snapshot.isComplete else { return }
         // Usage in the current minute, and loans from the next, were not persisted.
         let next = QuotaWindows(at: wall &+ settings.clockMilliseconds)
-        for minute in [present.minute, next.minute] { members.bar(.minute, minute, present: present) }
+        for minute in [present.minute, next.minute] { members.exclude(.minute, minute, present: present) }
         used.minute = next.minute
     }
 }

@@ -35,13 +35,13 @@ struct QuotaMembers: Sendable {
     private var minute: [UInt64] = []
     private var day: [UInt64] = []
     /// Members that know they have no share in certain windows.
-    private var without: [UInt64: QuotaWindows] = [:]
+    private var excludedByMember: [UInt64: QuotaWindows] = [:]
     /// Incremented whenever shares may have changed.
-    private(set) var round: UInt64 = 1
+    private(set) var membershipVersion: UInt64 = 1
     /// Whether all others count us.
     private(set) var isSettled: Bool
     /// Windows in which we have no share even when settled. Others may have used it before they knew of us, or we did before a restart.
-    private var barred: [QuotaKey.Window: Set<UInt64>] = [:]
+    private var excluded: [QuotaKey.Window: Set<UInt64>] = [:]
 
     /// - Parameter isAlone: whether there are no other nodes.
     init(me: NodeID, isAlone: Bool, settings: QuotaSettings, now: Instant) {
@@ -58,7 +58,7 @@ struct QuotaMembers: Sendable {
     /// The other members that may hold a share in a window.
     func counted(_ window: QuotaKey.Window, _ number: UInt64) -> [UInt64] {
         let all = window == .minute ? minute : day
-        return without.isEmpty ? all : all.filter { without[$0]?.cover(window, number) != true }
+        return excludedByMember.isEmpty ? all : all.filter { excludedByMember[$0]?.covers(window, number) != true }
     }
 
     /// The other members that may hold a share of this key's limit in a window.
@@ -79,19 +79,19 @@ struct QuotaMembers: Sendable {
 
     /// Whether our share of that window is ours to use.
     func owns(_ window: QuotaKey.Window, _ number: UInt64) -> Bool {
-        isSettled && barred[window]?.contains(number) != true
+        isSettled && excluded[window]?.contains(number) != true
     }
 
-    /// Number of barred windows above which old ones are pruned. Only those near the current one matter, allowing for clock skew.
-    private static let maximumBarredWindows = 16
+    /// Number of excluded windows above which old ones are pruned. Only those near the current one matter, allowing for clock skew.
+    private static let maxExcludedWindows = 16
 
-    mutating func bar(_ window: QuotaKey.Window, _ number: UInt64, present: QuotaWindows) {
+    mutating func exclude(_ window: QuotaKey.Window, _ number: UInt64, present: QuotaWindows) {
         let now = present[window]
-        guard max(now, number) - min(now, number) <= 2, barred[window, default: []].insert(number).inserted else { return }
-        if let all = barred[window], all.count > Self.maximumBarredWindows {
-            barred[window] = all.filter { max(now, $0) - min(now, $0) <= 2 }
+        guard max(now, number) - min(now, number) <= 2, excluded[window, default: []].insert(number).inserted else { return }
+        if let all = excluded[window], all.count > Self.maxExcludedWindows {
+            excluded[window] = all.filter { max(now, $0) - min(now, $0) <= 2 }
         }
-        round += 1
+        membershipVersion += 1
     }
 
     // MARK: Others
@@ -111,7 +111,7 @@ struct QuotaMembers: Sendable {
         minute.append(member.hash)
         byName[id] = member
         sites.insert(id.site)
-        round += 1
+        membershipVersion += 1
         return member
     }
 
@@ -120,8 +120,8 @@ struct QuotaMembers: Sendable {
         guard let member = byName[id], !member.isNotified else { return }
         byName[id]?.isNotified = true
         guard member.used != QuotaWindows() else { return }
-        without[member.hash] = member.used
-        round += 1
+        excludedByMember[member.hash] = member.used
+        membershipVersion += 1
     }
 
     /// Updates the members from gossip.
@@ -146,11 +146,11 @@ struct QuotaMembers: Sendable {
         if counted.0 != minute || counted.1 != day {
             (minute, day) = counted
             sites = Set(byName.keys.lazy.map(\.site)).union([site])
-            round += 1
+            membershipVersion += 1
         }
-        if !without.isEmpty {
+        if !excludedByMember.isEmpty {
             let present = QuotaWindows(at: wall)
-            without = without.filter { $0.value.minute >= present.minute || $0.value.day >= present.day }
+            excludedByMember = excludedByMember.filter { $0.value.minute >= present.minute || $0.value.day >= present.day }
         }
         settle(now, QuotaWindows(at: wall))
     }
@@ -169,29 +169,29 @@ struct QuotaMembers: Sendable {
     mutating func onReply(_ reply: QuotaReply, from id: NodeID, present: QuotaWindows, now: Instant) {
         guard !isSettled, let member = byName[id], !member.countsUs else { return }
         for window in QuotaKey.Window.allCases where reply.used[window] > 0 {
-            bar(window, reply.used[window], present: present)
-            bar(window, reply.used[window] - 1, present: present)
+            exclude(window, reply.used[window], present: present)
+            exclude(window, reply.used[window] - 1, present: present)
         }
         // It knows members that we do not. Wait until we learn of them or they expire.
         guard reply.members.minute <= counts.minute else { return }
         byName[id]?.countsUs = true
         // A member unknown to us may have used a share today.
-        if reply.members.day > counts.day { bar(.day, present.day, present: present) }
+        if reply.members.day > counts.day { exclude(.day, present.day, present: present) }
         settle(now, present)
     }
 
     private mutating func settle(_ now: Instant, _ present: QuotaWindows) {
         guard !isSettled else { return }
         let waited = now.seconds(since: startedAt)
-        let hasHeard = waited >= settings.aloneSeconds
+        let isDiscoveryOver = waited >= settings.aloneSeconds
         // A member that counted us before our restart, and is now dead or partitioned, still counts us.
-        let allCount = byName.values.allSatisfy { $0.countsUs || hasHeard && $0.countedUs && !$0.isAlive }
-        guard allCount && (hasHeard || !byName.isEmpty) || waited >= settings.memberSeconds else { return }
+        let allCount = byName.values.allSatisfy { $0.countsUs || isDiscoveryOver && $0.countedUs && !$0.isAlive }
+        guard allCount && (isDiscoveryOver || !byName.isEmpty) || waited >= settings.memberSeconds else { return }
         isSettled = true
-        round += 1
+        membershipVersion += 1
         // A member that did not count us, or never said since when, may have used the whole limit.
-        let isSure = allCount && byName.values.allSatisfy { $0.countsUs || $0.requestedAt == nil }
-        if !isSure { for window in QuotaKey.Window.allCases { bar(window, present[window], present: present) } }
+        let isConfirmed = allCount && byName.values.allSatisfy { $0.countsUs || $0.requestedAt == nil }
+        if !isConfirmed { for window in QuotaKey.Window.allCases { exclude(window, present[window], present: present) } }
     }
 
     /// The members to ask now to count us.
@@ -207,11 +207,11 @@ struct QuotaMembers: Sendable {
 
     // MARK: Persistence
 
-    mutating func remember(_ memory: QuotaSnapshot, downSeconds: Double, present: QuotaWindows, now: Instant) {
-        for barred in memory.barred {
-            for window in QuotaKey.Window.allCases { bar(window, barred[window], present: present) }
+    mutating func restore(_ snapshot: QuotaSnapshot, downSeconds: Double, present: QuotaWindows, now: Instant) {
+        for pair in snapshot.barred {
+            for window in QuotaKey.Window.allCases { exclude(window, pair[window], present: present) }
         }
-        for member in memory.members {
+        for member in snapshot.members {
             let hash = member.node.digestHash
             let unseen = max(0, member.unseenSeconds) + downSeconds
             guard hash != me, unseen < settings.memberSeconds else { continue }
@@ -221,16 +221,16 @@ struct QuotaMembers: Sendable {
             known.isNotified = member.without != nil
             byName[member.node] = known
             sites.insert(member.node.site)
-            without[hash] = member.without
+            excludedByMember[hash] = member.without
         }
         guard !byName.isEmpty else { return }
         minute = byName.values.map(\.hash).sorted()
         day = minute
         isSettled = false
-        round += 1
+        membershipVersion += 1
     }
 
-    func memory(now: Instant) -> [QuotaSnapshot.Member] {
+    func snapshot(now: Instant) -> [QuotaSnapshot.Member] {
         byName.values.map {
             QuotaSnapshot.Member(
                 node: $0.id, unseenSeconds: max(0, now.seconds(since: $0.seenAt)), countsUs: isSettled || $0.countsUs,
@@ -239,8 +239,8 @@ struct QuotaMembers: Sendable {
     }
 
     /// The windows in which we have no share, as minute and day pairs padded with 0.
-    var barredWindowPairs: [QuotaWindows] {
-        let (minutes, days) = ((barred[.minute] ?? []).sorted(), (barred[.day] ?? []).sorted())
+    var excludedWindowPairs: [QuotaWindows] {
+        let (minutes, days) = ((excluded[.minute] ?? []).sorted(), (excluded[.day] ?? []).sorted())
         return (0..<max(minutes.count, days.count)).map {
             QuotaWindows(minute: $0 < minutes.count ? minutes[$0] : 0, day: $0 < days.count ? days[$0] : 0)
         }
@@ -251,38 +251,38 @@ extension QuotaMembers {
     /// The number of members that hold shares of a limit: all, if each share is large enough to be useful; otherwise fewer, so that a node that
     /// needs the whole limit has few to ask. The holders differ from key to key.
     private func holderCount(limit: Int, _ unit: QuotaKey.Unit, _ count: Int) -> Int {
-        let worth = unit == .requests ? settings.requestsWorth : settings.tokensWorth
-        return max(1, min(count, max(settings.minHolders, limit / worth)))
+        let minShare = unit == .requests ? settings.requestsWorth : settings.tokensWorth
+        return max(1, min(count, max(settings.minHolders, limit / minShare)))
     }
 
     /// A member's rank weight for a key (rendezvous hashing: Thaler, Ravishankar 1998). Counting more members never improves any member's rank.
-    private static func weight(_ placement: UInt64, _ member: UInt64) -> UInt64 { mix64(placement ^ member) }
+    private static func weight(_ stableHash: UInt64, _ member: UInt64) -> UInt64 { mix64(stableHash ^ member) }
 
     private static func share(of limit: Int, rank: Int, among holderCount: Int) -> Int {
         rank < holderCount ? limit / holderCount + (rank < limit % holderCount ? 1 : 0) : 0
     }
 
     /// This node's share of a limit in a window.
-    func share(_ placement: UInt64, limit: Int, _ key: QuotaKey, _ number: UInt64) -> Int {
+    func share(_ stableHash: UInt64, limit: Int, _ key: QuotaKey, _ number: UInt64) -> Int {
         guard owns(key, number) else { return 0 }
         let others = counted(key, number)
-        let own = Self.weight(placement, me)
-        let rank = others.count { Self.weight(placement, $0) > own }
+        let own = Self.weight(stableHash, me)
+        let rank = others.count { Self.weight(stableHash, $0) > own }
         return Self.share(of: limit, rank: rank, among: holderCount(limit: limit, key.unit, others.count + 1))
     }
 
     /// The reachable members that hold a share of a limit, with their shares.
     ///
     /// The order depends on the requester, so that two borrowers do not start with the same lender.
-    func lenders(_ placement: UInt64, limit: Int, _ key: QuotaKey, _ number: UInt64) -> [(id: NodeID, share: Int)] {
-        var weights = counted(key, number).map { Self.weight(placement, $0) }
-        if owns(key, number) { weights.append(Self.weight(placement, me)) }
+    func lenders(_ stableHash: UInt64, limit: Int, _ key: QuotaKey, _ number: UInt64) -> [(id: NodeID, share: Int)] {
+        var weights = counted(key, number).map { Self.weight(stableHash, $0) }
+        if owns(key, number) { weights.append(Self.weight(stableHash, me)) }
         weights.sort(by: >)
         let holderCount = holderCount(limit: limit, key.unit, weights.count)
         weights.removeLast(max(0, weights.count - holderCount))
         guard let last = weights.last else { return [] }
         let found = byName.values.compactMap { member -> (id: NodeID, share: Int, order: UInt64)? in
-            let weight = Self.weight(placement, member.hash)
+            let weight = Self.weight(stableHash, member.hash)
             guard member.isAlive, weight >= last, let rank = weights.firstIndex(of: weight) else { return nil }
             return (member.id, Self.share(of: limit, rank: rank, among: holderCount), mix64(weight ^ me))
         }

@@ -16,7 +16,7 @@ public struct QuotaLoanRequest: Hashable, Codable, Sendable {
     public var wants: [Want]
 
     /// Maximum wants in one request.
-    static let maximum = 64
+    static let maxWants = 64
 }
 
 /// The amounts lent. The lender deducts them from its own share before it replies.
@@ -38,17 +38,17 @@ public struct QuotaReply: Hashable, Codable, Sendable {
     public var used: QuotaWindows
 
     /// The reply assumed for a node that does not support shared limits: it lends nothing and uses nothing.
-    public static func unsupportedReply(of question: QuotaLoanRequest) -> QuotaReply {
+    public static func unsupportedReply(of request: QuotaLoanRequest) -> QuotaReply {
         QuotaReply(
-            number: question.number,
-            leases: question.wants.map { Lease(key: $0.key, window: $0.window, amount: 0) },
+            number: request.number,
+            leases: request.wants.map { Lease(key: $0.key, window: $0.window, amount: 0) },
             members: QuotaWindows(), used: QuotaWindows())
     }
 
     /// Whether this reply matches the request and lends no more than was asked for.
-    func answers(_ question: QuotaLoanRequest) -> Bool {
-        number == question.number && leases.count == question.wants.count
-            && zip(leases, question.wants).allSatisfy {
+    func matches(_ request: QuotaLoanRequest) -> Bool {
+        number == request.number && leases.count == request.wants.count
+            && zip(leases, request.wants).allSatisfy {
                 $0.key == $1.key && $0.window == $1.window && (0...max(0, $1.amount)).contains($0.amount)
             }
     }

@@ -95,7 +95,7 @@ struct RefusedTokens: Sendable {
         return ring.first { $0.key == key }?.cause
     }
 
-    mutating func note(_ token: [UInt8], from peer: UInt64, _ cause: RecordRefusal) {
+    mutating func insert(_ token: [UInt8], from peer: UInt64, _ cause: RecordRefusal) {
         // Do not cache rejections that depend on our state or the time; the token may be accepted later.
         guard cause.penalty > 0, cause != .oversized else { return }
         let entry = (RefusedTokens.key(token, peer), cause)

@@ -71,14 +71,14 @@ public struct Identity: Codable, Sendable, Equatable {
     public var draining: Bool
     /// True in the final record of a node that leaves voluntarily.
     public var left: Bool
-    /// The scope of the Globus tokens that the node accepts; nil if it accepts none. At most `scopeBytesAllowed`.
+    /// The scope of the Globus tokens that the node accepts; nil if it accepts none. At most `maxScopeBytes`.
     public var scope: String?
     /// The relays of a node that accepts no inbound connections, at most `maximumRelays`; empty if it currently has none. nil if the node is
     /// dialed directly at `mesh`.
     public var via: [NodeID]?
 
-    /// Base64 DER of the intermediate certificates, nearest to the leaf first; nil if a root signed `certificate`. At most `issuersAllowed`, each
-    /// of at most `issuerBytesAllowed`.
+    /// Base64 DER of the intermediate certificates, nearest to the leaf first; nil if a root signed `certificate`. At most `maxIssuers`, each
+    /// of at most `maxIssuerBytes`.
     public var issuers: [String]?
     /// Whether the node is a registration authority, which handles joins and renewals.
     public var issues: Bool?
@@ -90,12 +90,12 @@ public struct Identity: Codable, Sendable, Equatable {
     /// The highest gossip wire version that the node supports; nil means 1. Set by the machine when it signs.
     public var gossip: UInt8?
 
-    public static let issuersAllowed = 3
-    public static let issuerBytesAllowed = 8192
-    public static let ledgerBytesAllowed = 128
+    public static let maxIssuers = 3
+    public static let maxIssuerBytes = 8192
+    public static let maxLedgerBytes = 128
 
     /// Maximum bytes of `scope`.
-    public static let scopeBytesAllowed = 512
+    public static let maxScopeBytes = 512
     /// Maximum nodes in `via`.
     public static let maximumRelays = 8
 
@@ -286,52 +286,54 @@ extension Variant {
     ///
     /// - Throws: if there are more rules than `NamedRule.allowed`, or a rule's name is too long.
     public init(from decoder: any Decoder) throws {
-        let members = try decoder.container(keyedBy: Key.self)
-        let access = try members.decodeIfPresent([NamedRule].self, forKey: .access) ?? []
+        let container = try decoder.container(keyedBy: Key.self)
+        let access = try container.decodeIfPresent([NamedRule].self, forKey: .access) ?? []
         guard access.count <= NamedRule.allowed,
             access.allSatisfy({ $0.name.utf8.count <= NamedRule.nameBytesAllowed })
         else {
-            throw DecodingError.dataCorruptedError(forKey: .access, in: members, debugDescription: "too many rules")
+            throw DecodingError.dataCorruptedError(forKey: .access, in: container, debugDescription: "too many rules")
         }
-        let dataClasses = try members.decodeIfPresent([String].self, forKey: .dataClasses) ?? []
+        let dataClasses = try container.decodeIfPresent([String].self, forKey: .dataClasses) ?? []
         guard dataClasses.count <= DataClass.allowed,
             dataClasses.allSatisfy({ $0.utf8.count <= DataClass.nameBytesAllowed })
         else {
             throw DecodingError.dataCorruptedError(
-                forKey: .dataClasses, in: members, debugDescription: "too many classes of data")
+                forKey: .dataClasses, in: container, debugDescription: "too many classes of data")
         }
-        let lacks = try members.decodeIfPresent([String].self, forKey: .lacks) ?? []
+        let lacks = try container.decodeIfPresent([String].self, forKey: .lacks) ?? []
         guard lacks.count <= 64, lacks.allSatisfy({ $0.utf8.count <= 64 }) else {
-            throw DecodingError.dataCorruptedError(forKey: .lacks, in: members, debugDescription: "too many names")
+            throw DecodingError.dataCorruptedError(forKey: .lacks, in: container, debugDescription: "too many names")
         }
         // Older nodes report a context length of 0 for a llama.cpp router. It is treated as unknown.
-        let contextTokens = try members.decode(Fact<Int>.self, forKey: .contextTokens)
+        let contextTokens = try container.decode(Fact<Int>.self, forKey: .contextTokens)
         // A path that this version does not know becomes nil, which no data class allows.
-        let path = try members.decodeIfPresent(String.self, forKey: .path).flatMap { DataPath(rawValue: $0) }
+        let path = try container.decodeIfPresent(String.self, forKey: .path).flatMap { DataPath(rawValue: $0) }
         self.init(
-            id: try members.decode(String.self, forKey: .id), aliases: try members.decode([String].self, forKey: .aliases),
-            state: try members.decode(ModelState.self, forKey: .state),
-            backend: try members.decode(String.self, forKey: .backend),
-            repository: try members.decode(Fact<String>.self, forKey: .repository),
-            revision: try members.decode(Fact<String>.self, forKey: .revision),
-            dtype: try members.decode(Fact<String>.self, forKey: .dtype),
+            id: try container.decode(String.self, forKey: .id),
+            aliases: try container.decode([String].self, forKey: .aliases),
+            state: try container.decode(ModelState.self, forKey: .state),
+            backend: try container.decode(String.self, forKey: .backend),
+            repository: try container.decode(Fact<String>.self, forKey: .repository),
+            revision: try container.decode(Fact<String>.self, forKey: .revision),
+            dtype: try container.decode(Fact<String>.self, forKey: .dtype),
             contextTokens: contextTokens.value == 0 ? .unknown : contextTokens,
-            capabilities: try members.decode(Fact<[String]>.self, forKey: .capabilities),
-            engine: try members.decode(Fact<String>.self, forKey: .engine),
-            engineVersion: try members.decode(Fact<String>.self, forKey: .engineVersion),
-            etaSeconds: try members.decodeIfPresent(Double.self, forKey: .etaSeconds),
-            walltimeRemainingSeconds: try members.decodeIfPresent(Double.self, forKey: .walltimeRemainingSeconds),
-            policy: try members.decode(String.self, forKey: .policy), access: access,
-            direct: try members.decodeIfPresent(DirectOffer.self, forKey: .direct),
-            start: try members.decodeIfPresent(StartOffer.self, forKey: .start),
-            highAssurance: try members.decodeIfPresent(Bool.self, forKey: .highAssurance) ?? false,
+            capabilities: try container.decode(Fact<[String]>.self, forKey: .capabilities),
+            engine: try container.decode(Fact<String>.self, forKey: .engine),
+            engineVersion: try container.decode(Fact<String>.self, forKey: .engineVersion),
+            etaSeconds: try container.decodeIfPresent(Double.self, forKey: .etaSeconds),
+            walltimeRemainingSeconds: try container.decodeIfPresent(Double.self, forKey: .walltimeRemainingSeconds),
+            policy: try container.decode(String.self, forKey: .policy), access: access,
+            direct: try container.decodeIfPresent(DirectOffer.self, forKey: .direct),
+            start: try container.decodeIfPresent(StartOffer.self, forKey: .start),
+            highAssurance: try container.decodeIfPresent(Bool.self, forKey: .highAssurance) ?? false,
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
-        retirement = try members.decodeIfPresent(Retirement.self, forKey: .retirement)
+        retirement = try container.decodeIfPresent(Retirement.self, forKey: .retirement)
         guard retirement?.isValid ?? true else {
-            throw DecodingError.dataCorruptedError(forKey: .retirement, in: members, debugDescription: "invalid retirement")
+            throw DecodingError.dataCorruptedError(
+                forKey: .retirement, in: container, debugDescription: "invalid retirement")
         }
-        stateReason = try members.decodeIfPresent(String.self, forKey: .stateReason).map(Self.shortened)
+        stateReason = try container.decodeIfPresent(String.self, forKey: .stateReason).map(Self.shortened)
     }
 
     /// Reduces a reason to one line of at most 200 bytes for the catalog.
@@ -347,31 +349,31 @@ extension Variant {
     }
 
     public func encode(to encoder: any Encoder) throws {
-        var members = encoder.container(keyedBy: Key.self)
-        try members.encode(id, forKey: .id)
-        try members.encode(aliases, forKey: .aliases)
-        try members.encode(state, forKey: .state)
-        try members.encodeIfPresent(stateReason.map(Self.shortened), forKey: .stateReason)
-        try members.encode(backend, forKey: .backend)
-        try members.encode(repository, forKey: .repository)
-        try members.encode(revision, forKey: .revision)
-        try members.encode(dtype, forKey: .dtype)
-        try members.encode(contextTokens, forKey: .contextTokens)
-        try members.encode(capabilities, forKey: .capabilities)
-        try members.encode(engine, forKey: .engine)
-        try members.encode(engineVersion, forKey: .engineVersion)
-        try members.encodeIfPresent(etaSeconds, forKey: .etaSeconds)
-        try members.encodeIfPresent(walltimeRemainingSeconds, forKey: .walltimeRemainingSeconds)
-        try members.encode(policy, forKey: .policy)
+        var container = encoder.container(keyedBy: Key.self)
+        try container.encode(id, forKey: .id)
+        try container.encode(aliases, forKey: .aliases)
+        try container.encode(state, forKey: .state)
+        try container.encodeIfPresent(stateReason.map(Self.shortened), forKey: .stateReason)
+        try container.encode(backend, forKey: .backend)
+        try container.encode(repository, forKey: .repository)
+        try container.encode(revision, forKey: .revision)
+        try container.encode(dtype, forKey: .dtype)
+        try container.encode(contextTokens, forKey: .contextTokens)
+        try container.encode(capabilities, forKey: .capabilities)
+        try container.encode(engine, forKey: .engine)
+        try container.encode(engineVersion, forKey: .engineVersion)
+        try container.encodeIfPresent(etaSeconds, forKey: .etaSeconds)
+        try container.encodeIfPresent(walltimeRemainingSeconds, forKey: .walltimeRemainingSeconds)
+        try container.encode(policy, forKey: .policy)
         // Omitted when empty.
-        if !access.isEmpty { try members.encode(access, forKey: .access) }
-        try members.encodeIfPresent(direct, forKey: .direct)
-        try members.encodeIfPresent(start, forKey: .start)
-        if highAssurance { try members.encode(true, forKey: .highAssurance) }
-        if !dataClasses.isEmpty { try members.encode(dataClasses, forKey: .dataClasses) }
-        try members.encodeIfPresent(path, forKey: .path)
-        try members.encodeIfPresent(retirement, forKey: .retirement)
-        if !lacks.isEmpty { try members.encode(lacks, forKey: .lacks) }
+        if !access.isEmpty { try container.encode(access, forKey: .access) }
+        try container.encodeIfPresent(direct, forKey: .direct)
+        try container.encodeIfPresent(start, forKey: .start)
+        if highAssurance { try container.encode(true, forKey: .highAssurance) }
+        if !dataClasses.isEmpty { try container.encode(dataClasses, forKey: .dataClasses) }
+        try container.encodeIfPresent(path, forKey: .path)
+        try container.encodeIfPresent(retirement, forKey: .retirement)
+        if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }
     }
 }
 
@@ -382,7 +384,7 @@ public struct Retirement: Codable, Sendable, Hashable {
     public var successor: String?
 
     /// The last second of the year 9999.
-    static let latest: UInt64 = 253_402_300_799
+    static let maxSeconds: UInt64 = 253_402_300_799
 
     public init(at: UInt64, successor: String? = nil) {
         self.at = at
@@ -392,7 +394,7 @@ public struct Retirement: Codable, Sendable, Hashable {
     /// Whether the values are safe to write into a header. Peers may send anything.
     var isValid: Bool {
         let name = (successor ?? "").utf8
-        return at <= Self.latest && name.count <= 256 && name.allSatisfy { $0 >= 32 && $0 != 127 }
+        return at <= Self.maxSeconds && name.count <= 256 && name.allSatisfy { $0 >= 32 && $0 != 127 }
     }
 }
 

@@ -33,6 +33,11 @@ struct WireWriter {
 
     mutating func raw(_ more: [UInt8]) { bytes.append(contentsOf: more) }
 
+    mutating func buckets(_ hashes: [UInt64]) {
+        precondition(hashes.count == 64, "there are 64 buckets")
+        for hash in hashes { integer(hash, width: 8) }
+    }
+
     mutating func label(_ text: String) {
         precondition((1...63).contains(text.utf8.count), "label length")
         integer(UInt64(text.utf8.count), width: 1)
@@ -84,8 +89,6 @@ struct WireReader {
         return value
     }
 
-    mutating func bytes(_ length: Int) throws(CodecError) -> [UInt8] { try take(length) }
-
     /// Reads a 16-bit count of elements that take at least `elementBytes` each.
     mutating func count(limit: Int, elementBytes: Int) throws(CodecError) -> Int {
         let value = Int(try integer(width: 2))
@@ -108,6 +111,14 @@ struct WireReader {
         return try take(length)
     }
 
+    mutating func buckets() throws(CodecError) -> [UInt64] {
+        guard remaining >= 512 else { throw .truncated }
+        var hashes: [UInt64] = []
+        hashes.reserveCapacity(64)
+        for _ in 0..<64 { hashes.append(try integer(width: 8)) }
+        return hashes
+    }
+
     mutating func node() throws(CodecError) -> NodeID {
         let id = NodeID(site: try label(), node: try label())
         guard id.isValid else { throw .badValue }
@@ -120,7 +131,7 @@ struct WireReader {
         return text
     }
 
-    private mutating func take(_ length: Int) throws(CodecError) -> [UInt8] {
+    mutating func take(_ length: Int) throws(CodecError) -> [UInt8] {
         guard length <= remaining else { throw .truncated }
         defer { position += length }
         return Array(bytes[position..<position + length])

@@ -37,9 +37,7 @@ extension WireWriter {
         case .summary(let summary):
             integer(summary.hash, width: 8)
             integer(UInt64(summary.nodes), width: 4)
-        case .buckets(let hashes):
-            precondition(hashes.count == 64, "there are 64 buckets")
-            for hash in hashes { integer(hash, width: 8) }
+        case .buckets(let hashes): buckets(hashes)
         case .digest(let mask, let entries):
             integer(mask, width: 8)
             self.entries(entries)
@@ -92,12 +90,7 @@ extension WireReader {
         let code = UInt8(try integer(width: 1))
         switch code {
         case 1: return .summary(Summary(hash: try integer(width: 8), nodes: UInt32(try integer(width: 4))))
-        case 2:
-            guard remaining >= 512 else { throw .truncated }
-            var hashes: [UInt64] = []
-            hashes.reserveCapacity(64)
-            for _ in 0..<64 { hashes.append(try integer(width: 8)) }
-            return .buckets(hashes)
+        case 2: return .buckets(try buckets())
         case 3: return .digest(mask: try integer(width: 8), try entries())
         case 4: return .delta(try delta())
         case 5: return .announce(try entries())

@@ -37,9 +37,7 @@ extension WireWriter {
         case .summary(let summary):
             integer(summary.hash, width: 8)
             variable(UInt64(summary.nodes))
-        case .buckets(let hashes):
-            precondition(hashes.count == 64, "there are 64 buckets")
-            for hash in hashes { integer(hash, width: 8) }
+        case .buckets(let hashes): buckets(hashes)
         case .digest(let mask, let entries):
             integer(mask, width: 8)
             self.variable(entries)
@@ -105,12 +103,7 @@ extension WireReader {
         case 1:
             return .summary(
                 Summary(hash: try integer(width: 8), nodes: UInt32(try variable(atMost: UInt64(UInt32.max)))))
-        case 2:
-            guard remaining >= 512 else { throw .truncated }
-            var hashes: [UInt64] = []
-            hashes.reserveCapacity(64)
-            for _ in 0..<64 { hashes.append(try integer(width: 8)) }
-            return .buckets(hashes)
+        case 2: return .buckets(try buckets())
         case 3: return .digest(mask: try integer(width: 8), try variableEntries())
         case 4: return .delta(try delta2())
         case 5: return .announce(try variableEntries())
@@ -133,7 +126,7 @@ extension WireReader {
                 generation: try variable(atMost: DigestEntry.maximumGeneration),
                 sequence: try variable(atMost: DigestEntry.maximumSequence(of: kind)))
             let length = Int(try variable(atMost: UInt64(WireLimits.tokenBytes)))
-            delta.items.append(DeltaItem(origin: origin, kind: kind, version: version, token: try bytes(length)))
+            delta.items.append(DeltaItem(origin: origin, kind: kind, version: version, token: try take(length)))
         }
         delta.wants = try variableEntries()
         return delta

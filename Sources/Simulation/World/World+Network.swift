@@ -127,7 +127,7 @@ extension World {
             return refuse(slot, at: now + VirtualTime.nanoseconds(path))
         }
         if nodes[to].misbehaviour == .withhold { answer = answer.withholding }
-        let bytes = scenario.settings.answerBytes(answer)
+        let bytes = scenario.settings.replyBytes(answer)
         if let text = guards.sent(answer, bytes: bytes, by: to, isRequest: false, pending: nodes[to].pending, now: now) {
             fail(.cap, "\(nodes[to].id) \(text)")
         }

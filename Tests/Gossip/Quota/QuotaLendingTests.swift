@@ -2,7 +2,7 @@ import Testing
 
 @testable import Gossip
 
-/// What one site can lease, so that the others go without.
+/// One site cannot borrow so much that the others get nothing.
 struct QuotaLendingTests {
     private static let day: UInt64 = 1440
 
@@ -16,16 +16,16 @@ struct QuotaLendingTests {
                 me: NodeID(site: "home", node: "n"), isAlone: true, settings: settings, numbersFrom: 0,
                 now: Instant(nanoseconds: 0), wall: 60_000)
             for node in [NodeID(site: "greedy", node: "n"), NodeID(site: "modest", node: "n")] + others {
-                _ = machine.onQuery(question([]), from: node, wall: 60_000)
+                _ = machine.onQuery(loanRequest([]), from: node, wall: 60_000)
             }
         }
 
-        private mutating func question(_ wants: [QuotaLoanRequest.Want]) -> QuotaLoanRequest {
+        private mutating func loanRequest(_ wants: [QuotaLoanRequest.Want]) -> QuotaLoanRequest {
             lastNumber += 1
             return QuotaLoanRequest(number: lastNumber, isNew: false, wants: wants)
         }
 
-        /// - Parameter minute: by this node's clock; `ahead` is how many windows the asker is in front.
+        /// - Parameter minute: by this node's clock; `ahead` is how many windows the requester's clock is ahead.
         mutating func lend(
             _ amount: Int, of quota: Quota, to site: String, node: String = "n", minute: UInt64, ahead: UInt64 = 0
         ) -> Int {
@@ -33,7 +33,7 @@ struct QuotaLendingTests {
             let wall = minute * 60_000 + (ahead == 0 ? 0 : 58_000)
             let window = wall / quota.key.window.milliseconds + ahead
             let want = QuotaLoanRequest.Want(key: quota.key, limit: quota.limit, window: window, amount: amount)
-            let reply = machine.onQuery(question([want]), from: NodeID(site: site, node: node), wall: wall)
+            let reply = machine.onQuery(loanRequest([want]), from: NodeID(site: site, node: node), wall: wall)
             return reply?.leases.first?.amount ?? -1
         }
 
@@ -47,8 +47,8 @@ struct QuotaLendingTests {
 
     @Test(
         "Who asks first in each window leaves to another site what that asked for before, up to an even part",
-        arguments: ["all", "project:climate", "user:alice"], [(amount: 100, least: 100), (amount: 900, least: 145)])
-    func needs(subject: String, wanted: (amount: Int, least: Int)) {
+        arguments: ["all", "project:climate", "user:alice"], [(amount: 100, minimum: 100), (amount: 900, minimum: 145)])
+    func needs(subject: String, wanted: (amount: Int, minimum: Int)) {
         // 300 of it are the lender's own.
         let quota = QuotaTests.quota(900, .minute, subject)
         var lender = Lender()
@@ -56,10 +56,10 @@ struct QuotaLendingTests {
             let greedy = lender.lend(900, of: quota, to: "greedy", minute: minute)
             let modest = lender.lend(wanted.amount, of: quota, to: "modest", minute: minute)
             #expect(greedy + modest <= 300)
-            // In the first nobody knows that the other one needs anything.
-            if minute > 10 { #expect(modest >= wanted.least, "minute \(minute)") }
+            // In the first minute the lender does not know the second site's demand yet.
+            if minute > 10 { #expect(modest >= wanted.minimum, "minute \(minute)") }
         }
-        // A pause of two minutes does not make it forgotten.
+        // The demand is remembered across two idle minutes.
         _ = lender.lend(900, of: quota, to: "greedy", minute: 16)
         #expect(lender.lend(25, of: quota, to: "modest", minute: 16) == 25)
     }
@@ -78,8 +78,8 @@ struct QuotaLendingTests {
         // 300 of it are the lender's own: there are five nodes, of three sites.
         let quota = QuotaTests.quota(1500)
         var lender = Lender(others: [NodeID(site: "greedy", node: "another"), NodeID(site: "home", node: "other")])
-        let isSeen = lender.take(1, of: quota, minute: 10)
-        #expect(isSeen)
+        let isTaken = lender.take(1, of: quota, minute: 10)
+        #expect(isTaken)
         let later = 10 + Self.day / 2
         #expect(lender.lend(900, of: quota, to: "greedy", minute: later) == 100)
         #expect(lender.lend(900, of: quota, to: "greedy", node: "another", minute: later) == 0)
@@ -88,23 +88,23 @@ struct QuotaLendingTests {
         #expect(lender.lend(900, of: quota, to: "greedy", minute: later, ahead: 1) == 100)
         // Nodes of the lender's own site see the same users.
         #expect(lender.lend(900, of: quota, to: "home", node: "other", minute: later + 5) > 150)
-        // Who has not come for two days may be elsewhere now.
+        // A user who has been inactive here for two days may have moved to another site.
         #expect(lender.lend(900, of: quota, to: "greedy", minute: later + 2 * Self.day) > 200)
     }
 
     @Test("A restart does not make it forgotten who holds what")
     func restart() {
-        let greedy = QuotaAccount.Requester(site: "greedy", isOurs: false, sites: 3)
+        let greedy = QuotaAccount.Requester(site: "greedy", isOwnSite: false, sites: 3)
         let quota = QuotaTests.quota(900, .day)
         var account = QuotaAccount(quota, now: 0)
-        account.setShare(300, round: 1)
-        let isSeen = account.take(1)
-        #expect(isSeen)
+        account.setShare(300, membershipVersion: 1)
+        let isTaken = account.take(1)
+        #expect(isTaken)
         #expect(account.lend(900, to: greedy, of: 0, next: 300, now: 0) == 100)
-        var back = QuotaAccount(quota, now: 0)
-        back.remember(account.memory)
-        back.setShare(300, round: 1)
-        #expect(back.lend(900, to: greedy, of: 0, next: 300, now: 0) == 0)
+        var restored = QuotaAccount(quota, now: 0)
+        restored.restore(account.snapshot)
+        restored.setShare(300, membershipVersion: 1)
+        #expect(restored.lend(900, to: greedy, of: 0, next: 300, now: 0) == 0)
     }
 
     @Test("Names that one site makes up leave room for what others ask for")
@@ -123,7 +123,7 @@ struct QuotaLendingTests {
     @Test("A node that takes all it can get at the beginning of each minute leaves another's users theirs", arguments: 1...2)
     func greedyNode(seed: Int) {
         let network = QuotaTests.network(seed: UInt64(seed))
-        // Of which each of the eight has 100.
+        // Each of the eight nodes has a share of 100.
         let quota = QuotaTests.quota(800)
         network.run(56)
         for minute in 0..<4 {
@@ -138,6 +138,6 @@ struct QuotaLendingTests {
             let granted = (network.grantedAt[0] ?? 0) - before
             if minute > 1 { #expect(granted >= 150, "seed \(seed), minute \(minute)") }
         }
-        #expect(network.most(of: quota) <= 800)
+        #expect(network.maxGranted(of: quota) <= 800)
     }
 }

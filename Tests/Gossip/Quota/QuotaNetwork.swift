@@ -1,10 +1,10 @@
 @testable import Gossip
 
-/// Nodes that keep limits together, under a virtual clock and network.
+/// Nodes that enforce shared limits, under a virtual clock and network.
 final class QuotaNetwork {
     struct Settings {
         var nodes = 8
-        /// Of all messages, those that are lost, and those that come twice.
+        /// The fractions of messages that are lost and duplicated.
         var loss = 0.0
         var duplicates = 0.0
         /// Seconds that a message takes.
@@ -12,27 +12,27 @@ final class QuotaNetwork {
         /// Seconds by which clocks differ from the true one, at most.
         var clockOffset = 0.0
         var quota = QuotaSettings()
-        /// Milliseconds since 1970 at the beginning; a minute and a day begin there.
-        var beginning: UInt64 = 1_700_006_400_000
+        /// The start time since 1970, at the beginning of a day.
+        var startMilliseconds: UInt64 = 1_700_006_400_000
     }
 
     private struct Node {
         var machine: QuotaMachine
         /// Milliseconds by which its clock is ahead.
         var offset: Int
-        var life = 0
+        var epoch = 0
         var isUp = true
         var hasLeft = false
         var memory: QuotaSnapshot?
-        /// What it granted of days since it last wrote its memory.
-        var unwritten = 0
+        /// The amount granted from daily limits since the last snapshot.
+        var unsaved = 0
     }
 
     private enum Event {
-        case tick(Int, life: Int)
-        case question(from: Int, life: Int, to: Int, QuotaLoanRequest)
-        case reply(from: Int, to: Int, life: Int, QuotaReply)
-        case failure(at: Int, life: Int, of: Int, UInt64)
+        case tick(Int, epoch: Int)
+        case loanRequest(from: Int, epoch: Int, to: Int, QuotaLoanRequest)
+        case reply(from: Int, to: Int, epoch: Int, QuotaReply)
+        case failure(at: Int, epoch: Int, of: Int, UInt64)
         case memory(Int)
     }
 
@@ -50,24 +50,24 @@ final class QuotaNetwork {
     private(set) var now = QuotaNetwork.origin
     private var events: [(at: Instant, event: Event)] = []
     /// Which part of a split network each node is in.
-    private var parts: [Int]
+    private var partitions: [Int]
     private var waiting: [UInt64: Request] = [:]
     private var lastTicket: UInt64 = 0
-    /// Nodes that answer whatever they like.
+    /// Nodes that send false replies.
     var liars: Set<Int> = []
     /// Granted by key, and by window as the granting node's clock had it; honest nodes alone.
     private(set) var granted: [QuotaKey: [UInt64: Int]] = [:]
     /// The same by node, in all windows.
     private(set) var grantedAt: [Int: Int] = [:]
     private(set) var refused = 0
-    private(set) var questions = 0
-    /// Granted of days in the moments before a crash, and not written down.
-    private(set) var forgotten = 0
+    private(set) var loanRequests = 0
+    /// The amount granted from daily limits but not yet saved when a node crashed.
+    private(set) var lostInCrashes = 0
 
     init(_ settings: Settings, seed: UInt64) {
         self.settings = settings
         random = SeededGenerator(seed: seed)
-        parts = Array(repeating: 0, count: settings.nodes)
+        partitions = Array(repeating: 0, count: settings.nodes)
         for index in 0..<settings.nodes {
             let offset = settings.clockOffset > 0 ? (random.unit() * 2 - 1) * settings.clockOffset * 1000 : 0
             nodes.append(Node(machine: machine(index, nil, wall: 0), offset: Int(offset)))
@@ -81,7 +81,7 @@ final class QuotaNetwork {
     func id(_ index: Int) -> NodeID { NodeID(site: "s\(index)", node: "n") }
 
     private func wall(_ index: Int) -> UInt64 {
-        UInt64(clamping: Int(settings.beginning) + Int(seconds * 1000) + nodes[index].offset)
+        UInt64(clamping: Int(settings.startMilliseconds) + Int(seconds * 1000) + nodes[index].offset)
     }
 
     private func machine(_ index: Int, _ memory: QuotaSnapshot?, wall: UInt64) -> QuotaMachine {
@@ -91,62 +91,62 @@ final class QuotaNetwork {
             now: now, wall: wall)
     }
 
-    // MARK: - What is done to it
+    // MARK: - Operations
 
     private func begin(_ index: Int) {
-        nodes[index].life += 1
+        nodes[index].epoch += 1
         nodes[index].isUp = true
         nodes[index].hasLeft = false
         nodes[index].machine = machine(index, nodes[index].memory, wall: wall(index))
-        schedule(.tick(index, life: nodes[index].life), after: random.unit() * 0.5)
+        schedule(.tick(index, epoch: nodes[index].epoch), after: random.unit() * 0.5)
     }
 
     /// kill -9.
     func crash(_ index: Int) {
         guard nodes[index].isUp else { return }
         nodes[index].isUp = false
-        nodes[index].life += 1
-        forgotten += nodes[index].unwritten
-        nodes[index].unwritten = 0
+        nodes[index].epoch += 1
+        lostInCrashes += nodes[index].unsaved
+        nodes[index].unsaved = 0
         waiting = waiting.filter { $0.value.node != index }
     }
 
-    /// Ends in good order, having said goodbye.
+    /// Shuts down gracefully, with a complete snapshot.
     func stop(_ index: Int) {
         guard nodes[index].isUp else { return }
         nodes[index].memory = nodes[index].machine.memory(isComplete: true, wall: wall(index))
-        nodes[index].unwritten = 0
+        nodes[index].unsaved = 0
         crash(index)
         nodes[index].hasLeft = true
     }
 
     /// Its state directory is lost.
-    func forget(_ index: Int) { nodes[index].memory = nil }
+    func loseState(_ index: Int) { nodes[index].memory = nil }
 
     func restart(_ index: Int) { if !nodes[index].isUp { begin(index) } }
 
     func isUp(_ index: Int) -> Bool { nodes[index].isUp }
 
-    func split(_ parts: [Int]) { self.parts = parts }
+    func split(_ partitions: [Int]) { self.partitions = partitions }
 
-    func heal() { parts = Array(repeating: 0, count: settings.nodes) }
+    func heal() { partitions = Array(repeating: 0, count: settings.nodes) }
 
     func moveClock(_ index: Int, seconds: Int) { nodes[index].offset += seconds * 1000 }
 
     func isSettled(_ index: Int) -> Bool { nodes[index].machine.isSettled }
 
-    /// A request at a node; what comes of it is counted, now or later.
-    func request(_ amount: Int = 1, of quota: Quota, at index: Int, patience: Double = 3) {
+    /// Takes from a limit at a node. The decision is counted when it arrives.
+    func request(_ amount: Int = 1, of quota: Quota, at index: Int, timeoutSeconds: Double = 3) {
         guard nodes[index].isUp else { return }
         let request = Request(node: index, quota: quota, amount: amount)
-        if let answer = nodes[index].machine.take(amount, of: quota.key, limit: quota.limit, wall: wall(index)) {
-            return count(answer, request)
+        if let decision = nodes[index].machine.take(amount, of: quota.key, limit: quota.limit, wall: wall(index)) {
+            return count(decision, request)
         }
         lastTicket += 1
         waiting[lastTicket] = request
         perform(
             nodes[index].machine.wait(
-                lastTicket, for: amount, of: quota.key, limit: quota.limit, deadline: now.adding(seconds: patience),
+                lastTicket, for: amount, of: quota.key, limit: quota.limit, deadline: now.adding(seconds: timeoutSeconds),
                 wall: wall(index)), at: index)
     }
 
@@ -161,12 +161,12 @@ final class QuotaNetwork {
     }
 
     /// The most that was granted of a limit in any of its windows.
-    func most(of quota: Quota) -> Int { granted[quota.key]?.values.max() ?? 0 }
+    func maxGranted(of quota: Quota) -> Int { granted[quota.key]?.values.max() ?? 0 }
 
-    // MARK: - What happens in it
+    // MARK: - Events
 
-    private func count(_ answer: QuotaDecision, _ request: Request) {
-        guard case .taken = answer else {
+    private func count(_ decision: QuotaDecision, _ request: Request) {
+        guard case .taken = decision else {
             refused += 1
             return
         }
@@ -174,34 +174,34 @@ final class QuotaNetwork {
         let key = request.quota.key
         grantedAt[request.node, default: 0] += request.amount
         granted[key, default: [:]][wall(request.node) / key.window.milliseconds, default: 0] += request.amount
-        if key.window == .day { nodes[request.node].unwritten += request.amount }
+        if key.window == .day { nodes[request.node].unsaved += request.amount }
     }
 
     private func perform(_ directives: [QuotaDirective], at index: Int) {
         for directive in directives {
             switch directive {
-            case .answer(let ticket, let answer):
+            case .answer(let ticket, let decision):
                 guard let request = waiting.removeValue(forKey: ticket) else { continue }
-                count(answer, request)
-            case .ask(let node, let question):
-                questions += 1
+                count(decision, request)
+            case .ask(let node, let loanRequest):
+                loanRequests += 1
                 guard let to = nodes.indices.first(where: { id($0) == node }) else { continue }
-                let life = nodes[index].life
-                schedule(.failure(at: index, life: life, of: to, question.number), after: 1)
-                send(.question(from: index, life: life, to: to, question), index, to)
+                let epoch = nodes[index].epoch
+                schedule(.failure(at: index, epoch: epoch, of: to, loanRequest.number), after: 1)
+                send(.loanRequest(from: index, epoch: epoch, to: to, loanRequest), index, to)
             }
         }
     }
 
     private func send(_ event: Event, _ from: Int, _ to: Int) {
-        guard random.unit() >= settings.loss, parts[from] == parts[to] else { return }
+        guard random.unit() >= settings.loss, partitions[from] == partitions[to] else { return }
         schedule(event, after: Double.random(in: settings.delay, using: &random))
         if random.unit() < settings.duplicates {
             schedule(event, after: Double.random(in: settings.delay, using: &random) * 5)
         }
     }
 
-    /// The next event stands last.
+    /// Keeps the events sorted, earliest last.
     private func schedule(_ event: Event, after seconds: Double) {
         let at = now.adding(seconds: seconds)
         var (low, high) = (0, events.count)
@@ -214,47 +214,50 @@ final class QuotaNetwork {
 
     private func handle(_ event: Event) {
         switch event {
-        case .tick(let index, let life):
-            guard nodes[index].isUp, nodes[index].life == life else { return }
-            let seen = nodes.indices.map { other -> (id: NodeID, state: NodeState) in
-                let isSeen = parts[other] == parts[index]
-                return (id(other), isSeen && nodes[other].isUp ? .alive : isSeen && nodes[other].hasLeft ? .left : .dead)
+        case .tick(let index, let epoch):
+            guard nodes[index].isUp, nodes[index].epoch == epoch else { return }
+            let states = nodes.indices.map { other -> (id: NodeID, state: NodeState) in
+                let isReachable = partitions[other] == partitions[index]
+                return (
+                    id(other),
+                    isReachable && nodes[other].isUp ? .alive : isReachable && nodes[other].hasLeft ? .left : .dead
+                )
             }
-            perform(nodes[index].machine.onTick(seen, now: now, wall: wall(index)), at: index)
-            schedule(.tick(index, life: life), after: 1)
-        case .question(let from, let life, let to, let question):
+            perform(nodes[index].machine.onTick(states, now: now, wall: wall(index)), at: index)
+            schedule(.tick(index, epoch: epoch), after: 1)
+        case .loanRequest(let from, let epoch, let to, let loanRequest):
             guard nodes[to].isUp else { return }
-            var reply = nodes[to].machine.onQuery(question, from: id(from), wall: wall(to))
-            // Lent of a day, and forgotten if the lender dies before it has written that down.
-            for lease in reply?.leases ?? [] where lease.key.window == .day { nodes[to].unwritten += lease.amount }
-            if liars.contains(to) { reply = lie(question) }
-            if let reply { send(.reply(from: to, to: from, life: life, reply), to, from) }
-        case .reply(let from, let to, let life, let reply):
-            // The shell hands over one answer a question.
-            guard nodes[to].isUp, nodes[to].life == life, isAsking(to, from, reply.number) else { return }
+            var reply = nodes[to].machine.onQuery(loanRequest, from: id(from), wall: wall(to))
+            // A loan from a daily limit is lost if the lender crashes before its next snapshot.
+            for lease in reply?.leases ?? [] where lease.key.window == .day { nodes[to].unsaved += lease.amount }
+            if liars.contains(to) { reply = lie(loanRequest) }
+            if let reply { send(.reply(from: to, to: from, epoch: epoch, reply), to, from) }
+        case .reply(let from, let to, let epoch, let reply):
+            // The shell reports only one outcome per request.
+            guard nodes[to].isUp, nodes[to].epoch == epoch, awaitsReply(to, from, reply.number) else { return }
             perform(nodes[to].machine.onReply(reply, from: id(from), wall: wall(to)), at: to)
-        case .failure(let index, let life, let of, let number):
-            guard nodes[index].isUp, nodes[index].life == life, isAsking(index, of, number) else { return }
+        case .failure(let index, let epoch, let of, let number):
+            guard nodes[index].isUp, nodes[index].epoch == epoch, awaitsReply(index, of, number) else { return }
             perform(nodes[index].machine.onFailure(from: id(of), wall: wall(index)), at: index)
         case .memory(let index):
             if nodes[index].isUp {
                 nodes[index].memory = nodes[index].machine.memory(wall: wall(index))
-                nodes[index].unwritten = 0
+                nodes[index].unsaved = 0
             }
             schedule(.memory(index), after: 1)
         }
     }
 
-    private func isAsking(_ index: Int, _ other: Int, _ number: UInt64) -> Bool {
+    private func awaitsReply(_ index: Int, _ other: Int, _ number: UInt64) -> Bool {
         guard let conversation = nodes[index].machine.conversations[id(other)] else { return false }
-        return conversation.isInFlight && (liars.contains(other) || conversation.question?.number == number)
+        return conversation.isInFlight && (liars.contains(other) || conversation.request?.number == number)
     }
 
     /// Lends all that is asked for, more, or of another window.
-    private func lie(_ question: QuotaLoanRequest) -> QuotaReply {
-        var reply = QuotaReply.unsupportedReply(of: question)
+    private func lie(_ loanRequest: QuotaLoanRequest) -> QuotaReply {
+        var reply = QuotaReply.unsupportedReply(of: loanRequest)
         for index in reply.leases.indices {
-            reply.leases[index].amount = question.wants[index].amount
+            reply.leases[index].amount = loanRequest.wants[index].amount
             if random.unit() < 0.2 { reply.leases[index].amount = .max }
             if random.unit() < 0.1 { reply.leases[index].window += 1 }
         }

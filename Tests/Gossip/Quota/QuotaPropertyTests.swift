@@ -2,18 +2,17 @@ import Testing
 
 @testable import Gossip
 
-/// Everything at once, at random: never more than the limit and the declared bound.
+/// Under random combinations of faults, the granted total stays within the documented bound.
 struct QuotaPropertyTests {
     private struct Faults {
         var crashes = true
         var partitions = true
         var liars = 0
-        /// Whose clock is set a day forward or back, once, and right again.
+        /// Whether one node's clock jumps by a day and is corrected later.
         var hasWrongClock = false
     }
 
-    /// - Returns: the most that was granted in one window by budgets of a minute and of a day, in parts of the limit without what a crash
-    ///   made forgotten.
+    /// - Returns: the largest total granted in one minute and in one day, as fractions of the limits, excluding what crashes lost.
     private func run(_ faults: Faults, seed: UInt64) -> (minute: Double, day: Double) {
         var random = SeededGenerator(seed: seed)
         var settings = QuotaNetwork.Settings()
@@ -29,7 +28,7 @@ struct QuotaPropertyTests {
         let clockMoves = faults.hasWrongClock ? [30, 40] : []
         let jump = random.unit() < 0.5 ? 86_400 : -86_400
 
-        // Whoever has never met the others cannot count them.
+        // Let the nodes discover each other first.
         network.run(15)
         for step in 0..<80 {
             network.run(random.unit() * 10)
@@ -56,8 +55,8 @@ struct QuotaPropertyTests {
         }
         network.run(5)
         return (
-            Double(network.most(of: minute)) / Double(limits.0),
-            Double(network.most(of: day) - network.forgotten) / Double(limits.1)
+            Double(network.maxGranted(of: minute)) / Double(limits.0),
+            Double(network.maxGranted(of: day) - network.lostInCrashes) / Double(limits.1)
         )
     }
 
@@ -65,24 +64,24 @@ struct QuotaPropertyTests {
         "Loss, duplicates, short partitions, crashes, restarts and clocks a bit apart: never above the limit",
         arguments: UInt64(1)...30)
     func faults(seed: UInt64) {
-        let most = run(Faults(), seed: seed)
-        #expect(most.minute <= 1, "seed \(seed)")
-        #expect(most.day <= 1, "seed \(seed)")
+        let peak = run(Faults(), seed: seed)
+        #expect(peak.minute <= 1, "seed \(seed)")
+        #expect(peak.day <= 1, "seed \(seed)")
     }
 
     @Test("A lender that lies gives others at most one budget more", arguments: UInt64(1)...10)
     func liar(seed: UInt64) {
-        let most = run(Faults(liars: 1), seed: seed)
-        #expect(most.minute <= 2, "seed \(seed)")
-        #expect(most.day <= 2, "seed \(seed)")
+        let peak = run(Faults(liars: 1), seed: seed)
+        #expect(peak.minute <= 2, "seed \(seed)")
+        #expect(peak.day <= 2, "seed \(seed)")
     }
 
     @Test(
         "A clock that is set a day forward or back, and right again, costs at most one budget more",
         arguments: UInt64(1)...10)
     func wrongClock(seed: UInt64) {
-        let most = run(Faults(hasWrongClock: true), seed: seed)
-        #expect(most.minute <= 2, "seed \(seed)")
-        #expect(most.day <= 2, "seed \(seed)")
+        let peak = run(Faults(hasWrongClock: true), seed: seed)
+        #expect(peak.minute <= 2, "seed \(seed)")
+        #expect(peak.day <= 2, "seed \(seed)")
     }
 }

@@ -2,7 +2,7 @@ import Testing
 
 @testable import Gossip
 
-/// Limits that several nodes keep together, one fault at a time.
+/// Shared limits, with one fault at a time.
 struct QuotaTests {
     static func quota(_ limit: Int, _ window: QuotaKey.Window = .minute, _ subject: String = "user:alice") -> Quota {
         Quota(
@@ -28,9 +28,9 @@ struct QuotaTests {
         let quota = Self.quota(1000)
         offer(5000, of: quota, to: 0..<8, network)
         network.run(4)
-        #expect(network.most(of: quota) <= 1000, "seed \(seed)")
-        #expect(network.most(of: quota) >= 950, "seed \(seed)")
-        #expect(network.refused + network.most(of: quota) == 5000, "seed \(seed)")
+        #expect(network.maxGranted(of: quota) <= 1000, "seed \(seed)")
+        #expect(network.maxGranted(of: quota) >= 950, "seed \(seed)")
+        #expect(network.refused + network.maxGranted(of: quota) == 5000, "seed \(seed)")
     }
 
     @Test("The same in two parts of a split network, twice, and when it has healed", arguments: UInt64(1)...20)
@@ -62,12 +62,12 @@ struct QuotaTests {
             network.request(max(1, limit / 100), of: quota, at: 3)
             network.run(0.1)
         }
-        #expect(network.most(of: quota) <= limit)
-        #expect(network.most(of: quota) * 100 >= limit * 90, "\(network.most(of: quota))")
+        #expect(network.maxGranted(of: quota) <= limit)
+        #expect(network.maxGranted(of: quota) * 100 >= limit * 90, "\(network.maxGranted(of: quota))")
     }
 
     @Test("What a site gives to others is its own nodes' affair: who else there is, and whether they live, changes nothing")
-    func ofOneSite() {
+    func siteLimitIgnoresOtherSites() {
         let network = Self.network()
         var quota = Self.quota(90)
         quota.key.site = "s3"
@@ -75,11 +75,11 @@ struct QuotaTests {
         network.run(5)
         offer(200, of: quota, to: 3..<4, network)
         network.run(4)
-        #expect(network.most(of: quota) == 90)
+        #expect(network.maxGranted(of: quota) == 90)
     }
 
     @Test("What a site's nodes have together is lent to no other site, whatever that asks for")
-    func ofOneSiteAlone() {
+    func siteLimitIsNotLentToOtherSites() {
         let wall: UInt64 = 2_000_000_000_000
         let key = QuotaKey(rule: "guests", subject: "peer:b", unit: .requests, window: .minute, site: "a")
         let want = QuotaLoanRequest.Want(key: key, limit: 100, window: wall / 60_000, amount: 10)
@@ -87,31 +87,31 @@ struct QuotaTests {
             var machine = QuotaMachine(
                 me: NodeID(site: "a", node: "1"), isAlone: true, settings: QuotaSettings(), memory: nil, numbersFrom: 1,
                 now: Instant(nanoseconds: 1), wall: wall)
-            let question = QuotaLoanRequest(number: 1, isNew: false, wants: [want])
-            return machine.onQuery(question, from: peer, wall: wall)?.leases[0].amount
+            let loanRequest = QuotaLoanRequest(number: 1, isNew: false, wants: [want])
+            return machine.onQuery(loanRequest, from: peer, wall: wall)?.leases[0].amount
         }
         #expect(lent(to: NodeID(site: "a", node: "2")) == 10)
         #expect(lent(to: NodeID(site: "b", node: "1")) == 0)
     }
 
     @Test("A burst is taken with a few questions, not one for each request")
-    func questions() {
+    func loansAreBatched() {
         let network = Self.network()
-        let before = network.questions
+        let before = network.loanRequests
         offer(5000, of: Self.quota(1000), to: 0..<8, network)
         network.run(4)
-        #expect(network.questions - before < 400)
+        #expect(network.loanRequests - before < 400)
     }
 
     @Test("Of a budget of 0 nothing is had, and nobody is asked")
-    func nothing() {
+    func zeroLimit() {
         let network = Self.network()
-        let before = network.questions
+        let before = network.loanRequests
         let quota = Self.quota(0)
         for amount in 0...2 { network.request(amount, of: quota, at: 0) }
         #expect(network.refused == 3)
         #expect(network.granted[quota.key] == nil)
-        #expect(network.questions == before)
+        #expect(network.loanRequests == before)
     }
 
     @Test("What a node borrowed dies with it: the others do not have it twice; the next minute lacks its share alone")
@@ -123,7 +123,7 @@ struct QuotaTests {
         network.crash(0)
         offer(2000, of: quota, to: 1..<8, network)
         network.run(4)
-        #expect((600...800).contains(network.most(of: quota)))
+        #expect((600...800).contains(network.maxGranted(of: quota)))
         network.run(55)
         offer(2000, of: quota, to: 1..<8, network)
         network.run(4)
@@ -132,7 +132,7 @@ struct QuotaTests {
     }
 
     @Test("A partition of an hour gives nobody more than before")
-    func hour() {
+    func hourLongPartition() {
         var settings = QuotaNetwork.Settings()
         settings.nodes = 4
         let network = Self.network(settings)
@@ -143,7 +143,7 @@ struct QuotaTests {
             offer(2000, of: quota, to: 0..<4, network)
             network.run(4)
         }
-        #expect(network.most(of: quota) <= 1000)
+        #expect(network.maxGranted(of: quota) <= 1000)
         #expect((network.granted[quota.key]?.values.min() ?? 0) >= 900)
     }
 
@@ -157,7 +157,7 @@ struct QuotaTests {
         network.run(600 + 120)
         offer(4000, of: quota, to: 0..<8, network)
         network.run(5)
-        #expect((1800...2000).contains(network.most(of: quota)))
+        #expect((1800...2000).contains(network.maxGranted(of: quota)))
         network.heal()
         network.run(115)
         offer(4000, of: quota, to: 0..<8, network)
@@ -167,18 +167,18 @@ struct QuotaTests {
     }
 
     @Test("The day's counts outlive a restart of every node, in good order or not", arguments: [true, false])
-    func restart(inGoodOrder: Bool) {
+    func restart(isGraceful: Bool) {
         let network = Self.network()
         let quota = Self.quota(1000, .day)
         offer(600, of: quota, to: 0..<8, network)
         network.run(5)
-        for index in 0..<8 { if inGoodOrder { network.stop(index) } else { network.crash(index) } }
+        for index in 0..<8 { if isGraceful { network.stop(index) } else { network.crash(index) } }
         network.run(5)
         for index in 0..<8 { network.restart(index) }
         network.run(30)
         offer(2000, of: quota, to: 0..<8, network)
         network.run(10)
-        #expect((900...1000).contains(network.most(of: quota)))
+        #expect((900...1000).contains(network.maxGranted(of: quota)))
     }
 
     @Test("Nodes that restart one after the other keep a minute's budget usable")
@@ -196,8 +196,8 @@ struct QuotaTests {
         offer(4000, of: quota, to: 0..<8, network)
         network.run(5)
         #expect(network.granted[quota.key]?.count == 2)
-        #expect(network.most(of: quota) <= 1000)
-        #expect(network.most(of: quota) >= 900)
+        #expect(network.maxGranted(of: quota) <= 1000)
+        #expect(network.maxGranted(of: quota) >= 900)
     }
 
     @Test("Who joins later has no share of what the others have begun to use, and borrows")
@@ -207,13 +207,13 @@ struct QuotaTests {
         let quota = Self.quota(700, .day)
         offer(70, of: quota, to: 0..<7, network)
         network.run(1)
-        network.forget(7)
+        network.loseState(7)
         network.restart(7)
         network.run(20)
         #expect(network.isSettled(7))
         offer(2000, of: quota, to: 0..<8, network)
         network.run(5)
-        #expect((600...700).contains(network.most(of: quota)))
+        #expect((600...700).contains(network.maxGranted(of: quota)))
     }
 
     @Test("Shares never sum above the limit, whomever each node counts beside those who have one")
@@ -229,29 +229,29 @@ struct QuotaTests {
                 var members = QuotaMembers(me: me, isAlone: true, settings: QuotaSettings(), now: Instant(nanoseconds: 0))
                 let others = Set(users).union(random.pick(Int.random(in: 0...10, using: &random), of: all)).subtracting([me])
                 for other in others { members.addMember(other, used: QuotaWindows(), now: Instant(nanoseconds: 0)) }
-                sum += members.share(key.placement, limit: limit, key, 5)
+                sum += members.share(key.stableHash, limit: limit, key, 5)
             }
             #expect(sum <= limit)
         }
     }
 
     @Test("A question that was answered already is not lent for again, and one that is none is refused")
-    func questionsAgain() {
+    func repeatedAndInvalidRequests() {
         let (me, peer) = (NodeID(site: "a", node: "n"), NodeID(site: "b", node: "n"))
         var machine = QuotaMachine(me: me, isAlone: true, numbersFrom: 0, now: Instant(nanoseconds: 0), wall: 60_000)
         let quota = Self.quota(1000)
         let want = QuotaLoanRequest.Want(key: quota.key, limit: 1000, window: 1, amount: 100)
-        let question = QuotaLoanRequest(number: 9, isNew: false, wants: [want])
-        let first = machine.onQuery(question, from: peer, wall: 60_000)
-        let again = machine.onQuery(question, from: peer, wall: 60_001)
+        let loanRequest = QuotaLoanRequest(number: 9, isNew: false, wants: [want])
+        let first = machine.onQuery(loanRequest, from: peer, wall: 60_000)
+        let again = machine.onQuery(loanRequest, from: peer, wall: 60_001)
         #expect(first?.leases.map(\.amount) == [100])
         #expect(again == first)
         let status = machine.status(of: quota.key, limit: 1000, wall: 60_001)
         #expect(status.remaining == 900)
 
         var long = want
-        long.key.subject = String(repeating: "x", count: QuotaKey.textBytes)
-        for wants in [Array(repeating: want, count: QuotaLoanRequest.maximum + 1), [long]] {
+        long.key.subject = String(repeating: "x", count: QuotaKey.maxTextBytes)
+        for wants in [Array(repeating: want, count: QuotaLoanRequest.maxWants + 1), [long]] {
             let reply = machine.onQuery(QuotaLoanRequest(number: 10, isNew: false, wants: wants), from: peer, wall: 60_001)
             #expect(reply == nil)
         }
