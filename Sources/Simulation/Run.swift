@@ -19,7 +19,7 @@ public struct Run: ~Copyable {
     }
 }
 
-/// How a run went.
+/// The result of a run.
 public struct Outcome: Sendable, Equatable {
     public var seed: UInt64
     /// Events handled.
@@ -40,36 +40,34 @@ public struct Failure: Sendable, Equatable {
         /// Index of an expectation.
         case expectation(Int)
         /// A dead generation came back.
-        case ghost
-        /// A version decreased.
+        case resurrected
+        /// A view holds a record, or a node, that was never signed.
         case forged
-        /// A version went back.
-        case wentBack
-        /// A limit was exceeded.
-        case cap
+        case versionDecreased
+        case limitExceeded
         /// A message did not survive encoding and decoding.
         case codec
         /// A view changed without a directive that reported it.
-        case untold
-        case timeStands
+        case unreportedChange
+        case stalled
     }
 
     /// How the check failed. A different mode implies a different cause.
     public enum Mode: Sendable, Hashable {
         /// An invariant was violated, or a measurement was out of bounds.
-        case beyond
+        case outOfBounds
         /// The expectation was met too late.
         case late
         /// The expectation was met in time but did not last.
-        case passing
+        case notSustained
         /// The expectation was never met.
         case never
         /// No observer was left to evaluate it.
-        case unasked
+        case noObserver
     }
 
     public var kind: Kind
-    public var mode = Mode.beyond
+    public var mode = Mode.outOfBounds
     public var text: String
     /// The index of the last step performed, counting those added by chaos; nil if none was.
     public var step: Int?

@@ -4,10 +4,10 @@ import Testing
 @testable import Simulation
 
 @Suite struct AuthorityTests {
-    private let names = (0..<3).map { Scenario.calm().nodeID($0) }
+    private let names = (0..<3).map { Scenario.idle().nodeID($0) }
     private let registry: Registry
 
-    init() { registry = Registry(seed: 1, names: names, keepsOld: false) }
+    init() { registry = Registry(seed: 1, names: names, storesForReplay: false) }
 
     private func certificate(_ node: Int, key: UInt32 = 1, root: Root = .old, notAfter: UInt64 = 2000) -> Certificate {
         Certificate(node: UInt32(node), key: key, root: root, notAfter: notAfter)
@@ -46,11 +46,11 @@ import Testing
         RecordBody.catalog(Catalog(models: [.simulated("m1"), .simulated("m2")])),
         .load(Load(models: [ModelLoad(id: "m", slots: 8, running: 3, waiting: 1)])),
     ])
-    func whatIsSignedIsReadAsItWas(body: RecordBody) throws {
+    func signedRecordsRoundTrip(body: RecordBody) throws {
         let token = try authority(own).sign(record(body))
         #expect(try authority(certificate(1)).open(token, identity: identity(own)) == record(body))
-        // And without what was kept of it: another registry of the same world.
-        let other = Registry(seed: 1, names: names, keepsOld: false)
+        // Also without the cache: a second registry with the same seed.
+        let other = Registry(seed: 1, names: names, storesForReplay: false)
         #expect(try other.open(token).signed.record == record(body))
     }
 
@@ -80,7 +80,7 @@ import Testing
         #expect(refusal(forged, by: authority(certificate(1))) == .badSignature)
     }
 
-    @Test func aRecordAboutAnotherIsRefused() {
+    @Test func aRecordAboutAnotherNodeIsRefused() {
         let key = registry.secrets.key(of: 1, number: 1)
         let about = record(.identity(identity(certificate(1))))
         let token = registry.make(about, by: certificate(1), key: key, byteCount: 1200).bytes
@@ -94,7 +94,7 @@ import Testing
         #expect(refusal(token, by: authority(certificate(2))) == .foreignFederation)
     }
 
-    @Test func catalogsNeedTheIdentityThatBringsTheirKey() throws {
+    @Test func catalogsNeedTheIdentityWithTheirKey() throws {
         let renewed = certificate(0, key: 2)
         let token = try authority(renewed).sign(record(.catalog(Catalog(models: []))))
         let reader = authority(certificate(1))
@@ -103,7 +103,7 @@ import Testing
         #expect(refusal(token, identity: identity(renewed), by: reader) == nil)
     }
 
-    @Test func certificatesExpireAt() throws {
+    @Test func certificatesExpireAfterTheLeeway() throws {
         let token = try authority(own).sign(record(.identity(identity(own))))
         #expect(refusal(token, by: authority(certificate(1), wallSeconds: 2300)) == nil)
         #expect(refusal(token, by: authority(certificate(1), wallSeconds: 2301)) == .expired)
@@ -116,7 +116,7 @@ import Testing
         #expect(refusal(token, by: authority(certificate(1), trust: RootTrust(old: true, new: true))) == nil)
     }
 
-    @Test func whatWasSignedIsKnownByVersion() {
+    @Test func signedVersionsAreTracked() {
         var signed = SignedVersions()
         signed.add(.identity, Version(generation: 5, sequence: 1))
         signed.add(.identity, Version(generation: 3, sequence: 7))

@@ -4,32 +4,31 @@ import Testing
 @testable import Simulation
 
 @Suite struct ChaosTests {
-    /// All sorts of trouble; then peace, in which all views must become equal and right.
     @Test(arguments: UInt64(1)...12)
-    func peaceFollowsAnyTrouble(seed: UInt64) {
-        let outcome = trouble.run(seed: seed)
+    func viewsConvergeAfterRandomFaults(seed: UInt64) {
+        let outcome = chaosScenario.run(seed: seed)
         #expect(outcome.failure == nil)
         #expect(outcome.measures.count == 1)
     }
 
-    @Test func troubleIsDrawnFromTheSeed() {
-        let drawn = trouble.resolved(seed: 1).scenario.steps
-        #expect(drawn == trouble.resolved(seed: 1).scenario.steps)
-        #expect(drawn != trouble.resolved(seed: 2).scenario.steps)
+    @Test func faultsDependOnTheSeed() {
+        let drawn = chaosScenario.resolved(seed: 1).scenario.steps
+        #expect(drawn == chaosScenario.resolved(seed: 1).scenario.steps)
+        #expect(drawn != chaosScenario.resolved(seed: 2).scenario.steps)
         #expect(drawn.allSatisfy { (5...70).contains($0.at) })
         #expect(drawn == drawn.sorted { $0.at < $1.at })
-        #expect(drawn.last?.action == .mark(ChaosModel.peace))
+        #expect(drawn.last?.action == .mark(ChaosModel.recoveryMark))
     }
 
-    @Test func everySortOfTroubleIsDrawn() {
+    @Test func everyKindOfFaultIsDrawn() {
         var random = SeededGenerator(seed: 1)
         var seen: Set<ChaosFault> = []
-        for _ in 0..<1000 { seen.insert(ChaosFault.drawn(&random)) }
+        for _ in 0..<1000 { seen.insert(ChaosFault.draw(&random)) }
         #expect(seen.count == ChaosFault.allCases.count)
     }
 
-    @Test func groupsAreDrawnApart() {
-        var scenario = Scenario.calm(20)
+    @Test func randomGroupsAreDisjoint() {
+        var scenario = Scenario.idle(20)
         scenario.groups = [
             NodeGroup(name: "some", members: .random(count: 5, mayBeSeeds: false)),
             NodeGroup(name: "third", members: .share(0.3, mayBeSeeds: true)), NodeGroup(name: "others", members: .rest),

@@ -5,33 +5,32 @@ import Testing
 @Suite struct DeterminismTests {
     @Test(arguments: UInt64(1)...3)
     func theSameSeedGivesTheSameTrace(seed: UInt64) {
-        let first = trouble.trace(seed: seed)
-        #expect(first == trouble.trace(seed: seed))
+        let first = chaosScenario.trace(seed: seed)
+        #expect(first == chaosScenario.trace(seed: seed))
         #expect(first.utf8.count > 100_000)
     }
 
     @Test func theSameSeedGivesTheSameOutcome() {
-        #expect(trouble.run(seed: 7) == trouble.run(seed: 7))
+        #expect(chaosScenario.run(seed: 7) == chaosScenario.run(seed: 7))
     }
 
     @Test func anotherSeedGivesAnotherRun() {
-        #expect(trouble.run(seed: 1).fingerprint != trouble.run(seed: 2).fingerprint)
+        #expect(chaosScenario.run(seed: 1).fingerprint != chaosScenario.run(seed: 2).fingerprint)
     }
 
-    /// Known for good: changes only with the machine, the world, or the dependence on something else.
-    @Test func watchingChangesNothing() {
+    @Test func tracingDoesNotChangeTheOutcome() {
         final class Count { var lines = 0 }
         let count = Count()
-        var watched = Run(trouble, seed: 4) { _ in count.lines += 1 }
+        var watched = Run(chaosScenario, seed: 4) { _ in count.lines += 1 }
         let outcome = watched.run { _ in }
-        #expect(outcome == trouble.run(seed: 4))
+        #expect(outcome == chaosScenario.run(seed: 4))
         #expect(count.lines > 1000)
     }
 
     @Test func resolvedScenariosRunAlike() {
-        let scenario = trouble.resolved(seed: 5).scenario
+        let scenario = chaosScenario.resolved(seed: 5).scenario
         #expect(scenario.chaos == nil)
-        #expect(scenario.run(seed: 5).fingerprint == trouble.run(seed: 5).fingerprint)
+        #expect(scenario.run(seed: 5).fingerprint == chaosScenario.run(seed: 5).fingerprint)
     }
 
     @Test func eventsComeInOrder() {

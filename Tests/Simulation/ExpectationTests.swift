@@ -3,26 +3,26 @@ import Testing
 
 @testable import Simulation
 
-/// Each expectation is measured, and is shown to break where it should.
+/// Each kind of expectation is measured, and fails when it should.
 @Suite struct ExpectationTests {
     private func measure(_ scenario: Scenario) -> Measure { scenario.run().measures[0] }
 
     @Test func convergence() {
-        let calm = Scenario.calm(6)
-        #expect(measure(calm.expecting(.converged(after: nil, withinSeconds: 10))).isHeld)
-        let early = measure(calm.expecting(.converged(after: nil, withinSeconds: 0.01)))
+        let idle = Scenario.idle(6)
+        #expect(measure(idle.expecting(.converged(after: nil, withinSeconds: 10))).isHeld)
+        let early = measure(idle.expecting(.converged(after: nil, withinSeconds: 0.01)))
         #expect(!early.isHeld && early.measured ?? 0 > 0.01)
         // Equal at first, but not at the end.
-        let broken = calm.naming(1).doing(Step(at: 20, .clog("n1", true))).expecting(
+        let broken = idle.naming(1).doing(Step(at: 20, .clog("n1", true))).expecting(
             .converged(after: nil, withinSeconds: 10))
         #expect(!measure(broken).isHeld)
         // A split is not whole, however equal its parts.
-        let split = calm.naming(1, 2).doing(Step(at: 20, .partition(["n1", "n2"])), Step(at: 20, .mark("split")))
+        let split = idle.naming(1, 2).doing(Step(at: 20, .partition(["n1", "n2"])), Step(at: 20, .mark("split")))
         #expect(measure(split.expecting(.converged(after: "never", withinSeconds: 30))).measured == nil)
     }
 
-    @Test func whatIsPublishedIsSeen() throws {
-        let scenario = Scenario.calm(6).naming(2).doing(Step(at: 20, .publish("n2", .catalog, mark: "news")))
+    @Test func publicationsAreSeen() throws {
+        let scenario = Scenario.idle(6).naming(2).doing(Step(at: 20, .publish("n2", .catalog, mark: "news")))
         let all = measure(scenario.expecting(.seen(mark: "news", share: 1, withinSeconds: 3)))
         let half = measure(scenario.expecting(.seen(mark: "news", share: 0.5, withinSeconds: 3)))
         #expect(all.isHeld && half.isHeld)
@@ -33,19 +33,19 @@ import Testing
     }
 
     @Test func crashesAreDetected() throws {
-        let crash = Scenario.calm(6).naming(2).doing(
+        let crash = Scenario.idle(6).naming(2).doing(
             Step(at: 20, .crash("n2", isSilent: true)), Step(at: 20, .mark("crash")))
         let expected = Expectation.Kind.detected(
             group: "n2", states: [.unreachable], share: 1, after: "crash", withinSeconds: 30)
         #expect(measure(crash.expecting(expected)).isHeld)
         #expect(measure(crash.expecting(.atEnd(group: "n2", states: [.unreachable]))).isHeld)
         #expect(measure(crash.expecting(.atEnd(group: "n2", states: [.alive]))).measured == 5)
-        // A verdict about whoever is gone is none against the living.
+        // A verdict against a crashed node is not a false death.
         #expect(measure(crash.expecting(.falseDeaths(atMost: 0, outside: nil, from: nil, to: nil))).measured == 0)
     }
 
     @Test func falseVerdictsAreCounted() {
-        let scenario = Scenario.calm(3).expecting(.falseDeaths(atMost: 0, outside: nil, from: nil, to: nil))
+        let scenario = Scenario.idle(3).expecting(.falseDeaths(atMost: 0, outside: nil, from: nil, to: nil))
         var world = World(scenario, seed: 1)
         world.run(progress: nil)
         let known = world.observations[0, 1]
@@ -58,26 +58,26 @@ import Testing
     }
 
     @Test func bytesAreCounted() throws {
-        let marks = Scenario.calm(6, seconds: 120).naming(2).doing(
+        let marks = Scenario.idle(6, seconds: 120).naming(2).doing(
             Step(at: 60, .publish("n2", .catalog, mark: "news")), Step(at: 80, .mark("later")))
         let idle = measure(marks.expecting(.bytesPerSecond(group: "all", from: "later", to: nil, atMost: 1000)))
         #expect(idle.isHeld && idle.measured ?? 0 > 20)
         let few = measure(marks.expecting(.exchangesPerSecond(group: "n2", from: "later", to: nil, atMost: 3)))
         #expect(few.isHeld && few.measured ?? 0 > 0.5)
-        // Five others get 1024 bytes each, with what it takes to tell them.
+        // Five other nodes get 1024 bytes each, plus the announcements.
         let news = try #require(measure(marks.expecting(.bytesFor(from: "news", to: "later", atMost: 20_000))).measured)
         #expect((5120...12_000).contains(news))
     }
 
-    @Test func recordBytesAreKnown() {
-        let bytes = measure(Scenario.calm(4).expecting(.recordBytes(atMost: 1))).measured
+    @Test func recordBytesAreMeasured() {
+        let bytes = measure(Scenario.idle(4).expecting(.recordBytes(atMost: 1))).measured
         let model = RecordModel()
         #expect(bytes == Double(4 * (model.identityBytes + model.catalogBytes + model.loadBytes)))
     }
 
-    @Test func theFirstThatBreaksIsNamed() throws {
+    @Test func theFirstFailedExpectationIsReported() throws {
         let failure = try #require(
-            Scenario.calm(3).doing(Step(at: 5, .mark("here"))).expecting(
+            Scenario.idle(3).doing(Step(at: 5, .mark("here"))).expecting(
                 .converged(after: nil, withinSeconds: 30), .refused(cause: .expired, atLeast: 1)
             ).run().failure)
         #expect(failure.kind == .expectation(1))

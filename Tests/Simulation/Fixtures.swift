@@ -3,8 +3,8 @@ import Gossip
 @testable import Simulation
 
 extension Scenario {
-    /// A small mesh that is left alone.
-    static func calm(_ nodes: Int = 5, seconds: Double = 60) -> Scenario {
+    /// A small mesh without faults.
+    static func idle(_ nodes: Int = 5, seconds: Double = 60) -> Scenario {
         Scenario(name: "calm", description: "nothing happens", nodes: nodes, runSeconds: seconds)
     }
 
@@ -32,7 +32,7 @@ extension Scenario {
         return run.run()
     }
 
-    /// All that happened, as text.
+    /// The run's trace, as JSON lines.
     func trace(seed: UInt64) -> String {
         final class Text { var lines = "" }
         let text = Text()
@@ -42,11 +42,31 @@ extension Scenario {
     }
 }
 
-/// Five nodes, two minutes of everything.
-let trouble: Scenario = {
-    var scenario = Scenario.calm(6, seconds: 130)
+/// Six nodes, with a minute of random faults and a minute to recover.
+let chaosScenario: Scenario = {
+    var scenario = Scenario.idle(6, seconds: 130)
     scenario.settings.deadAfterSeconds = 30
     scenario.settings.forgetAfterSeconds = 30
     scenario.chaos = ChaosModel(fromSeconds: 5, toSeconds: 70, count: 14)
     return scenario
 }()
+
+extension RoutingStudy {
+    /// A study just large enough to tell the selection policies apart.
+    static func small(_ shape: Workload.Shape = .azureConversation, load: Double = 0.9) -> RoutingStudy {
+        var sites = Sites(count: 8)
+        sites.slots = 4...24
+        var study = RoutingStudy(
+            name: "small", description: "d", sites: [sites], workload: Workload(shape), load: load, views: [30])
+        study.requests = 2000
+        return study
+    }
+
+    func run(_ placement: Placement, seed: UInt64 = 1) -> StudyOutcome { run(placement, view: views[0], seed: seed) }
+}
+
+/// A site that generates 100 tokens a second and prefills 1000.
+func site(slots: Int, slowdown: Double = 0, cacheTokens: Double = 0) -> InferenceSite {
+    InferenceSite(
+        slots: slots, tokenSeconds: 0.01, prefillTokensPerSecond: 1000, slowdown: slowdown, cacheTokens: cacheTokens)
+}

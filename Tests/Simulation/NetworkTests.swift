@@ -8,27 +8,27 @@ import Testing
         if case .arrives(let after) = delivery { VirtualTime.seconds(after) } else { nil }
     }
 
-    private func passages(_ model: NetworkModel, bytes: Int = 100, count: Int = 2000) -> [DeliveryOutcome] {
+    private func deliveries(_ model: NetworkModel, bytes: Int = 100, count: Int = 2000) -> [DeliveryOutcome] {
         var random = SeededGenerator(seed: 3)
         return (0..<count).map { _ in model.delivery(bytes: bytes, pathSeconds: 0.02, &random) }
     }
 
     @Test func eachPairHasItsDelayBothWays() {
         let model = NetworkModel()
-        var seen: Set<Double> = []
+        var delays: Set<Double> = []
         for a in 0..<20 {
             for b in 0..<20 where a != b {
                 let delay = model.pathSeconds(a, b, seed: 1)
                 #expect(delay == model.pathSeconds(b, a, seed: 1))
                 #expect(model.delaySeconds.contains(delay))
-                seen.insert(delay)
+                delays.insert(delay)
             }
         }
-        #expect(seen.count == 190)
+        #expect(delays.count == 190)
     }
 
     @Test func withoutLossAllArriveWithinTheJitter() {
-        for delivery in passages(NetworkModel()) {
+        for delivery in deliveries(NetworkModel()) {
             let time = seconds(delivery) ?? .infinity
             #expect((0.02...0.0221).contains(time))
         }
@@ -38,7 +38,7 @@ import Testing
         var model = NetworkModel()
         model.loss = 0.1
         model.resetPerLoss = 0
-        let times = passages(model).map { seconds($0) ?? .infinity }
+        let times = deliveries(model).map { seconds($0) ?? .infinity }
         #expect(times.allSatisfy { $0.isFinite })
         let late = times.filter { $0 > 0.2 }.count
         #expect((140...260).contains(late))
@@ -46,19 +46,19 @@ import Testing
         #expect((8...40).contains(times.filter { $0 > 0.6 }.count))
     }
 
-    @Test func lossNowAndThenResets() {
+    @Test func lossSometimesResetsTheConnection() {
         var model = NetworkModel()
         model.loss = 0.2
         model.resetPerLoss = 0.1
-        let broken = passages(model).filter { if case .breaks = $0 { true } else { false } }.count
+        let broken = deliveries(model).filter { if case .breaks = $0 { true } else { false } }.count
         #expect((25...90).contains(broken))
     }
 
-    @Test func whatIsLostOfDatagramsIsLost() {
+    @Test func datagramsAreNotRetransmitted() {
         var model = NetworkModel()
         model.loss = 0.25
         model.datagrams = true
-        let lost = passages(model).filter { $0 == .vanishes }.count
+        let lost = deliveries(model).filter { $0 == .vanishes }.count
         #expect((430...570).contains(lost))
     }
 
@@ -66,11 +66,11 @@ import Testing
         var model = NetworkModel()
         model.loss = 0.05
         model.resetPerLoss = 0
-        func late(_ bytes: Int) -> Int { passages(model, bytes: bytes).filter { seconds($0) ?? 1 > 0.15 }.count }
+        func late(_ bytes: Int) -> Int { deliveries(model, bytes: bytes).filter { seconds($0) ?? 1 > 0.15 }.count }
         #expect(late(14_000) > 4 * late(100))
     }
 
-    @Test func aConnectionCostsTwoRoundTripsOnceAWhile() {
+    @Test func connectionsCostTwoRoundTripsAndAreReused() {
         var random = SeededGenerator(seed: 1)
         let handshake = NetworkModel().handshake(pathSeconds: 0.02, &random)
         #expect(handshake == .arrives(afterNanoseconds: 80_000_000))
@@ -89,18 +89,18 @@ import Testing
         #expect(!wayBack)
     }
 
-    @Test func waysAreClosedAndOpened() {
-        var wiring = Connectivity(nodes: 6)
-        wiring.split([[0, 1], [2, 3]])
-        #expect(wiring.canAsk(0, 1) && !wiring.canAsk(0, 2) && !wiring.canAsk(3, 1))
-        #expect(wiring.canAsk(0, 4) && wiring.canAsk(4, 2))
-        wiring.cut(from: [4], to: [5])
-        #expect(!wiring.canAsk(4, 5) && wiring.canAsk(5, 4) && wiring.isOpen(4, 5))
-        wiring.clog([1], true)
-        #expect(!wiring.canAsk(0, 1) && !wiring.canAsk(1, 4))
-        wiring.clog([1], false)
-        #expect(wiring.canAsk(0, 1) && !wiring.canAsk(0, 2))
-        wiring.heal()
-        #expect(wiring.canAsk(0, 2) && wiring.canAsk(4, 5))
+    @Test func pathsAreBlockedAndHealed() {
+        var connectivity = Connectivity(nodes: 6)
+        connectivity.split([[0, 1], [2, 3]])
+        #expect(connectivity.canRequest(0, 1) && !connectivity.canRequest(0, 2) && !connectivity.canRequest(3, 1))
+        #expect(connectivity.canRequest(0, 4) && connectivity.canRequest(4, 2))
+        connectivity.cut(from: [4], to: [5])
+        #expect(!connectivity.canRequest(4, 5) && connectivity.canRequest(5, 4) && connectivity.isOpen(4, 5))
+        connectivity.clog([1], true)
+        #expect(!connectivity.canRequest(0, 1) && !connectivity.canRequest(1, 4))
+        connectivity.clog([1], false)
+        #expect(connectivity.canRequest(0, 1) && !connectivity.canRequest(0, 2))
+        connectivity.heal()
+        #expect(connectivity.canRequest(0, 2) && connectivity.canRequest(4, 5))
     }
 }

@@ -73,18 +73,18 @@ final class Registry {
     private var cache: [Opened?]
     private var next: UInt64 = 0
     /// The earliest tokens of all nodes, for replay attacks; nil if they are not stored.
-    private(set) var old: [[UInt8]]?
-    private static let oldTokens = 4096
+    private(set) var replayTokens: [[UInt8]]?
+    private static let maxReplayTokens = 4096
 
-    /// - Parameter keepsOld: whether to store tokens for a scenario with replay attacks.
-    init(seed: UInt64, names: [NodeID], keepsOld: Bool) {
+    /// - Parameter storesForReplay: whether to store tokens for a scenario with replay attacks.
+    init(seed: UInt64, names: [NodeID], storesForReplay: Bool) {
         self.secrets = Secrets(seed: mix64(seed ^ 0x7365_6372_6574))
         self.names = names
         self.signed = Array(repeating: SignedVersions(), count: names.count)
         var slots = 1024
         while slots < names.count * 8, slots < 1 << 17 { slots *= 2 }
         self.cache = Array(repeating: nil, count: slots)
-        self.old = keepsOld ? [] : nil
+        self.replayTokens = storesForReplay ? [] : nil
     }
 
     /// Creates a valid token and records that its version was signed.
@@ -93,7 +93,7 @@ final class Registry {
         let (bytes, token) = make(record, by: certificate, key: key, byteCount: byteCount)
         cache[slot(of: token.number)] = Opened(token: token, signed: SignedRecord(record: record, token: bytes))
         signed[Int(certificate.node)].add(record.body.kind, record.version)
-        if let count = old?.count, count < Registry.oldTokens { old?.append(bytes) }
+        if let count = replayTokens?.count, count < Registry.maxReplayTokens { replayTokens?.append(bytes) }
         return bytes
     }
 
@@ -128,28 +128,28 @@ final class Registry {
 
 /// The highest sequences that one node has signed, by generation.
 struct SignedVersions {
-    private var heights: [DigestEntry] = []
+    private var generations: [DigestEntry] = []
 
     /// The highest generation signed.
-    var highest: UInt64 { heights.last?.generation ?? 0 }
+    var highest: UInt64 { generations.last?.generation ?? 0 }
 
     mutating func add(_ kind: RecordKind, _ version: Version) {
-        let index = heights.lastIndex { $0.generation <= version.generation }
-        if let index, heights[index].generation == version.generation {
-            heights[index][kind] = max(heights[index][kind], version.sequence)
+        let index = generations.lastIndex { $0.generation <= version.generation }
+        if let index, generations[index].generation == version.generation {
+            generations[index][kind] = max(generations[index][kind], version.sequence)
             return
         }
-        var height = DigestEntry(origin: 0, generation: version.generation)
-        height[kind] = version.sequence
-        heights.insert(height, at: index.map { $0 + 1 } ?? 0)
+        var entry = DigestEntry(origin: 0, generation: version.generation)
+        entry[kind] = version.sequence
+        generations.insert(entry, at: index.map { $0 + 1 } ?? 0)
     }
 
     /// Whether the node has signed all versions in `held`.
     func covers(_ held: DigestEntry) -> Bool {
-        guard let height = heights.last(where: { $0.generation <= held.generation }),
-            height.generation == held.generation
+        guard let entry = generations.last(where: { $0.generation <= held.generation }),
+            entry.generation == held.generation
         else { return false }
-        return held.identity <= height.identity && held.catalog <= height.catalog && held.load <= height.load
+        return held.identity <= entry.identity && held.catalog <= entry.catalog && held.load <= entry.load
     }
 }
 

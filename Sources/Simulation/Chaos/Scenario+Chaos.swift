@@ -9,12 +9,12 @@ extension Scenario {
         groups += script.groups
         steps += script.steps
         for group in script.groups { if case .nodes(let indices) = group.members { members[group.name] = indices } }
-        let isAwaited = expectations.contains {
-            if case .converged(ChaosModel.peace, _) = $0.kind { true } else { false }
+        let expectsRecovery = expectations.contains {
+            if case .converged(ChaosModel.recoveryMark, _) = $0.kind { true } else { false }
         }
-        if !isAwaited {
+        if !expectsRecovery {
             let rest = max(runSeconds - chaos.toSeconds, 0)
-            expectations.append(Expectation(.converged(after: ChaosModel.peace, withinSeconds: rest)))
+            expectations.append(Expectation(.converged(after: ChaosModel.recoveryMark, withinSeconds: rest)))
         }
     }
 }
@@ -37,7 +37,7 @@ struct ChaosScript {
     mutating func addFaults() {
         for _ in 0..<chaos.count {
             let at = chaos.fromSeconds + (chaos.toSeconds - chaos.fromSeconds) * random.unit()
-            make(ChaosFault.drawn(&random), at: at)
+            addFault(ChaosFault.draw(&random), at: at)
         }
     }
 
@@ -53,10 +53,10 @@ struct ChaosScript {
         add(at, .clock("all", offsetSeconds: 0, driftPartsPerMillion: 0))
         if let hostile { add(at, .crash(group([hostile]), isSilent: false)) }
         add(at, .start(honest, disk: .kept))
-        add(at, .mark(ChaosModel.peace))
+        add(at, .mark(ChaosModel.recoveryMark))
     }
 
-    private mutating func make(_ fault: ChaosFault, at: Double) {
+    private mutating func addFault(_ fault: ChaosFault, at: Double) {
         let until = min(at + duration(), chaos.toSeconds)
         switch fault {
         case .crash:
@@ -84,11 +84,7 @@ struct ChaosScript {
             let offset = chance(0.5) ? 250 * random.unit() : -86_400 * random.unit()
             add(at, .clock(oneNode(), offsetSeconds: offset, driftPartsPerMillion: 400 * (random.unit() - 0.5)))
         case .split:
-            let order = random.pick(scenario.nodes, of: Array(0..<scenario.nodes))
-            let parts = scenario.nodes > 5 && chance(0.3) ? 3 : 2
-            var sides: [[Int]] = Array(repeating: [], count: parts)
-            for node in order { sides[Int.random(in: 0..<parts, using: &random)].append(node) }
-            add(at, .partition(sides.map { group($0.sorted()) }))
+            add(at, .partition(partitions()))
             add(until, .heal)
         case .cut:
             add(at, .cut(from: someNodes(), to: someNodes()))
@@ -97,8 +93,8 @@ struct ChaosScript {
             let some = someNodes()
             add(at, .clog(some, true))
             add(until, .clog(some, false))
-        case .weather:
-            add(at, .network(weather()))
+        case .network:
+            add(at, .network(degradedNetwork()))
             add(until, .network(scenario.network))
         case .publish:
             let kinds = Step.Publication.allCases
@@ -148,7 +144,16 @@ struct ChaosScript {
         return group(random.pick(count, of: Array(0..<scenario.nodes)).sorted())
     }
 
-    private mutating func weather() -> NetworkModel {
+    /// Splits all nodes at random into two or three groups.
+    private mutating func partitions() -> [String] {
+        let order = random.pick(scenario.nodes, of: Array(0..<scenario.nodes))
+        let parts = scenario.nodes > 5 && chance(0.3) ? 3 : 2
+        var sides: [[Int]] = Array(repeating: [], count: parts)
+        for node in order { sides[Int.random(in: 0..<parts, using: &random)].append(node) }
+        return sides.map { group($0.sorted()) }
+    }
+
+    private mutating func degradedNetwork() -> NetworkModel {
         var model = scenario.network
         if chance(0.6) { model.loss = 0.2 * random.unit() }
         if chance(0.3) { model.exchangeFailure = 0.4 * random.unit() }
@@ -172,20 +177,20 @@ struct ChaosScript {
 
 /// A kind of fault that chaos can inject.
 enum ChaosFault: CaseIterable {
-    case crash, restart, leave, pause, slow, clock, split, cut, clog, weather, publish, storm, fullDisk, damagedDisk, renewal
+    case crash, restart, leave, pause, slow, clock, split, cut, clog, network, publish, storm, fullDisk, damagedDisk, renewal
     case everyoneRestarts, hostility, downgrade
 
     /// The fault's relative probability.
     var weight: Int {
         switch self {
         case .crash, .restart, .publish: 4
-        case .pause, .split, .weather, .cut: 3
+        case .pause, .split, .network, .cut: 3
         case .leave, .slow, .clock, .clog, .renewal: 2
         case .storm, .fullDisk, .damagedDisk, .everyoneRestarts, .hostility, .downgrade: 1
         }
     }
 
-    static func drawn(_ random: inout SeededGenerator) -> ChaosFault {
+    static func draw(_ random: inout SeededGenerator) -> ChaosFault {
         var rest = Int.random(in: 0..<allCases.reduce(0) { $0 + $1.weight }, using: &random)
         for fault in allCases {
             rest -= fault.weight

@@ -13,7 +13,7 @@ public struct Shrinker {
     }
 
     private let seed: UInt64
-    private let allowed: Int
+    private let maxRuns: Int
     private var best: Scenario
     private var failure: Failure
     /// The expectation that failed; nil if an invariant was violated.
@@ -26,7 +26,7 @@ public struct Shrinker {
     ///   - runs: the maximum number of runs, after which the best result so far is returned.
     public init(_ scenario: Scenario, seed: UInt64, failure: Failure, runs: Int = 500) {
         self.seed = seed
-        self.allowed = runs
+        self.maxRuns = runs
         self.failure = failure
         best = scenario.resolved(seed: seed).scenario
         if case .expectation(let index) = failure.kind {
@@ -45,7 +45,7 @@ public struct Shrinker {
         self.progress = progress
         endSoonAfterFailure()
         var before = Int.max
-        while size < before, runs < allowed {
+        while size < before, runs < maxRuns {
             before = size
             removeFaults()
             removeRepairs()
@@ -58,8 +58,8 @@ public struct Shrinker {
     private var size: Int { best.steps.count + best.nodes }
 
     /// Adopts the candidate if it fails in the same way.
-    private mutating func take(_ candidate: Scenario) -> Bool {
-        guard runs < allowed else { return false }
+    private mutating func adoptIfSameFailure(_ candidate: Scenario) -> Bool {
+        guard runs < maxRuns else { return false }
         runs += 1
         var run = Run(candidate, seed: seed)
         let outcome = run.run()
@@ -76,7 +76,7 @@ public struct Shrinker {
         var candidate = best
         candidate.runSeconds = min(best.runSeconds, failure.seconds + 0.001)
         candidate.steps.removeAll { $0.at > failure.seconds }
-        _ = take(candidate)
+        _ = adoptIfSameFailure(candidate)
     }
 
     // MARK: - Steps
@@ -84,15 +84,15 @@ public struct Shrinker {
     /// Removes halves, quarters, … of the steps that can go without leaving a fault unrepaired.
     private mutating func removeFaults() {
         var parts = 2
-        while runs < allowed {
+        while runs < maxRuns {
             let removable = best.steps.indices.filter { isRemovable($0) }
             guard !removable.isEmpty else { return }
             parts = min(parts, removable.count)
             let length = (removable.count + parts - 1) / parts
             var hasShrunk = false
             for start in stride(from: 0, to: removable.count, by: length) {
-                let gone = Set(removable[start..<min(start + length, removable.count)])
-                if take(without(gone)) {
+                let removed = Set(removable[start..<min(start + length, removable.count)])
+                if adoptIfSameFailure(without(removed)) {
                     hasShrunk = true
                     break
                 }
@@ -131,8 +131,8 @@ public struct Shrinker {
     /// Removes, one at a time, the repairs whose fault is gone or is also repaired later.
     private mutating func removeRepairs() {
         var index = best.steps.count - 1
-        while index >= 0, runs < allowed {
-            if isRedundant(index) { _ = take(without([index])) }
+        while index >= 0, runs < maxRuns {
+            if isRedundant(index) { _ = adoptIfSameFailure(without([index])) }
             index -= 1
         }
     }
@@ -142,7 +142,7 @@ public struct Shrinker {
         let repairs = action.undoes(baseline: best.network)
         guard !repairs.isEmpty, !isNeeded(action) else { return false }
         let faults = best.steps[..<index].filter { step in
-            if case .network(let model) = step.action, model != best.network { return repairs.contains(.weather) }
+            if case .network(let model) = step.action, model != best.network { return repairs.contains(.network) }
             return step.action.injectedFault.map(repairs.contains) ?? false
         }
         if !faults.contains(where: { overlap($0.action, action) }) { return true }
@@ -168,9 +168,9 @@ public struct Shrinker {
         return Set(action.groups.flatMap { best.indices(of: $0) })
     }
 
-    private func without(_ gone: Set<Int>) -> Scenario {
+    private func without(_ removed: Set<Int>) -> Scenario {
         var candidate = best
-        candidate.steps = best.steps.indices.filter { !gone.contains($0) }.map { best.steps[$0] }
+        candidate.steps = best.steps.indices.filter { !removed.contains($0) }.map { best.steps[$0] }
         return candidate
     }
 
@@ -178,8 +178,8 @@ public struct Shrinker {
 
     private mutating func removeNodes() {
         var node = best.nodes - 1
-        while node >= 0, best.nodes > 2, runs < allowed {
-            if canRemove(node) { _ = take(best.without(node: node)) }
+        while node >= 0, best.nodes > 2, runs < maxRuns {
+            if canRemove(node) { _ = adoptIfSameFailure(best.without(node: node)) }
             node -= 1
         }
     }
@@ -203,17 +203,17 @@ public struct Shrinker {
 extension Step.Action {
     /// The kinds of fault that steps inject and repair. A repair can be dropped with its fault, but not on its own.
     enum FaultKind: Hashable {
-        case absence, standstill, slowness, clock, wiring, clog, weather, disk, hostility
+        case stopped, paused, slowness, clock, partition, clog, network, disk, hostility
     }
 
     /// The fault that the step injects.
     var injectedFault: FaultKind? {
         switch self {
-        case .crash, .leave: .absence
-        case .pause: .standstill
+        case .crash, .leave: .stopped
+        case .pause: .paused
         case .slow(_, let seconds): seconds == nil ? nil : .slowness
         case .clock(_, let offset, let drift): offset == 0 && drift == 0 ? nil : .clock
-        case .partition, .cut: .wiring
+        case .partition, .cut: .partition
         case .clog(_, let isOn): isOn ? .clog : nil
         case .diskFull(_, let isFull): isFull ? .disk : nil
         case .misbehave(_, let misbehaviour): misbehaviour == nil ? nil : .hostility
@@ -224,15 +224,15 @@ extension Step.Action {
     /// The faults that the step repairs.
     func undoes(baseline network: NetworkModel) -> Set<FaultKind> {
         switch self {
-        case .start: [.absence]
-        case .resume: [.standstill]
+        case .start: [.stopped]
+        case .resume: [.paused]
         case .slow(_, nil): [.slowness]
         case .clock(_, 0, 0): [.clock]
-        case .heal: [.wiring, .clog]
+        case .heal: [.partition, .clog]
         case .clog(_, false): [.clog]
         case .diskFull(_, false): [.disk]
         case .misbehave(_, nil): [.hostility]
-        case .network(let model): model == network ? [.weather] : []
+        case .network(let model): model == network ? [.network] : []
         default: []
         }
     }

@@ -11,9 +11,10 @@ extension World {
             "\(nodes[observer].id) shows \(nodes[origin].id) \(text)"
         }
         // 1. A dead generation never returns.
-        if new.isAlive || new.state == .unreachable, new.generation <= old.buried {
+        if new.isAlive || new.state == .unreachable, new.generation <= old.endedGeneration {
             return (
-                .ghost, describe("as \(new.state?.rawValue ?? "") in generation \(new.generation), which it had seen end")
+                .resurrected,
+                describe("as \(new.state?.rawValue ?? "") in generation \(new.generation), which it had seen end")
             )
         }
         guard new.state != nil else { return nil }
@@ -25,13 +26,13 @@ extension World {
         // 3. Versions never decrease.
         guard old.state != nil else { return nil }
         if new.generation < old.generation {
-            return (.wentBack, describe("in generation \(new.generation) after \(old.generation)"))
+            return (.versionDecreased, describe("in generation \(new.generation) after \(old.generation)"))
         }
         guard new.generation == old.generation else { return nil }
         for (name, before, after) in [
             ("identity", old.identity, new.identity), ("catalog", old.catalog, new.catalog), ("load", old.load, new.load),
         ] where after < before {
-            return (.wentBack, describe("with \(name) \(after) after \(before)"))
+            return (.versionDecreased, describe("with \(name) \(after) after \(before)"))
         }
         return nil
     }
@@ -50,7 +51,7 @@ extension World {
     }
 
     /// Checks that a machine's stored data is within its limits.
-    mutating func checkHoldings(_ node: Int) {
+    mutating func checkMemoryLimits(_ node: Int) {
         guard let process = nodes[node].process else { return }
         tracker.maxRecordBytes = max(tracker.maxRecordBytes, process.recordBytes)
         let settings = scenario.settings
@@ -59,42 +60,43 @@ extension World {
             ("nodes", process.nodeCount, settings.maximumNodes),
             ("tombstones", process.tombstoneCount, settings.maximumTombstones),
         ] where count > maximum {
-            fail(.cap, "\(nodes[node].id) holds \(count) \(what); \(maximum) allowed")
+            fail(.limitExceeded, "\(nodes[node].id) holds \(count) \(what); \(maximum) allowed")
         }
     }
 
     /// Audits one node's whole view: it must match the reported changes and stay within its limits.
     mutating func audit() {
-        tracker.remember()
+        tracker.sampleTraffic()
         let second = Int(now / SendLimitChecker.auditNanoseconds)
         queue.push(Event(.audit, at: now + SendLimitChecker.auditNanoseconds, subject: 0))
         // Audit less often in a large mesh, where it is expensive.
-        guard nodes.count <= World.encodedNodes || second % 10 == 0 else { return }
-        let index = second / (nodes.count <= World.encodedNodes ? 1 : 10) % nodes.count
+        guard nodes.count <= World.maxEncodedNodes || second % 10 == 0 else { return }
+        let index = second / (nodes.count <= World.maxEncodedNodes ? 1 : 10) % nodes.count
         guard let process = nodes[index].process else { return }
-        var shown = 0
+        var knownCount = 0
         for origin in nodes.indices {
-            let nodeSnapshot = process.nodeSnapshot(of: nodes[origin].id)
+            let snapshot = process.nodeSnapshot(of: nodes[origin].id)
             let known = observations[index, origin]
-            shown += nodeSnapshot == nil ? 0 : 1
+            knownCount += snapshot == nil ? 0 : 1
             let bytes = process.recordBytes(of: nodes[origin].id)
             if bytes > scenario.settings.bytesPerOrigin {
-                fail(.cap, "\(nodes[index].id) holds \(bytes) B of \(nodes[origin].id)")
+                fail(.limitExceeded, "\(nodes[index].id) holds \(bytes) B of \(nodes[origin].id)")
             }
-            guard nodeSnapshot?.state == known.state else {
+            guard snapshot?.state == known.state else {
                 return fail(
-                    .untold,
-                    "\(nodes[index].id) shows \(nodes[origin].id) as \(nodeSnapshot?.state.rawValue ?? "unknown") but reported \(known.state?.rawValue ?? "unknown")"
+                    .unreportedChange,
+                    "\(nodes[index].id) shows \(nodes[origin].id) as \(snapshot?.state.rawValue ?? "unknown") but reported \(known.state?.rawValue ?? "unknown")"
                 )
             }
-            if let digest = nodeSnapshot?.digest,
+            if let digest = snapshot?.digest,
                 digest.generation != known.generation || digest.identity != UInt64(known.identity)
                     || digest.catalog != UInt64(known.catalog) || digest.load != UInt64(known.load)
             {
-                return fail(.untold, "\(nodes[index].id) shows \(nodes[origin].id) in versions that it did not report")
+                return fail(
+                    .unreportedChange, "\(nodes[index].id) shows \(nodes[origin].id) in versions that it did not report")
             }
         }
-        if shown != process.nodeCount { fail(.forged, "\(nodes[index].id) holds nodes that do not exist") }
+        if knownCount != process.nodeCount { fail(.forged, "\(nodes[index].id) holds nodes that do not exist") }
     }
 }
 
@@ -102,7 +104,7 @@ extension World {
 struct ObservedNode {
     var generation: UInt64 = 0
     /// The highest generation that the observer has seen as dead or left.
-    var buried: UInt64 = 0
+    var endedGeneration: UInt64 = 0
     var identity: UInt32 = 0
     var catalog: UInt32 = 0
     var load: UInt32 = 0
@@ -131,8 +133,8 @@ struct ObservedNode {
         return withLoad ? mix64(hash ^ UInt64(load)) : hash
     }
 
-    mutating func take(_ nodeSnapshot: NodeSnapshot?, at deciseconds: UInt32) {
-        guard let nodeSnapshot else {
+    mutating func take(_ snapshot: NodeSnapshot?, at deciseconds: UInt32) {
+        guard let snapshot else {
             generation = 0
             identity = 0
             catalog = 0
@@ -140,13 +142,13 @@ struct ObservedNode {
             state = nil
             return
         }
-        if nodeSnapshot.state == .suspect, state != .suspect { suspectAt = deciseconds }
-        state = nodeSnapshot.state
-        generation = nodeSnapshot.digest.generation
-        identity = UInt32(truncatingIfNeeded: nodeSnapshot.digest.identity)
-        catalog = UInt32(truncatingIfNeeded: nodeSnapshot.digest.catalog)
-        load = UInt32(truncatingIfNeeded: nodeSnapshot.digest.load)
-        if state == .dead || state == .left { buried = max(buried, generation) }
+        if snapshot.state == .suspect, state != .suspect { suspectAt = deciseconds }
+        state = snapshot.state
+        generation = snapshot.digest.generation
+        identity = UInt32(truncatingIfNeeded: snapshot.digest.identity)
+        catalog = UInt32(truncatingIfNeeded: snapshot.digest.catalog)
+        load = UInt32(truncatingIfNeeded: snapshot.digest.load)
+        if state == .dead || state == .left { endedGeneration = max(endedGeneration, generation) }
     }
 }
 
@@ -178,7 +180,7 @@ struct SendLimitChecker {
         var level: Double
         var filledAt: UInt64
         /// Conversations begun since the last round.
-        var begun = 0
+        var conversations = 0
     }
 
     private let settings: Settings
@@ -197,7 +199,7 @@ struct SendLimitChecker {
         senders[node] = Sender(level: settings.burstBytes, filledAt: now)
     }
 
-    mutating func endRound(_ node: Int) { senders[node].begun = 0 }
+    mutating func endRound(_ node: Int) { senders[node].conversations = 0 }
 
     /// - Parameter bytes: the message's size including its headers.
     /// - Returns: a description of the limit that the message exceeds; nil if none.
@@ -209,10 +211,11 @@ struct SendLimitChecker {
         }
         if let text = spend(bytes, by: node, now: now) { return text }
         if isRequest, message.body.opensConversation {
-            senders[node].begun += 1
+            senders[node].conversations += 1
             // Allow twice the limit, because some conversations in a round's first tick belong to the previous round.
-            if senders[node].begun > 2 * settings.peersPerTick {
-                return "begins \(senders[node].begun) conversations in one period; \(2 * settings.peersPerTick) allowed"
+            if senders[node].conversations > 2 * settings.peersPerTick {
+                return
+                    "begins \(senders[node].conversations) conversations in one period; \(2 * settings.peersPerTick) allowed"
             }
         }
         if message.claims.count > WireLimits.claims { return "sends \(message.claims.count) claims" }

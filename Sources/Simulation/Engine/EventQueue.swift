@@ -3,8 +3,6 @@ struct EventQueue {
     private var heap = Heap<Event>()
     private var createdCount: UInt64 = 0
 
-    init() {}
-
     var count: Int { heap.count }
 
     mutating func push(_ event: Event) {
@@ -14,7 +12,7 @@ struct EventQueue {
         heap.push(event)
     }
 
-    /// Takes the earliest, if it is due by `limit`.
+    /// Removes and returns the earliest event if it is due by `limit`.
     mutating func pop(until limit: UInt64) -> Event? {
         guard let first = heap.first, first.at <= limit else { return nil }
         return heap.pop()
@@ -53,7 +51,7 @@ struct Event: Comparable {
     var order: UInt64 = 0
     var kind: Kind
     /// Whether a slow node has already spent its processing time on the event.
-    var isServed = false
+    var isProcessed = false
     /// The index of the affected node, or of the step.
     var subject: Int32
     /// The slot of the exchange that the event belongs to; -1 for none.
@@ -76,8 +74,6 @@ struct Event: Comparable {
 /// A 4-ary min-heap, in which siblings share a cache line or two.
 struct Heap<Element: Comparable> {
     private var elements: [Element] = []
-
-    init() {}
 
     var count: Int { elements.count }
 

@@ -6,7 +6,7 @@ struct ExpectationTracker {
     var unstartedCount: Int
 
     var convergence: Convergence
-    var trials: [TimedExpectation]
+    var timed: [TimedExpectation]
     /// For each node, the indices of the timed expectations that watch it.
     private var watched: [[Int]]
     var windows: [Window] = []
@@ -21,38 +21,38 @@ struct ExpectationTracker {
     init(_ scenario: Scenario, groups: [String: [Int]]) {
         unstartedCount = scenario.nodes
         convergence = Convergence(nodes: scenario.nodes, withLoad: scenario.records.loadEverySeconds == nil)
-        trials = scenario.expectations.map { TimedExpectation($0.kind, groups: groups, nodes: scenario.nodes) }
+        timed = scenario.expectations.map { TimedExpectation($0.kind, groups: groups, nodes: scenario.nodes) }
         watched = Array(repeating: [], count: scenario.nodes)
-        for (index, trial) in trials.enumerated() {
-            for origin in trial.members { watched[origin].append(index) }
+        for (index, expectation) in timed.enumerated() {
+            for origin in expectation.members { watched[origin].append(index) }
         }
         windows = scenario.expectations.map { Window($0.kind) }
         falseDeaths = scenario.expectations.map { FalseDeaths($0.kind, groups: groups) }
     }
 
     /// Handles a named mark, or the start of the run for nil.
-    mutating func mark(_ name: String?, at now: UInt64, since lastStep: UInt64, traffics: () -> [Traffic]) {
-        for index in trials.indices where trials[index].begins(with: name) { trials[index].startedAt = now }
+    mutating func mark(_ name: String?, at now: UInt64, since lastStep: UInt64, sent: [Traffic]) {
+        for index in timed.indices where timed[index].begins(with: name) { timed[index].startedAt = now }
         let idle = idleRate(before: now, since: lastStep)
-        for index in windows.indices { windows[index].mark(name, at: now, total: traffic, idle: idle, traffics: traffics) }
+        for index in windows.indices { windows[index].mark(name, at: now, total: traffic, idle: idle, sent: sent) }
         for index in falseDeaths.indices { falseDeaths[index].mark(name) }
         checkExpectations(at: now)
     }
 
     /// Registers the records published at a mark, to track which nodes have seen them.
     mutating func publish(_ items: [(origin: Int, kind: RecordKind, version: Version)], mark: String) {
-        for index in trials.indices where trials[index].isSeen(mark: mark) {
+        for index in timed.indices where timed[index].isSeen(mark: mark) {
             for item in items {
-                trials[index].add(item)
+                timed[index].add(item)
                 if !watched[item.origin].contains(index) { watched[item.origin].append(index) }
             }
         }
     }
 
-    /// A view has changed.
-    mutating func note(_ observer: Int, _ origin: Int, _ old: ObservedNode, _ new: ObservedNode) {
-        convergence.note(observer, origin, old, new)
-        for index in watched[origin] { trials[index].note(observer, origin, new) }
+    /// Records a change in one observer's view of one node.
+    mutating func recordChange(_ observer: Int, _ origin: Int, _ old: ObservedNode, _ new: ObservedNode) {
+        convergence.recordChange(observer, origin, old, new)
+        for index in watched[origin] { timed[index].recordChange(observer, origin, new) }
     }
 
     /// Called after all changes from one event at a node have been reported.
@@ -62,29 +62,29 @@ struct ExpectationTracker {
     }
 
     /// Updates whether a node is present and whether its view is compared.
-    mutating func set(_ node: Int, isVoter: Bool, isPresent: Bool, at now: UInt64) {
-        convergence.set(node, isVoter: isVoter, isPresent: isPresent, at: now)
+    mutating func set(_ node: Int, isCompared: Bool, isPresent: Bool, at now: UInt64) {
+        convergence.set(node, isCompared: isCompared, isPresent: isPresent, at: now)
         checkExpectations(at: now)
     }
 
     /// Resets the state of a restarted node.
     mutating func clear(_ observer: Int, at now: UInt64) {
         convergence.clear(observer, at: now)
-        for index in trials.indices { trials[index].clear(observer) }
+        for index in timed.indices { timed[index].clear(observer) }
     }
 
     /// Checks whether any open expectation is now met.
     mutating func checkExpectations(at now: UInt64) {
-        for index in trials.indices where trials[index].isOpen {
+        for index in timed.indices where timed[index].isOpen {
             let holds =
-                trials[index].isConvergence
-                ? unstartedCount == 0 && convergence.holds : trials[index].holds(convergence.voters, convergence.voterCount)
-            if holds { trials[index].metAt = now }
+                timed[index].isConvergence
+                ? unstartedCount == 0 && convergence.holds : timed[index].holds(convergence.isCompared)
+            if holds { timed[index].metAt = now }
         }
     }
 
     /// Samples the traffic total. Called every second.
-    mutating func remember() { history.append(traffic) }
+    mutating func sampleTraffic() { history.append(traffic) }
 
     /// The whole mesh's idle traffic before `now`, in bytes per second; nil if it was not idle for long enough.
     private func idleRate(before now: UInt64, since lastStep: UInt64) -> Double? {
@@ -104,7 +104,7 @@ struct TimedExpectation {
     private let isMember: [Bool]
     /// For each observer, the number of expected items in its view.
     private var observed: [Int]
-    private var isShown: [[Bool]] = []
+    private var isObserved: [[Bool]] = []
     private var items: [(origin: Int, kind: RecordKind, version: Version)] = []
     var startedAt: UInt64?
     var metAt: UInt64?
@@ -116,9 +116,9 @@ struct TimedExpectation {
         if case .detected(let group, let states, _, _, _) = kind {
             members = groups[group] ?? []
             for member in members { isMember[member] = true }
-            let atFirst = states.contains(.dead) || states.contains(.left)
-            isShown = members.map { _ in Array(repeating: atFirst, count: nodes) }
-            if atFirst { observed = Array(repeating: members.count, count: nodes) }
+            let isInitiallyObserved = states.matchesUnknownNode
+            isObserved = members.map { _ in Array(repeating: isInitiallyObserved, count: nodes) }
+            if isInitiallyObserved { observed = Array(repeating: members.count, count: nodes) }
         }
         self.isMember = isMember
     }
@@ -148,17 +148,17 @@ struct TimedExpectation {
 
     mutating func add(_ item: (origin: Int, kind: RecordKind, version: Version)) {
         items.append(item)
-        isShown.append(Array(repeating: false, count: observed.count))
+        isObserved.append(Array(repeating: false, count: observed.count))
         // Its origin has it from the start.
         set(items.count - 1, item.origin, true)
     }
 
-    mutating func note(_ observer: Int, _ origin: Int, _ observation: ObservedNode) {
+    mutating func recordChange(_ observer: Int, _ origin: Int, _ observation: ObservedNode) {
         switch kind {
         case .detected(_, let states, _, _, _):
             guard let index = members.firstIndex(of: origin) else { return }
-            let gone = observation.state == nil && (states.contains(.dead) || states.contains(.left))
-            set(index, observer, gone || observation.state.map(states.contains) ?? false)
+            let isGone = observation.state == nil && states.matchesUnknownNode
+            set(index, observer, isGone || observation.state.map(states.contains) ?? false)
         case .seen:
             for (index, item) in items.enumerated() where item.origin == origin {
                 let held = Version(generation: observation.generation, sequence: observation.digest[item.kind])
@@ -169,85 +169,88 @@ struct TimedExpectation {
     }
 
     mutating func clear(_ observer: Int) {
-        var atFirst = false
-        if case .detected(_, let states, _, _, _) = kind { atFirst = states.contains(.dead) || states.contains(.left) }
-        for index in isShown.indices { set(index, observer, atFirst) }
+        var isInitiallyObserved = false
+        if case .detected(_, let states, _, _, _) = kind { isInitiallyObserved = states.matchesUnknownNode }
+        for index in isObserved.indices { set(index, observer, isInitiallyObserved) }
     }
 
-    func holds(_ voters: [Bool], _ voterCount: Int) -> Bool {
+    func holds(_ isCompared: [Bool]) -> Bool {
         let share: Double
         switch kind {
         case .detected(_, _, let wanted, _, _): share = wanted
         case .seen(_, let wanted, _): share = wanted
         default: return false
         }
-        guard !isShown.isEmpty else { return false }
-        var asked = 0
+        guard !isObserved.isEmpty else { return false }
+        var observerCount = 0
         var agreeing = 0
-        for observer in voters.indices where voters[observer] && !isMember[observer] {
-            asked += 1
-            agreeing += observed[observer] == isShown.count ? 1 : 0
+        for observer in isCompared.indices where isCompared[observer] && !isMember[observer] {
+            observerCount += 1
+            agreeing += observed[observer] == isObserved.count ? 1 : 0
         }
-        return asked > 0 && Double(agreeing) >= share * Double(asked)
+        return observerCount > 0 && Double(agreeing) >= share * Double(observerCount)
     }
 
-    private mutating func set(_ index: Int, _ observer: Int, _ isNow: Bool) {
-        guard isShown[index][observer] != isNow else { return }
-        isShown[index][observer] = isNow
-        observed[observer] += isNow ? 1 : -1
+    private mutating func set(_ index: Int, _ observer: Int, _ value: Bool) {
+        guard isObserved[index][observer] != value else { return }
+        isObserved[index][observer] = value
+        observed[observer] += value ? 1 : -1
     }
+}
+
+extension [NodeState] {
+    /// Whether a node that is missing from a view counts as being in one of these states.
+    var matchesUnknownNode: Bool { contains(.dead) || contains(.left) }
 }
 
 /// Tracks incrementally whether all views are equal and correct, by hashing each view and counting the views per hash.
 struct Convergence {
     let withLoad: Bool
-    private(set) var voters: [Bool]
-    private(set) var voterCount = 0
-    /// The nodes that should appear alive: the voters, plus running nodes whose own views are not compared.
+    private(set) var isCompared: [Bool]
+    /// The nodes that should appear alive: those whose views are compared, plus running nodes whose own views are not compared.
     private(set) var isPresent: [Bool]
     private var presentCount = 0
     /// The hash of each node's view.
     private var observed: [UInt64]
     /// The number of nodes that each node considers alive, including itself.
     private var alive: [Int]
-    /// The hash under which each voter is counted.
+    /// The hash under which each compared view is counted.
     private var counted: [UInt64?]
     private var counts: [UInt64: Int] = [:]
     private(set) var holds = false
     /// The last time at which the views had converged.
-    private(set) var heldAt: UInt64?
+    private(set) var convergedAt: UInt64?
 
     init(nodes: Int, withLoad: Bool) {
         self.withLoad = withLoad
-        voters = Array(repeating: false, count: nodes)
-        isPresent = voters
+        isCompared = Array(repeating: false, count: nodes)
+        isPresent = isCompared
         observed = Array(repeating: 0, count: nodes)
         alive = Array(repeating: 0, count: nodes)
         counted = Array(repeating: nil, count: nodes)
     }
 
-    mutating func note(_ observer: Int, _ origin: Int, _ old: ObservedNode, _ new: ObservedNode) {
+    mutating func recordChange(_ observer: Int, _ origin: Int, _ old: ObservedNode, _ new: ObservedNode) {
         observed[observer] ^=
             old.fingerprint(of: origin, withLoad: withLoad) ^ new.fingerprint(of: origin, withLoad: withLoad)
         alive[observer] += (new.isAlive ? 1 : 0) - (old.isAlive ? 1 : 0)
     }
 
     mutating func settle(_ observer: Int, at now: UInt64) {
-        if voters[observer], counted[observer] != observed[observer] {
+        if isCompared[observer], counted[observer] != observed[observer] {
             count(observer, as: observed[observer])
         }
         evaluate(at: now)
     }
 
-    mutating func set(_ node: Int, isVoter: Bool, isPresent: Bool, at now: UInt64) {
+    mutating func set(_ node: Int, isCompared: Bool, isPresent: Bool, at now: UInt64) {
         if self.isPresent[node] != isPresent {
             self.isPresent[node] = isPresent
             presentCount += isPresent ? 1 : -1
         }
-        if voters[node] != isVoter {
-            voters[node] = isVoter
-            voterCount += isVoter ? 1 : -1
-            count(node, as: isVoter ? observed[node] : nil)
+        if self.isCompared[node] != isCompared {
+            self.isCompared[node] = isCompared
+            count(node, as: isCompared ? observed[node] : nil)
         }
         evaluate(at: now)
     }
@@ -259,7 +262,7 @@ struct Convergence {
     }
 
     private mutating func count(_ node: Int, as hash: UInt64?) {
-        if let old = counted[node], let many = counts[old] { counts[old] = many > 1 ? many - 1 : nil }
+        if let old = counted[node], let viewCount = counts[old] { counts[old] = viewCount > 1 ? viewCount - 1 : nil }
         if let hash { counts[hash, default: 0] += 1 }
         counted[node] = hash
     }
@@ -267,8 +270,8 @@ struct Convergence {
     /// Equal views are not enough: they must also show every present node as alive.
     private mutating func evaluate(at now: UInt64) {
         let before = holds
-        holds = counts.count == 1 && (voters.firstIndex(of: true).map { alive[$0] == presentCount } ?? false)
-        if holds || before { heldAt = now }
+        holds = counts.count == 1 && (isCompared.firstIndex(of: true).map { alive[$0] == presentCount } ?? false)
+        if holds || before { convergedAt = now }
     }
 }
 
@@ -296,21 +299,21 @@ struct Window {
     }
 
     /// A nil name marks the start of the run.
-    mutating func mark(_ name: String?, at now: UInt64, total: UInt64, idle: Double?, traffics: () -> [Traffic]) {
+    mutating func mark(_ name: String?, at now: UInt64, total: UInt64, idle: Double?, sent: [Traffic]) {
         guard isUsed else { return }
         if name == from, startedAt == nil {
             startedAt = now
-            start = traffics()
+            start = sent
             startTotal = total
             idleRate = idle
         }
-        if let name, name == to { close(at: now, total: total, traffics: traffics) }
+        if let name, name == to { close(at: now, total: total, sent: sent) }
     }
 
-    mutating func close(at now: UInt64, total: UInt64, traffics: () -> [Traffic]) {
+    mutating func close(at now: UInt64, total: UInt64, sent: [Traffic]) {
         guard isUsed, endedAt == nil else { return }
         endedAt = now
-        end = traffics()
+        end = sent
         endTotal = total
     }
 
@@ -319,7 +322,7 @@ struct Window {
         return VirtualTime.seconds(endedAt - startedAt)
     }
 
-    /// What these nodes sent together.
+    /// The total that these nodes sent in the window.
     func sum(_ nodes: [Int]) -> Traffic {
         var sum = Traffic()
         for node in nodes where node < start.count && node < end.count { sum += end[node] - start[node] }
@@ -327,7 +330,7 @@ struct Window {
     }
 
     /// Total bytes sent above the idle rate; nil if that is unknown.
-    var beyondIdle: Double? {
+    var bytesAboveIdle: Double? {
         guard let seconds, let idleRate else { return nil }
         return Double(endTotal - startTotal) - idleRate * seconds
     }

@@ -20,7 +20,7 @@ extension NetworkModel {
 
     /// The one-way delay between two nodes in seconds. Constant for a given seed.
     func pathSeconds(_ a: Int, _ b: Int, seed: UInt64) -> Double {
-        let pair = UInt64(min(a, b)) << 32 | UInt64(max(a, b))
+        let pair = pairKey(min(a, b), max(a, b))
         let unit = Double(mix64(seed ^ mix64(pair)) >> 11) * 0x1p-53
         return delaySeconds.lowerBound + (delaySeconds.upperBound - delaySeconds.lowerBound) * unit
     }
@@ -35,7 +35,7 @@ extension NetworkModel {
         for _ in 0..<min(1 + bytes / NetworkModel.packetBytes, NetworkModel.packetsDrawn) {
             switch packetDelay(first: retransmitSeconds, &random) {
             case .late(let delay): latest = max(latest, delay)
-            case .gone: return .vanishes
+            case .lost: return .vanishes
             case .broken(let delay): return .breaks(afterNanoseconds: VirtualTime.nanoseconds(seconds + delay))
             }
         }
@@ -50,7 +50,7 @@ extension NetworkModel {
             let first = packet < 2 ? NetworkModel.connectRetransmitSeconds : retransmitSeconds
             switch packetDelay(first: first, &random) {
             case .late(let delay): seconds += delay
-            case .gone: return .vanishes
+            case .lost: return .vanishes
             case .broken(let delay): return .breaks(afterNanoseconds: VirtualTime.nanoseconds(seconds + delay))
             }
         }
@@ -59,7 +59,7 @@ extension NetworkModel {
 
     private enum Packet {
         case late(Double)
-        case gone
+        case lost
         case broken(Double)
     }
 
@@ -68,7 +68,7 @@ extension NetworkModel {
         var wait = first
         var losses = 0
         while random.unit() < loss {
-            if datagrams { return .gone }
+            if datagrams { return .lost }
             losses += 1
             delay += wait
             wait *= 2
@@ -77,6 +77,9 @@ extension NetworkModel {
         return .late(delay)
     }
 }
+
+/// Packs an ordered pair of node indices into one integer.
+private func pairKey(_ from: Int, _ to: Int) -> UInt64 { UInt64(from) << 32 | UInt64(to) }
 
 /// Persistent connections. Each is used only in the direction in which it was dialed.
 struct Links {
@@ -94,16 +97,15 @@ struct Links {
     mutating func use(
         _ from: Int, _ to: Int, dialer: UInt32, listener: UInt32, now: UInt64, keptFor idle: UInt64
     ) -> Bool {
-        let key = Links.key(from, to)
+        let key = pairKey(from, to)
         let link = open[key]
         open[key] = Link(usedAt: now, dialer: dialer, listener: listener)
         guard let link, link.dialer == dialer, link.listener == listener else { return false }
         return link.usedAt + idle >= now
     }
 
-    mutating func close(_ from: Int, _ to: Int) { open[Links.key(from, to)] = nil }
+    mutating func close(_ from: Int, _ to: Int) { open[pairKey(from, to)] = nil }
 
-    private static func key(_ from: Int, _ to: Int) -> UInt64 { UInt64(from) << 32 | UInt64(to) }
 }
 
 /// Which paths between nodes are currently blocked.
@@ -129,7 +131,7 @@ struct Connectivity {
     }
 
     mutating func cut(from: [Int], to: [Int]) {
-        for a in from { for b in to where a != b { cuts.insert(Connectivity.key(a, b)) } }
+        for a in from { for b in to where a != b { cuts.insert(pairKey(a, b)) } }
     }
 
     mutating func clog(_ group: [Int], _ isOn: Bool) {
@@ -148,11 +150,10 @@ struct Connectivity {
     }
 
     /// Whether `from` can complete a request to `to`.
-    func canAsk(_ from: Int, _ to: Int) -> Bool {
-        isOpen(from, to) && (cuts.isEmpty || !cuts.contains(Connectivity.key(from, to)))
+    func canRequest(_ from: Int, _ to: Int) -> Bool {
+        isOpen(from, to) && (cuts.isEmpty || !cuts.contains(pairKey(from, to)))
     }
 
-    private static func key(_ from: Int, _ to: Int) -> UInt64 { UInt64(from) << 32 | UInt64(to) }
 }
 
 /// The total that one node has sent, across restarts.

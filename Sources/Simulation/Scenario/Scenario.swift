@@ -75,17 +75,17 @@ public struct RecordModel: Sendable, Equatable {
 extension Scenario {
     /// The name of the node with this index.
     public func nodeID(_ index: Int) -> NodeID {
-        let each = max(nodesPerSite, 1)
-        return NodeID(site: "s\(index / each)", node: "n\(index % each)")
+        let perSite = max(nodesPerSite, 1)
+        return NodeID(site: "s\(index / perSite)", node: "n\(index % perSite)")
     }
 
     /// The index of a node; nil if it is not in the scenario.
     func index(of id: NodeID) -> Int? {
-        let each = max(nodesPerSite, 1)
+        let perSite = max(nodesPerSite, 1)
         guard let site = Scenario.number(in: id.site, after: UInt8(ascii: "s")),
-            let node = Scenario.number(in: id.node, after: UInt8(ascii: "n")), node < each
+            let node = Scenario.number(in: id.node, after: UInt8(ascii: "n")), node < perSite
         else { return nil }
-        let index = site * each + node
+        let index = site * perSite + node
         return index < nodes ? index : nil
     }
 
@@ -130,8 +130,8 @@ extension Scenario {
 
     private func draw(_ members: NodeGroup.Members, _ taken: [Bool], _ random: inout SeededGenerator) -> [Int] {
         func pick(_ count: Int, _ mayBeSeeds: Bool) -> [Int] {
-            let open = (0..<nodes).filter { !taken[$0] && (mayBeSeeds || !seeds.contains($0)) }
-            return random.pick(count, of: open).sorted()
+            let available = (0..<nodes).filter { !taken[$0] && (mayBeSeeds || !seeds.contains($0)) }
+            return random.pick(count, of: available).sorted()
         }
         switch members {
         case .nodes(let indices): return indices.filter { (0..<nodes).contains($0) }
@@ -150,7 +150,7 @@ public struct NetworkModel: Sendable, Equatable {
     public var jitterSeconds = 0.002
     /// Probability that a packet is lost. In a stream it arrives `retransmitSeconds` later, doubling with each repeated loss.
     public var loss = 0.0
-    /// The first retransmission's delay; RFC 6298 has 1 s as the least, Linux 0.2 s.
+    /// The first retransmission's delay. The minimum is 1 s in RFC 6298 and 0.2 s in Linux.
     public var retransmitSeconds = 0.2
     /// Chance that a loss resets the link: the exchange fails, and the next one on it pays for a new connection.
     public var resetPerLoss = 0.01
@@ -158,7 +158,7 @@ public struct NetworkModel: Sendable, Equatable {
     public var exchangeFailure = 0.0
     /// Probability that a request arrives twice, as a retry after a lost reply would.
     public var duplication = 0.0
-    /// Chance that a message is overtaken: it comes up to three delays later.
+    /// Probability that a message is overtaken, by arriving up to three path delays late.
     public var reorder = 0.0
     /// Bytes a second that each node can send; nil: no limit.
     public var bandwidthBytesPerSecond: Double?

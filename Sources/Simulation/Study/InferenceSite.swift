@@ -1,6 +1,6 @@
 /// A site's inference server with continuous batching. Running requests share its throughput, and the rest are queued.
 struct InferenceSite {
-    /// A running request, and the value of `done` at which it completes.
+    /// A running request, and the value of `service` at which it completes.
     private struct Running: Comparable {
         var request: Int
         var end: Double
@@ -20,8 +20,8 @@ struct InferenceSite {
     private(set) var queue: [Int] = []
     private var queueStart = 0
     /// Cumulative seconds of service per running request.
-    private var done = 0.0
-    private var doneAt = 0.0
+    private var service = 0.0
+    private var serviceUpdatedAt = 0.0
     private(set) var isDown = false
 
     init(slots: Int, tokenSeconds: Double, prefillTokensPerSecond: Double, slowdown: Double, cacheTokens: Double = 0) {
@@ -55,20 +55,20 @@ struct InferenceSite {
     }
 
     private mutating func advance(to now: Double) {
-        done += (now - doneAt) * speed(running.count)
-        doneAt = now
+        service += (now - serviceUpdatedAt) * speed(running.count)
+        serviceUpdatedAt = now
     }
 
     /// Starts a request. The caller must have checked for a free slot.
     mutating func start(_ request: Int, work: Double, now: Double) {
         advance(to: now)
-        running.push(Running(request: request, end: done + work))
+        running.push(Running(request: request, end: service + work))
     }
 
-    mutating func wait(_ request: Int) { queue.append(request) }
+    mutating func enqueue(_ request: Int) { queue.append(request) }
 
     /// Dequeues the next request if a slot is free.
-    mutating func next() -> Int? {
+    mutating func dequeue() -> Int? {
         guard running.count < slots, queueStart < queue.count else { return nil }
         let request = queue[queueStart]
         queueStart += 1
@@ -81,7 +81,7 @@ struct InferenceSite {
 
     /// When the next running request completes, if no other starts.
     var nextEnd: Double? {
-        running.first.map { doneAt + max($0.end - done, 0) / speed(running.count) }
+        running.first.map { serviceUpdatedAt + max($0.end - service, 0) / speed(running.count) }
     }
 
     /// Completes the request that finishes first.
@@ -99,20 +99,20 @@ struct InferenceSite {
         queue = []
         queueStart = 0
         while let next = running.pop() { lost.append(next.request) }
-        cache.empty()
+        cache.removeAll()
         return lost
     }
 
     /// Restarts the server with an empty cache.
     mutating func restart(now: Double) {
         isDown = false
-        doneAt = now
+        serviceUpdatedAt = now
     }
 }
 
 /// An inference server's LRU cache of prompt prefixes, by conversation.
 struct PrefixCache: Sendable {
-    private struct Held {
+    private struct Entry {
         var conversation: Int
         var tokens: Double
     }
@@ -120,40 +120,40 @@ struct PrefixCache: Sendable {
     /// The capacity in tokens.
     let capacity: Double
     /// The entries, most recently used last.
-    private var held: [Held] = []
+    private var entries: [Entry] = []
     private(set) var tokens = 0.0
 
     init(capacity: Double) { self.capacity = capacity }
 
     /// Returns how many of a prompt's leading tokens are cached, and marks the entry as used.
     mutating func use(_ conversation: Int, prefix: Double) -> Double {
-        guard let index = held.lastIndex(where: { $0.conversation == conversation }) else { return 0 }
-        let one = held.remove(at: index)
-        held.append(one)
-        return min(one.tokens, prefix)
+        guard let index = entries.lastIndex(where: { $0.conversation == conversation }) else { return 0 }
+        let entry = entries.remove(at: index)
+        entries.append(entry)
+        return min(entry.tokens, prefix)
     }
 
     /// Caches at least the given number of a conversation's tokens.
     mutating func insert(_ conversation: Int, tokens minTokens: Double) {
         var count = minTokens
-        if let index = held.lastIndex(where: { $0.conversation == conversation }) {
-            let before = held.remove(at: index).tokens
+        if let index = entries.lastIndex(where: { $0.conversation == conversation }) {
+            let before = entries.remove(at: index).tokens
             tokens -= before
             count = max(count, before)
         }
         guard count <= capacity else { return }
-        held.append(Held(conversation: conversation, tokens: count))
+        entries.append(Entry(conversation: conversation, tokens: count))
         tokens += count
-        var gone = 0
+        var evicted = 0
         while tokens > capacity {
-            tokens -= held[gone].tokens
-            gone += 1
+            tokens -= entries[evicted].tokens
+            evicted += 1
         }
-        held.removeFirst(gone)
+        entries.removeFirst(evicted)
     }
 
-    mutating func empty() {
-        held = []
+    mutating func removeAll() {
+        entries = []
         tokens = 0
     }
 }

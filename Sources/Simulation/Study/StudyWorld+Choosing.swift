@@ -5,7 +5,7 @@ extension StudyWorld {
     /// Chooses a site and sends the request there.
     mutating func choose(_ request: Int) {
         if placement == .best { return chooseAsNode(request) }
-        let entry = setting.requests[request].entry
+        let entry = inputs.requests[request].entry
         let failures = requestProgress[request].attempts.failures
         guard failures <= requestProgress[request].attempts.limits.failovers, let site = place(request, entry) else {
             return fail(request)
@@ -15,17 +15,17 @@ extension StudyWorld {
 
     /// Chooses with the nodes' real routing policy.
     private mutating func chooseAsNode(_ request: Int) {
-        let entry = setting.requests[request].entry
+        let entry = inputs.requests[request].entry
         let loads = candidates[entry].loads
         let needs = needs(of: request)
         guard
             let step = requestProgress[request].attempts.next(
-                choice, candidates[entry], loads.span, for: needs, now: moment(now), random: &random)
+                choice, candidates[entry], loads.span, for: needs, now: routerTime(now), random: &random)
         else { return fail(request) }
         let probed = choice.claimProbes(
-            beside: step, of: requestProgress[request].attempts, candidates[entry], for: needs, now: moment(now))
+            beside: step, of: requestProgress[request].attempts, candidates[entry], for: needs, now: routerTime(now))
         for site in sites.indices where probed & 1 << UInt64(site) != 0 {
-            schedule(.probe(site: site, entry: entry), at: now + setting.paths[entry][site])
+            schedule(.probe(site: site, entry: entry), at: now + inputs.paths[entry][site])
         }
         send(request, to: step.index, queues: step.queues)
     }
@@ -39,11 +39,11 @@ extension StudyWorld {
             return isEligible(entry, failed) || statuses[entry] == .draining ? entry : nil
         case .first: return sites.indices.first { isEligible($0, failed) }
         case .random: return weightedRandom(failed)
-        case .roundRobin: return nextInTurn(failed)
+        case .roundRobin: return roundRobinChoice(failed)
         case .leastLoaded: return leastLoadedSite(sites.indices.filter { isEligible($0, failed) }, entry)
         case .powerOfTwo: return leastLoadedSite([weightedRandom(failed), weightedRandom(failed)].compactMap { $0 }, entry)
-        case .loadInterpretation: return interpreted(entry, failed)
-        case .probing: return probed(entry, failed)
+        case .loadInterpretation: return loadInterpretationChoice(entry, failed)
+        case .probing: return probingChoice(entry, failed)
         case .oracle: return oracleChoice(request, entry, failed)
         }
     }
@@ -55,26 +55,26 @@ extension StudyWorld {
 
     /// A random site, weighted by capacity.
     private mutating func weightedRandom(_ failed: UInt64) -> Int? {
-        var point = random.unit() * sites.indices.reduce(0) { $0 + (isEligible($1, failed) ? setting.capacities[$1] : 0) }
+        var point = random.unit() * sites.indices.reduce(0) { $0 + (isEligible($1, failed) ? inputs.capacities[$1] : 0) }
         var last: Int?
         for site in sites.indices where isEligible(site, failed) {
             last = site
-            point -= setting.capacities[site]
+            point -= inputs.capacities[site]
             if point < 0 { break }
         }
         return last
     }
 
     /// The next site by nginx's smooth weighted round robin, weighted by capacity.
-    private mutating func nextInTurn(_ failed: UInt64) -> Int? {
+    private mutating func roundRobinChoice(_ failed: UInt64) -> Int? {
         var next: Int?
         var all = 0.0
         for site in sites.indices where isEligible(site, failed) {
-            turns[site] += setting.capacities[site]
-            all += setting.capacities[site]
-            if turns[site] > next.map({ turns[$0] }) ?? -.infinity { next = site }
+            roundRobinWeights[site] += inputs.capacities[site]
+            all += inputs.capacities[site]
+            if roundRobinWeights[site] > next.map({ roundRobinWeights[$0] }) ?? -.infinity { next = site }
         }
-        if let next { turns[next] -= all }
+        if let next { roundRobinWeights[next] -= all }
         return next
     }
 
@@ -99,8 +99,8 @@ extension StudyWorld {
     }
 
     /// Load levelling: picks sites with the probabilities that would equalize their load over the age of the views.
-    private mutating func interpreted(_ entry: Int, _ failed: UInt64) -> Int? {
-        var room = setting.capacities.reduce(0, +) * study.load * (view / 2 + study.viewDelaySeconds)
+    private mutating func loadInterpretationChoice(_ entry: Int, _ failed: UInt64) -> Int? {
+        var room = inputs.capacities.reduce(0, +) * study.load * (view / 2 + study.viewDelaySeconds)
         var loads: [(site: Int, load: Double, slots: Double)] = []
         for site in sites.indices where isEligible(site, failed) {
             let load = views[entry][site].sample()
@@ -131,7 +131,7 @@ extension StudyWorld {
     }
 
     /// Probes three sites, with results fresh except for the return trip, and picks the least loaded or nearest.
-    private mutating func probed(_ entry: Int, _ failed: UInt64) -> Int? {
+    private mutating func probingChoice(_ entry: Int, _ failed: UInt64) -> Int? {
         func load(_ site: Int) -> Double {
             Double(sites[site].runningCount + sites[site].waitingCount) / Double(sites[site].slots)
         }
@@ -142,7 +142,7 @@ extension StudyWorld {
                 // Compare saturated sites by load, and the others by distance.
                 let (loadA, loadB) = (load(a), load(b))
                 if loadA >= 1 || loadB >= 1 { return loadA < loadB }
-                return setting.paths[entry][a] < setting.paths[entry][b]
+                return inputs.paths[entry][a] < inputs.paths[entry][b]
             }) ?? probed.first
     }
 
@@ -160,14 +160,14 @@ extension StudyWorld {
 
     /// Whether a site's job outlasts the request's estimated duration. Even the oracle does not know the response length.
     private func outlasts(_ needs: RequestNeeds, _ entry: Int, _ site: Int) -> Bool {
-        switch choice.exclusion(of: candidates[entry][site], for: needs, now: moment(now)) {
+        switch choice.exclusion(of: candidates[entry][site], for: needs, now: routerTime(now)) {
         case .endsTooSoon: false
         default: true
         }
     }
 
     private func cost(_ entry: Int, _ site: Int) -> Double {
-        sites[site].expectedWait(meanWork: setting.meanWorkSeconds[site], inTransit: inTransit[site]) + 2
-            * setting.paths[entry][site]
+        sites[site].expectedWait(meanWork: inputs.meanWorkSeconds[site], inTransit: inTransit[site]) + 2
+            * inputs.paths[entry][site]
     }
 }

@@ -11,14 +11,14 @@ struct StudyWorld {
         var startedAt = 0.0
         /// The first byte has reached the entry.
         var isAnswered = false
-        var isOver = false
+        var isFinished = false
     }
 
     let study: RoutingStudy
     let placement: RoutingStudy.Placement
     /// Seconds between two reports of a site.
     let view: Double
-    let setting: StudySetting
+    let inputs: StudyInputs
     var sites: [InferenceSite]
     var requestProgress: [RequestProgress]
     var eventQueue = Heap<StudyEvent>()
@@ -27,12 +27,12 @@ struct StudyWorld {
     /// Used only for site selection.
     var random: SeededGenerator
     /// For each site, the serial number of its latest scheduled completion.
-    var plans: [Int]
+    var completionSerials: [Int]
     /// Number of requests in transit to each site.
     var inTransit: [Int]
-    var left: Int
+    var unfinishedCount: Int
     /// Each site's current weight for `roundRobin`.
-    var turns: [Double]
+    var roundRobinWeights: [Double]
     /// The site statuses known to all nodes.
     var statuses: [StudySiteStatus]
     /// Each entry node's view of each site's load.
@@ -47,13 +47,13 @@ struct StudyWorld {
         self.study = study
         self.placement = placement
         self.view = view
-        setting = StudySetting(study, seed: seed)
-        sites = setting.sites
-        requestProgress = Array(repeating: RequestProgress(), count: setting.requests.count)
-        plans = Array(repeating: 0, count: sites.count)
-        inTransit = plans
-        left = requestProgress.count
-        turns = Array(repeating: 0, count: sites.count)
+        inputs = StudyInputs(study, seed: seed)
+        sites = inputs.sites
+        requestProgress = Array(repeating: RequestProgress(), count: inputs.requests.count)
+        completionSerials = Array(repeating: 0, count: sites.count)
+        inTransit = Array(repeating: 0, count: sites.count)
+        unfinishedCount = requestProgress.count
+        roundRobinWeights = Array(repeating: 0, count: sites.count)
         statuses = Array(repeating: .running, count: sites.count)
         random = SeededGenerator(seed: mix64(seed ^ 0x5157))
         prepareViews()
@@ -66,10 +66,10 @@ struct StudyWorld {
             candidates.append([])
             if placement == .best { affinities.append(AffinityTable(count: 4096)) }
             for site in sites.indices {
-                if site != entry { views[entry][site].setRoundTrip(seconds: 2 * setting.paths[entry][site]) }
+                if site != entry { views[entry][site].setRoundTrip(seconds: 2 * inputs.paths[entry][site]) }
                 candidates[entry].append(candidate(site, for: entry))
             }
-            show(entry)
+            updateOwnLoad(entry)
         }
         for site in sites.indices { publishJobEnd(of: site) }
     }
@@ -78,16 +78,16 @@ struct StudyWorld {
         var random = SeededGenerator(seed: mix64(seed ^ 0x71e3))
         for site in sites.indices {
             schedule(.report(site: site), at: random.unit() * view)
-            if let at = setting.deaths[site] { schedule(.death(site: site), at: at) }
-            for job in setting.jobs[site] {
+            if let at = inputs.deaths[site] { schedule(.death(site: site), at: at) }
+            for job in inputs.jobs[site] {
                 if let drain = study.walltimes?.drainSeconds, drain > 0 {
-                    schedule(.known(site: site, .draining), at: max(job.end - drain, 0))
+                    schedule(.statusKnown(site: site, .draining), at: max(job.end - drain, 0))
                 }
                 schedule(.jobEnd(site: site), at: job.end)
                 schedule(.jobStart(site: site), at: job.start)
             }
         }
-        if let first = setting.requests.first { schedule(.arrival, at: first.arrivedAt, request: 0) }
+        if let first = inputs.requests.first { schedule(.arrival, at: first.arrivedAt, request: 0) }
     }
 
     mutating func schedule(_ kind: StudyEvent.Kind, at: Double, request: Int = -1, attempt: Int = 0) {
@@ -96,27 +96,27 @@ struct StudyWorld {
     }
 
     mutating func run() -> StudyOutcome {
-        while left > 0, let next = eventQueue.pop() {
+        while unfinishedCount > 0, let next = eventQueue.pop() {
             now = next.at
             switch next.kind {
             case .arrival: arrive(next.request)
             case .reach(let site, let queues): reach(next.request, site, queues: queues)
             case .refusal(let site, let load): refused(next.request, by: site, load)
-            case .answers(let site): answers(next.request, at: site, attempt: next.attempt)
+            case .firstToken(let site): sendHead(next.request, at: site, attempt: next.attempt)
             case .head(let site, let load): receivedHead(next.request, from: site, load)
-            case .done(let site): done(site, plan: next.attempt)
+            case .completion(let site): complete(site, serial: next.attempt)
             case .end(let site): ended(next.request, at: site)
-            case .broke(let site, let isUnreached): broke(next.request, at: site, isUnreached: isUnreached)
+            case .requestLost(let site, let isUnreached): handleLoss(next.request, at: site, isUnreached: isUnreached)
             case .report(let site): report(site)
             case .loadReceived(let site, let load): loadReceived(site, load)
             case .probe(let site, let entry): answerProbe(of: entry, at: site)
             case .probeAnswer(let site, let entry, let load):
                 views[entry][site].probeAnswered(
-                    slots: load.slots, running: load.running, waiting: load.waiting, now: moment(load.at))
+                    slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
             case .death(let site): die(site)
             case .jobEnd(let site): endJob(site)
             case .jobStart(let site): startJob(site)
-            case .known(let site, let status): publishStatus(site, status)
+            case .statusKnown(let site, let status): publishStatus(site, status)
             }
         }
         outcome.waits.sort()
@@ -125,7 +125,7 @@ struct StudyWorld {
     }
 
     /// Converts seconds to the router's clock. Avoids 0, which means "never" there.
-    func moment(_ seconds: Double) -> UInt64 { 1_000_000_000 + UInt64(seconds * 1e9) }
+    func routerTime(_ seconds: Double) -> UInt64 { 1_000_000_000 + UInt64(seconds * 1e9) }
 }
 
 /// A scheduled event in a routing study.
@@ -137,15 +137,15 @@ struct StudyEvent: Comparable {
         /// The site's refusal has reached the entry node, with the site's load at that time.
         case refusal(site: Int, StudyLoad)
         /// The first token is ready, and the response head leaves the site.
-        case answers(site: Int)
+        case firstToken(site: Int)
         /// The response head has reached the entry node, with the site's load when it was sent.
         case head(site: Int, StudyLoad)
         /// A site's next running request completes, unless the completion was rescheduled since (`attempt`).
-        case done(site: Int)
+        case completion(site: Int)
         /// The end of a response has reached the entry node.
         case end(site: Int)
         /// The entry node detects that a site has failed the request.
-        case broke(site: Int, isUnreached: Bool)
+        case requestLost(site: Int, isUnreached: Bool)
         /// A site reports its load.
         case report(site: Int)
         case loadReceived(site: Int, StudyLoad)
@@ -157,7 +157,7 @@ struct StudyEvent: Comparable {
         case jobEnd(site: Int)
         case jobStart(site: Int)
         /// A site's new status becomes known to all nodes.
-        case known(site: Int, StudySiteStatus)
+        case statusKnown(site: Int, StudySiteStatus)
     }
 
     var at: Double
@@ -188,76 +188,76 @@ enum StudySiteStatus {
 extension StudyWorld {
     mutating func arrive(_ request: Int) {
         if request + 1 < requestProgress.count {
-            schedule(.arrival, at: setting.requests[request + 1].arrivedAt, request: request + 1)
+            schedule(.arrival, at: inputs.requests[request + 1].arrivedAt, request: request + 1)
         }
         choose(request)
     }
 
     /// Sends a request to a site, which may be the entry itself.
     mutating func send(_ request: Int, to site: Int, queues: Bool) {
-        let entry = setting.requests[request].entry
-        if site != entry { views[entry][site].recordStart(now: moment(now)) }
+        let entry = inputs.requests[request].entry
+        if site != entry { views[entry][site].recordStart(now: routerTime(now)) }
         inTransit[site] += 1
         requestProgress[request].attempt += 1
-        schedule(.reach(site: site, queues: queues), at: now + setting.paths[entry][site], request: request)
+        schedule(.reach(site: site, queues: queues), at: now + inputs.paths[entry][site], request: request)
     }
 
     /// Fails a request that has no site left to try.
     mutating func fail(_ request: Int) {
         finish(request)
-        if setting.requests[request].isCounted { outcome.failures += 1 }
+        if inputs.requests[request].isCounted { outcome.failures += 1 }
     }
 
     mutating func finish(_ request: Int) {
-        requestProgress[request].isOver = true
-        left -= 1
+        requestProgress[request].isFinished = true
+        unfinishedCount -= 1
     }
 
     mutating func refused(_ request: Int, by site: Int, _ load: StudyLoad) {
-        guard !requestProgress[request].isOver else { return }
-        let entry = setting.requests[request].entry
-        if setting.requests[request].isCounted { outcome.refusals += 1 }
+        guard !requestProgress[request].isFinished else { return }
+        let entry = inputs.requests[request].entry
+        if inputs.requests[request].isCounted { outcome.refusals += 1 }
         if site != entry {
-            learn(entry, site, load)
+            applyAttachedLoad(entry, site, load)
             views[entry][site].ended(reported: false)
-            views[entry][site].refused(now: moment(now))
+            views[entry][site].refused(now: routerTime(now))
         }
         requestProgress[request].attempts.refused(site)
         choose(request)
     }
 
     mutating func receivedHead(_ request: Int, from site: Int, _ load: StudyLoad) {
-        guard !requestProgress[request].isOver else { return }
-        let entry = setting.requests[request].entry
+        guard !requestProgress[request].isFinished else { return }
+        let entry = inputs.requests[request].entry
         requestProgress[request].isAnswered = true
         if placement == .best { affinities[entry].served(affinity(request), by: candidates[entry][site].tag) }
         guard site != entry else { return }
-        learn(entry, site, load)
-        views[entry][site].succeeded(now: moment(now))
+        applyAttachedLoad(entry, site, load)
+        views[entry][site].succeeded(now: routerTime(now))
     }
 
     mutating func ended(_ request: Int, at site: Int) {
-        guard !requestProgress[request].isOver else { return }
-        let drawn = setting.requests[request]
-        if site != drawn.entry { views[drawn.entry][site].ended(reported: requestProgress[request].isAnswered) }
+        guard !requestProgress[request].isFinished else { return }
+        let details = inputs.requests[request]
+        if site != details.entry { views[details.entry][site].ended(reported: requestProgress[request].isAnswered) }
         finish(request)
-        guard drawn.isCounted else { return }
-        outcome.waits.append(requestProgress[request].startedAt + setting.paths[drawn.entry][site] - drawn.arrivedAt)
-        outcome.completions.append(now - drawn.arrivedAt)
-        if site != drawn.entry { outcome.awayFromHome += 1 }
+        guard details.isCounted else { return }
+        outcome.waits.append(requestProgress[request].startedAt + inputs.paths[details.entry][site] - details.arrivedAt)
+        outcome.completions.append(now - details.arrivedAt)
+        if site != details.entry { outcome.awayFromHome += 1 }
     }
 
     /// Before the first byte, retries at another site. After it, the response counts as interrupted.
-    mutating func broke(_ request: Int, at site: Int, isUnreached: Bool) {
-        guard !requestProgress[request].isOver else { return }
-        let entry = setting.requests[request].entry
+    mutating func handleLoss(_ request: Int, at site: Int, isUnreached: Bool) {
+        guard !requestProgress[request].isFinished else { return }
+        let entry = inputs.requests[request].entry
         if site != entry {
             views[entry][site].ended(reported: requestProgress[request].isAnswered)
-            views[entry][site].failed(now: moment(now))
+            views[entry][site].failed(now: routerTime(now))
         }
         if requestProgress[request].isAnswered {
             finish(request)
-            if setting.requests[request].isCounted { outcome.interrupted += 1 }
+            if inputs.requests[request].isCounted { outcome.interrupted += 1 }
         } else {
             requestProgress[request].attempts.failed(site, isUnreached: isUnreached)
             choose(request)
@@ -267,25 +267,21 @@ extension StudyWorld {
     // MARK: - Views
 
     mutating func report(_ site: Int) {
-        guard !sites[site].isDown else {
-            // A site that is down sends no reports.
-            return schedule(.report(site: site), at: now + view)
-        }
-        schedule(.loadReceived(site: site, load(of: site)), at: now + study.viewDelaySeconds)
+        if !sites[site].isDown { schedule(.loadReceived(site: site, load(of: site)), at: now + study.viewDelaySeconds) }
         schedule(.report(site: site), at: now + view)
     }
 
     mutating func loadReceived(_ site: Int, _ load: StudyLoad) {
         for entry in sites.indices where entry != site {
             views[entry][site].update(
-                slots: load.slots, running: load.running, waiting: load.waiting, now: moment(load.at))
+                slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
         }
     }
 
     /// Responses and refusals carry the site's load. Only the nodes' real policy uses it.
-    private func learn(_ entry: Int, _ site: Int, _ load: StudyLoad) {
+    private func applyAttachedLoad(_ entry: Int, _ site: Int, _ load: StudyLoad) {
         guard placement == .best else { return }
-        views[entry][site].update(slots: load.slots, running: load.running, waiting: load.waiting, now: moment(load.at))
+        views[entry][site].update(slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
     }
 
     /// Makes a site's status known to all nodes.
@@ -299,28 +295,28 @@ extension StudyWorld {
 
     /// Publishes the end time of a site's job, which is known from its start.
     func publishJobEnd(of site: Int) {
-        let end = setting.jobs[site].first { $0.end > now }?.end
+        let end = inputs.jobs[site].first { $0.end > now }?.end
         let speed = 1 / (sites[site].tokenSeconds * (1 + sites[site].slowdown))
         for entry in sites.indices {
-            views[entry][site].learn(walltimeEnds: end.map { moment($0) }, tokensPerSecond: speed)
+            views[entry][site].learn(walltimeEnds: end.map { routerTime($0) }, tokensPerSecond: speed)
         }
     }
 
     /// What a node knows of a request from its head and body.
     func needs(of request: Int) -> RequestNeeds {
         var needs = RequestNeeds(model: Self.model)
-        needs.promptTokens = Int(setting.requests[request].input)
+        needs.promptTokens = Int(inputs.requests[request].input)
         needs.answerTokens = Self.defaultAnswerTokens
         needs.affinity = affinity(request)
         if needs.affinity != 0, placement == .best {
-            needs.servedBy = affinities[setting.requests[request].entry].place(of: needs.affinity)
+            needs.servedBy = affinities[inputs.requests[request].entry].place(of: needs.affinity)
         }
         return needs
     }
 
     /// All turns of a conversation share a prefix.
     private func affinity(_ request: Int) -> UInt64 {
-        let conversation = setting.requests[request].conversation
+        let conversation = inputs.requests[request].conversation
         return conversation < 0 ? 0 : mix64(UInt64(conversation) + 1) | 1 << 63
     }
 
@@ -346,71 +342,71 @@ extension StudyWorld {
 
     mutating func answerProbe(of entry: Int, at site: Int) {
         guard !sites[site].isDown else { return }
-        schedule(.probeAnswer(site: site, entry: entry, load(of: site)), at: now + setting.paths[entry][site])
+        schedule(.probeAnswer(site: site, entry: entry, load(of: site)), at: now + inputs.paths[entry][site])
     }
 
     mutating func reach(_ request: Int, _ site: Int, queues: Bool) {
-        let path = setting.paths[setting.requests[request].entry][site]
+        let path = inputs.paths[inputs.requests[request].entry][site]
         inTransit[site] -= 1
         if sites[site].isDown {
             lose(request, at: site, onArrival: true)
         } else if sites[site].hasRoom {
             start(request, site)
         } else if queues {
-            sites[site].wait(request)
+            sites[site].enqueue(request)
         } else {
             return schedule(.refusal(site: site, load(of: site)), at: now + path, request: request)
         }
-        show(site)
+        updateOwnLoad(site)
     }
 
     private mutating func start(_ request: Int, _ site: Int) {
-        let drawn = setting.requests[request]
+        let details = inputs.requests[request]
         var cached = 0.0
-        if drawn.conversation >= 0 {
-            cached = sites[site].cache.use(drawn.conversation, prefix: drawn.prefix)
-            sites[site].cache.insert(drawn.conversation, tokens: drawn.input)
+        if details.conversation >= 0 {
+            cached = sites[site].cache.use(details.conversation, prefix: details.prefix)
+            sites[site].cache.insert(details.conversation, tokens: details.input)
         }
-        if drawn.isCounted {
-            outcome.inputTokens += drawn.input
+        if details.isCounted {
+            outcome.inputTokens += details.input
             outcome.cachedTokens += cached
         }
-        let input = drawn.input - cached
-        sites[site].start(request, work: sites[site].work(input: input, output: drawn.output), now: now)
+        let input = details.input - cached
+        sites[site].start(request, work: sites[site].work(input: input, output: details.output), now: now)
         requestProgress[request].startedAt = now
         schedule(
-            .answers(site: site), at: now + input / sites[site].prefillTokensPerSecond, request: request,
+            .firstToken(site: site), at: now + input / sites[site].prefillTokensPerSecond, request: request,
             attempt: requestProgress[request].attempt)
-        plan(site)
+        scheduleCompletion(site)
     }
 
-    mutating func answers(_ request: Int, at site: Int, attempt: Int) {
+    mutating func sendHead(_ request: Int, at site: Int, attempt: Int) {
         guard attempt == requestProgress[request].attempt, !sites[site].isDown else { return }
-        let path = setting.paths[setting.requests[request].entry][site]
+        let path = inputs.paths[inputs.requests[request].entry][site]
         schedule(.head(site: site, load(of: site)), at: now + path, request: request)
     }
 
     /// Reschedules the site's next completion for its current load.
-    private mutating func plan(_ site: Int) {
-        plans[site] += 1
+    private mutating func scheduleCompletion(_ site: Int) {
+        completionSerials[site] += 1
         guard let end = sites[site].nextEnd else { return }
-        schedule(.done(site: site), at: max(end, now), attempt: plans[site])
+        schedule(.completion(site: site), at: max(end, now), attempt: completionSerials[site])
     }
 
-    mutating func done(_ site: Int, plan mark: Int) {
-        guard mark == plans[site], let request = sites[site].finish(now: now) else { return }
-        let drawn = setting.requests[request]
-        if drawn.conversation >= 0 {
-            sites[site].cache.insert(drawn.conversation, tokens: drawn.input + drawn.output)
+    mutating func complete(_ site: Int, serial: Int) {
+        guard serial == completionSerials[site], let request = sites[site].finish(now: now) else { return }
+        let details = inputs.requests[request]
+        if details.conversation >= 0 {
+            sites[site].cache.insert(details.conversation, tokens: details.input + details.output)
         }
-        schedule(.end(site: site), at: now + setting.paths[drawn.entry][site], request: request)
-        while let next = sites[site].next() { start(next, site) }
-        plan(site)
-        show(site)
+        schedule(.end(site: site), at: now + inputs.paths[details.entry][site], request: request)
+        while let next = sites[site].dequeue() { start(next, site) }
+        scheduleCompletion(site)
+        updateOwnLoad(site)
     }
 
     /// Updates a site's view of its own load, which is always current.
-    mutating func show(_ site: Int) {
+    mutating func updateOwnLoad(_ site: Int) {
         views[site][site].set(
             slots: sites[site].slots, running: sites[site].runningCount, waiting: sites[site].waitingCount)
     }
@@ -419,10 +415,10 @@ extension StudyWorld {
 
     /// Notifies the entry node that a request found the site down or was lost there.
     private mutating func lose(_ request: Int, at site: Int, onArrival: Bool = false) {
-        let path = setting.paths[setting.requests[request].entry][site]
-        let isGone = setting.deaths[site].map { $0 <= now } ?? false
+        let path = inputs.paths[inputs.requests[request].entry][site]
+        let isGone = inputs.deaths[site].map { $0 <= now } ?? false
         let notice = isGone ? study.deaths?.noticedAfterSeconds ?? 0 : 0
-        schedule(.broke(site: site, isUnreached: isGone && onArrival), at: now + path + notice, request: request)
+        schedule(.requestLost(site: site, isUnreached: isGone && onArrival), at: now + path + notice, request: request)
     }
 
     /// Stops a site, losing its running and queued requests.
@@ -431,20 +427,20 @@ extension StudyWorld {
             requestProgress[request].attempt += 1
             lose(request, at: site)
         }
-        plans[site] += 1
-        show(site)
+        completionSerials[site] += 1
+        updateOwnLoad(site)
     }
 
     /// Kills a site and its node. Requests that entered there get no response at all.
     mutating func die(_ site: Int) {
         stop(site)
         for request in requestProgress.indices
-        where setting.requests[request].entry == site && !requestProgress[request].isOver {
-            if setting.requests[request].arrivedAt > now { break }
+        where inputs.requests[request].entry == site && !requestProgress[request].isFinished {
+            if inputs.requests[request].arrivedAt > now { break }
             finish(request)
-            if setting.requests[request].isCounted { outcome.orphaned += 1 }
+            if inputs.requests[request].isCounted { outcome.orphaned += 1 }
         }
-        schedule(.known(site: site, .dead), at: now + (study.deaths?.knownAfterSeconds ?? 0))
+        schedule(.statusKnown(site: site, .dead), at: now + (study.deaths?.knownAfterSeconds ?? 0))
     }
 
     /// Ends a site's job. State changes are announced immediately.
@@ -455,7 +451,7 @@ extension StudyWorld {
     }
 
     mutating func startJob(_ site: Int) {
-        guard statuses[site] != .dead, setting.deaths[site].map({ $0 > now }) ?? true else { return }
+        guard statuses[site] != .dead, inputs.deaths[site].map({ $0 > now }) ?? true else { return }
         sites[site].restart(now: now)
         publishStatus(site, .running)
     }

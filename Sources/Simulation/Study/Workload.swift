@@ -168,7 +168,7 @@ struct Conversations {
 
     private let model: Workload.Prefixes?
     private var open: [Conversation] = []
-    private var begun = 0
+    private var nextID = 0
 
     init(_ model: Workload.Prefixes?) { self.model = model }
 
@@ -176,7 +176,7 @@ struct Conversations {
     ///
     /// Lengths are left unchanged, so that they match the trace. The reused prefix is limited by the fraction that the trace's prompts share and
     /// by the conversation's length.
-    mutating func assign(_ request: inout StudySetting.Request, _ random: inout SeededGenerator) {
+    mutating func assign(_ request: inout StudyInputs.Request, _ random: inout SeededGenerator) {
         guard let model else { return }
         let continues = random.unit() < model.share
         let part = random.within(model.part)
@@ -188,9 +188,9 @@ struct Conversations {
             request.entry = open[index].entry
             return
         }
-        request.conversation = begun
-        let one = Conversation(id: begun, entry: request.entry, tokens: request.input + request.output)
-        begun += 1
-        if open.count < model.conversations { open.append(one) } else if let index { open[index] = one }
+        request.conversation = nextID
+        let conversation = Conversation(id: nextID, entry: request.entry, tokens: request.input + request.output)
+        nextID += 1
+        if open.count < model.conversations { open.append(conversation) } else if let index { open[index] = conversation }
     }
 }

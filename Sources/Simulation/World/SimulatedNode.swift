@@ -9,7 +9,7 @@ struct SimulatedNode {
     var epoch: UInt32 = 0
     var isRunning = false
     /// Whether the node waits for a step instead of starting automatically.
-    var isHeld = false
+    var waitsForStep = false
     /// Whether the node has announced that it is leaving and will exit.
     var hasLeft = false
     /// Whether the node crashed silently, so that connections are not even refused.
@@ -53,6 +53,8 @@ struct SimulatedNode {
         self.certificate = certificate
     }
 
+    var isActive: Bool { isRunning && !isPaused && !hasLeft }
+
     static func address(of index: Int) -> String { "n\(index):8200" }
 
     /// Parses the node index from a simulated address; nil for any other address.
@@ -76,18 +78,21 @@ struct SimulatedNode {
 /// A clock that may be wrong.
 struct WallClock {
     /// The time at which the simulation starts, in seconds since 1970.
-    static let beginning: UInt64 = 1_760_000_000
+    static let startSeconds: UInt64 = 1_760_000_000
 
     var offsetSeconds = 0.0
     var driftPartsPerMillion = 0.0
     /// When the offset and drift were set.
     var setAt: UInt64 = 0
 
+    /// The correct time, in seconds since 1970.
+    static func trueSeconds(at now: UInt64) -> UInt64 { startSeconds + now / 1_000_000_000 }
+
     func seconds(at now: UInt64) -> UInt64 {
         let drift = VirtualTime.seconds(now - setAt) * driftPartsPerMillion / 1e6
-        let wrong = (offsetSeconds + drift).rounded(.down)
-        let right = WallClock.beginning + now / 1_000_000_000
-        return wrong < 0 ? right - min(right, UInt64(-wrong)) : right + UInt64(wrong)
+        let errorSeconds = (offsetSeconds + drift).rounded(.down)
+        let correct = WallClock.trueSeconds(at: now)
+        return errorSeconds < 0 ? correct - min(correct, UInt64(-errorSeconds)) : correct + UInt64(errorSeconds)
     }
 }
 
@@ -105,7 +110,7 @@ struct Disk {
     var isFull = false
 
     /// Maximum number of stored addresses.
-    static let remembered = 64
+    static let maxRemembered = 64
 
     mutating func store(generation: UInt64) {
         if !isFull { contents.generation = generation }

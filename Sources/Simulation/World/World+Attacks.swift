@@ -24,7 +24,7 @@ extension World {
         scheduleAttack(node)
         guard !nodes[node].isPaused else { return }
         let others = nodes.indices.filter { $0 != node && nodes[$0].isRunning && !nodes[$0].hasLeft }
-        let targets = random.pick(World.targets, of: others)
+        let targets = random.pick(World.targetCount, of: others)
         switch misbehaviour {
         case .forge: for target in targets { sendToken(forgery(by: node), from: node, to: target) }
         case .replay: for target in targets { sendToken(replay(), from: node, to: target) }
@@ -45,7 +45,7 @@ extension World {
     }
 
     /// Number of peers that a hostile member attacks at once.
-    static let targets = 3
+    static let targetCount = 3
     /// Messages sent every tenth of a second when flooding.
     static let floodMessages = 20
 
@@ -70,7 +70,7 @@ extension World {
 
     /// Forges another node's next identity in one of three ways.
     private mutating func forgery(by node: Int) -> [UInt8]? {
-        guard let victim = otherThan(node) else { return nil }
+        guard let victim = randomOtherNode(node) else { return nil }
         let certificate = nodes[victim].certificate
         let own = nodes[node].certificate
         let record = identityRecord(of: victim, certificate: certificate)
@@ -81,8 +81,7 @@ extension World {
                 .bytes
         case 1:
             // Use the attacker's own valid certificate and key.
-            let key = registry.secrets.key(of: own.node, number: own.key)
-            return registry.make(record, by: own, key: key, byteCount: scenario.records.identityBytes).bytes
+            return signedToken(record, by: own, byteCount: scenario.records.identityBytes)
         default:
             // Flip a bit in a genuine token.
             guard var token = nodes[victim].process?.machine.ownRecord(.identity)?.token, token.count > 80 else {
@@ -95,32 +94,29 @@ extension World {
     }
 
     private mutating func replay() -> [UInt8]? {
-        guard let old = registry.old, !old.isEmpty else { return nil }
+        guard let old = registry.replayTokens, !old.isEmpty else { return nil }
         return old[Int(random.next() % UInt64(old.count))]
     }
 
     private mutating func foreign(by node: Int) -> [UInt8]? {
-        guard let victim = otherThan(node) else { return nil }
+        guard let victim = randomOtherNode(node) else { return nil }
         var certificate = nodes[victim].certificate
         certificate.root = .foreign
         let record = identityRecord(of: victim, certificate: certificate)
-        let key = registry.secrets.key(of: certificate.node, number: certificate.key)
-        return registry.make(record, by: certificate, key: key, byteCount: scenario.records.identityBytes).bytes
+        return signedToken(record, by: certificate, byteCount: scenario.records.identityBytes)
     }
 
     private mutating func oversized(by node: Int) -> [UInt8]? {
         let certificate = nodes[node].certificate
         let record = identityRecord(of: node, certificate: certificate)
-        let key = registry.secrets.key(of: certificate.node, number: certificate.key)
-        return registry.make(record, by: certificate, key: key, byteCount: scenario.settings.maximumRecordBytes + 1).bytes
+        return signedToken(record, by: certificate, byteCount: scenario.settings.maximumRecordBytes + 1)
     }
 
     private mutating func future(by node: Int) -> [UInt8]? {
         let certificate = nodes[node].certificate
         var record = identityRecord(of: node, certificate: certificate)
         record.issuedAt += UInt64(scenario.settings.futureLeewaySeconds) * 2 + 86_400
-        let key = registry.secrets.key(of: certificate.node, number: certificate.key)
-        return registry.make(record, by: certificate, key: key, byteCount: scenario.records.identityBytes).bytes
+        return signedToken(record, by: certificate, byteCount: scenario.records.identityBytes)
     }
 
     /// Publishes one catalog through the machine, and sends a different one with the same version to half of the nodes.
@@ -130,8 +126,7 @@ extension World {
         guard var record = nodes[node].process?.machine.ownRecord(.catalog)?.record else { return }
         record.body = .catalog(Catalog(models: [.simulated("other\(nodes[node].catalogNumber)")]))
         let certificate = nodes[node].certificate
-        let key = registry.secrets.key(of: certificate.node, number: certificate.key)
-        let token = registry.make(record, by: certificate, key: key, byteCount: scenario.records.catalogBytes).bytes
+        let token = signedToken(record, by: certificate, byteCount: scenario.records.catalogBytes)
         for target in others where target % 2 == 0 { sendToken(token, from: node, to: target) }
     }
 
@@ -145,17 +140,22 @@ extension World {
         }
     }
 
-    private mutating func otherThan(_ node: Int) -> Int? {
+    /// Signs with the certificate's real key, without recording the version as one that the origin's machine signed.
+    private func signedToken(_ record: Record, by certificate: Certificate, byteCount: Int) -> [UInt8] {
+        let key = registry.secrets.key(of: certificate.node, number: certificate.key)
+        return registry.make(record, by: certificate, key: key, byteCount: byteCount).bytes
+    }
+
+    private mutating func randomOtherNode(_ node: Int) -> Int? {
         random.pick(1, of: nodes.indices.filter { $0 != node && nodes[$0].isRunning }).first
     }
 
     /// The node's next identity, falsely marked as draining.
     private func identityRecord(of node: Int, certificate: Certificate) -> Record {
         let latest = nodes[node].process?.machine.ownRecord(.identity)?.record.version ?? Version(generation: 1, sequence: 0)
-        var identity = Identity(
+        let identity = Identity(
             api: "", mesh: nodes[node].address, certificate: certificate.text, certificateExpires: certificate.notAfter,
-            software: "simulated")
-        identity.draining = true
+            software: "simulated", draining: true)
         return Record(
             federation: certificate.root == .foreign ? "foreign" : World.federation, origin: nodes[node].id,
             version: Version(generation: latest.generation, sequence: latest.sequence + 1),

@@ -5,18 +5,18 @@ import Gossip
 extension World {
     /// The first start of a node, unless a step has started or held it before.
     mutating func boot(_ node: Int) {
-        if nodes[node].epoch == 0, !nodes[node].isHeld { start(node, .kept) }
+        if nodes[node].epoch == 0, !nodes[node].waitsForStep { start(node, .kept) }
         tracker.unstartedCount -= 1
         tracker.checkExpectations(at: now)
     }
 
-    /// Starts a node that does not run, or has left. One that runs is left alone.
+    /// Starts a node that is stopped or has left. Has no effect on a running node.
     mutating func start(_ node: Int, _ disk: Step.Disk) {
         guard !nodes[node].isRunning || nodes[node].hasLeft else { return }
         if nodes[node].isRunning { stop(node, isSilent: false) }
         // 1. Read the stored state.
-        let found = nodes[node].disk.open(disk)
-        let generation = max(found.generation + 1, nodes[node].clock.seconds(at: now))
+        let stored = nodes[node].disk.open(disk)
+        let generation = max(stored.generation + 1, nodes[node].clock.seconds(at: now))
         nodes[node].disk.store(generation: generation)
         // 2. Create a new machine.
         nodes[node].epoch += 1
@@ -26,14 +26,14 @@ extension World {
         nodes[node].tickAt = VirtualTime.never
         nodes[node].pending = 0
         nodes[node].reachableSince = now
-        guards.begin(node, at: now)
+        sendLimits.begin(node, at: now)
         observations.clear(node)
         tracker.clear(node, at: now)
         if let trace { trace(TraceLine(at: now, .start(nodes[node].id, generation: generation))) }
         let seeds = scenario.seeds.filter { $0 != node && nodes.indices.contains($0) }
         let machine = GossipMachine(
             federation: World.federation, me: nodes[node].id, generation: generation, settings: settings(of: node),
-            seeds: seeds.map(SimulatedNode.address), remembered: found.remembered,
+            seeds: seeds.map(SimulatedNode.address), remembered: stored.remembered,
             random: mix64(seed ^ UInt64(node) << 32 ^ UInt64(nodes[node].epoch)),
             now: Instant(nanoseconds: now), wallSeconds: nodes[node].clock.seconds(at: now))
         nodes[node].process = NodeProcess(machine)
@@ -60,21 +60,21 @@ extension World {
     /// Records a node's view of itself, which the machine creates without reporting a change.
     private mutating func observeSelf(_ node: Int) {
         let old = observations[node, node]
-        let nodeSnapshot = nodes[node].process?.nodeSnapshot(of: nodes[node].id)
-        observations[node, node].take(nodeSnapshot, at: UInt32(truncatingIfNeeded: now / 100_000_000))
-        tracker.note(node, node, old, observations[node, node])
+        let snapshot = nodes[node].process?.nodeSnapshot(of: nodes[node].id)
+        observations[node, node].take(snapshot, at: UInt32(truncatingIfNeeded: now / 100_000_000))
+        tracker.recordChange(node, node, old, observations[node, node])
         tracker.settle(node, at: now)
     }
 
     /// Updates whether a node should appear alive and whether its view is compared. A hostile member's view is ignored.
     mutating func updatePresence(_ node: Int) {
-        let isPresent = nodes[node].isRunning && !nodes[node].isPaused && !nodes[node].hasLeft
-        tracker.set(node, isVoter: isPresent && nodes[node].misbehaviour == nil, isPresent: isPresent, at: now)
+        let isPresent = nodes[node].isActive
+        tracker.set(node, isCompared: isPresent && nodes[node].misbehaviour == nil, isPresent: isPresent, at: now)
     }
 
     /// kill -9. A node that was not started yet waits for a step to start it.
     mutating func stop(_ node: Int, isSilent: Bool) {
-        nodes[node].isHeld = true
+        nodes[node].waitsForStep = true
         guard nodes[node].isRunning else { return }
         if let counters = nodes[node].process?.machine.counters {
             for cause in RecordRefusal.allCases {
@@ -89,17 +89,17 @@ extension World {
         updatePresence(node)
         // Messages that the kernel had buffered are refused or lost.
         nodes[node].isPaused = false
-        let kept = nodes[node].inbox + nodes[node].waiting
+        let buffered = nodes[node].inbox + nodes[node].waiting
         nodes[node].inbox = []
         nodes[node].waiting = []
-        for event in kept { postpone(event, to: now, isServed: false) }
+        for event in buffered { postpone(event, to: now, isProcessed: false) }
     }
 
     mutating func leave(_ node: Int) {
         guard nodes[node].isRunning, !nodes[node].hasLeft else { return }
         resume(node)
-        act(node) { machine, moment in
-            machine.leave(now: moment.now, wallSeconds: moment.wallSeconds, authority: moment.authority)
+        act(node) { machine, context in
+            machine.leave(now: context.now, wallSeconds: context.wallSeconds, authority: context.authority)
         }
         nodes[node].hasLeft = true
         updatePresence(node)
@@ -126,9 +126,9 @@ extension World {
         nodes[node].isPaused = false
         nodes[node].reachableSince = now
         updatePresence(node)
-        let kept = nodes[node].inbox
+        let buffered = nodes[node].inbox
         nodes[node].inbox = []
-        for event in kept { postpone(event, to: now) }
+        for event in buffered { postpone(event, to: now) }
     }
 
     /// Stores the addresses of the currently alive peers for the next start.
@@ -137,7 +137,7 @@ extension World {
         var remembered: [String] = []
         for other in nodes.indices where other != node && observations[node, other].isAlive {
             remembered.append(nodes[other].address)
-            if remembered.count == Disk.remembered { break }
+            if remembered.count == Disk.maxRemembered { break }
         }
         if !remembered.isEmpty { nodes[node].disk.contents.remembered = remembered }
     }
@@ -147,10 +147,9 @@ extension World {
 
 extension World {
     mutating func publishIdentity(_ node: Int) {
-        var identity = Identity(
+        let identity = Identity(
             api: "", mesh: nodes[node].address, certificate: nodes[node].certificate.text,
-            certificateExpires: nodes[node].certificate.notAfter, software: "simulated")
-        identity.draining = nodes[node].isDraining
+            certificateExpires: nodes[node].certificate.notAfter, software: "simulated", draining: nodes[node].isDraining)
         publish(.identity(identity), by: node)
     }
 
@@ -164,8 +163,8 @@ extension World {
     }
 
     private mutating func publish(_ body: RecordBody, by node: Int) {
-        act(node) { machine, moment in
-            machine.publish(body, now: moment.now, wallSeconds: moment.wallSeconds, authority: moment.authority)
+        act(node) { machine, context in
+            machine.publish(body, now: context.now, wallSeconds: context.wallSeconds, authority: context.authority)
         }
     }
 
@@ -214,11 +213,11 @@ extension World {
     }
 
     mutating func scheduleRenewal(_ node: Int) {
-        guard let part = scenario.records.renewedAfter else { return }
+        guard let fraction = scenario.records.renewedAfter else { return }
         // Count back from the expiry on the node's own clock, which may be wrong.
-        let left = scenario.records.certificateSeconds * (1 - part)
+        let marginSeconds = scenario.records.certificateSeconds * (1 - fraction)
         let wall = Double(nodes[node].clock.seconds(at: now))
-        let wait = max(1, Double(nodes[node].certificate.notAfter) - left - wall)
+        let wait = max(1, Double(nodes[node].certificate.notAfter) - marginSeconds - wall)
         queue.push(Event(.renewal, at: now + VirtualTime.nanoseconds(wait), subject: node, tag: nodes[node].epoch))
     }
 
@@ -233,8 +232,9 @@ extension World {
     /// Replaces a certificate that expired while the node was down, before it starts.
     mutating func renewIfExpired(_ node: Int) {
         guard scenario.records.renewedAfter != nil else { return }
-        let right = WallClock.beginning + now / 1_000_000_000
-        if nodes[node].certificate.notAfter <= right { replaceCertificate(node, nodes[node].certificate.root) }
+        if nodes[node].certificate.notAfter <= WallClock.trueSeconds(at: now) {
+            replaceCertificate(node, nodes[node].certificate.root)
+        }
     }
 
     /// Issues a new key and certificate and publishes them.
@@ -248,7 +248,7 @@ extension World {
         let old = nodes[node].certificate
         nodes[node].certificate = Certificate(
             node: old.node, key: old.key + 1, root: root,
-            notAfter: WallClock.beginning + now / 1_000_000_000 + UInt64(scenario.records.certificateSeconds))
+            notAfter: WallClock.trueSeconds(at: now) + UInt64(scenario.records.certificateSeconds))
     }
 }
 
@@ -261,24 +261,24 @@ extension World {
         nodes[node].busyUntil = now
         let waiting = nodes[node].waiting
         nodes[node].waiting = []
-        for event in waiting { postpone(event, to: now, isServed: true) }
+        for event in waiting { postpone(event, to: now, isProcessed: true) }
     }
 
     /// Returns whether a message is handled now. A paused or busy node defers it.
     mutating func admitOrDefer(_ event: Event, _ node: Int) -> Bool {
         if nodes[node].isPaused {
-            if event.kind == .request { expectTimeout(Int(event.flight)) }
+            if event.kind == .request { armTimeout(Int(event.flight)) }
             nodes[node].inbox.append(event)
             return false
         }
-        if event.isServed {
+        if event.isProcessed {
             serveNext(node)
             return true
         }
         guard nodes[node].handlingSeconds != nil else { return true }
         nodes[node].waiting.append(event)
         // The queueing delay is not known yet, so arm the sender's timeout.
-        if event.kind == .request { expectTimeout(Int(event.flight)) }
+        if event.kind == .request { armTimeout(Int(event.flight)) }
         if nodes[node].busyUntil <= now { serveNext(node) }
         return false
     }
@@ -295,9 +295,9 @@ extension World {
                 flights.settle(slot)
                 continue
             }
-            let taken = range.lowerBound + (range.upperBound - range.lowerBound) * random.unit()
-            nodes[node].busyUntil = now + VirtualTime.nanoseconds(taken)
-            return postpone(event, to: nodes[node].busyUntil, isServed: true)
+            let seconds = random.within(range)
+            nodes[node].busyUntil = now + VirtualTime.nanoseconds(seconds)
+            return postpone(event, to: nodes[node].busyUntil, isProcessed: true)
         }
     }
 }

@@ -17,10 +17,10 @@ extension World {
                 nodes[from].pending = 1 + flights.awaited(by: from, epoch: nodes[from].epoch, at: now)
             }
             nodes[from].sent.exchanges += 1
-            if let text = guards.sent(
+            if let text = sendLimits.sent(
                 message, bytes: bytes, by: from, isRequest: true, pending: nodes[from].pending, now: now)
             {
-                fail(.cap, "\(nodes[from].id) \(text)")
+                fail(.limitExceeded, "\(nodes[from].id) \(text)")
             }
         }
         if let trace { trace(TraceLine(at: now, .request(nodes[from].id, contact, message, bytes: bytes))) }
@@ -28,7 +28,7 @@ extension World {
             Flight(
                 from: Int32(from), to: Int32(to), epoch: nodes[from].epoch, message: message, exchange: exchange,
                 deadline: deadline))
-        guard to >= 0, to < nodes.count else { return lose(slot) }
+        guard to >= 0, to < nodes.count else { return drop(slot) }
         dispatch(slot, bytes: bytes)
     }
 
@@ -39,20 +39,14 @@ extension World {
         let path = network.pathSeconds(from, to, seed: seed)
         let pathTime = VirtualTime.nanoseconds(path)
         // 1. Establish a connection.
-        guard wiring.canAsk(from, to), nodes[to].isRunning || !nodes[to].isSilent else {
+        guard connectivity.canRequest(from, to), nodes[to].isRunning || !nodes[to].isSilent else {
             links.close(from, to)
-            return lose(slot)
+            return drop(slot)
         }
-        guard nodes[to].isRunning else {
-            links.close(from, to)
-            return refuse(slot, at: now + 2 * pathTime)
-        }
+        guard nodes[to].isRunning else { return reset(slot, at: now + 2 * pathTime) }
         var delay: UInt64 = 0
         if !network.datagrams {
-            guard accepts(from, to), accepts(to, from) else {
-                links.close(from, to)
-                return refuse(slot, at: now + 4 * pathTime)
-            }
+            guard accepts(from, to), accepts(to, from) else { return reset(slot, at: now + 4 * pathTime) }
             let isReused = links.use(
                 from, to, dialer: nodes[from].epoch, listener: nodes[to].epoch, now: now,
                 keptFor: VirtualTime.nanoseconds(network.idleLinkSeconds))
@@ -62,131 +56,123 @@ extension World {
                 countHandshake(from, to)
                 switch network.handshake(pathSeconds: path, &random) {
                 case .arrives(let after): delay = after
-                case .breaks(let after):
-                    links.close(from, to)
-                    return refuse(slot, at: now + after)
-                case .vanishes: return lose(slot)
+                case .breaks(let after): return reset(slot, at: now + after)
+                case .vanishes: return drop(slot)
                 }
             }
         }
         // 2. Transmit the message.
-        guard let taken = transmission(bytes, by: from, until: flights[slot].deadline) else { return lose(slot) }
-        delay += taken
+        guard let sendDelay = transmission(bytes, by: from, until: flights[slot].deadline) else { return drop(slot) }
+        delay += sendDelay
         count(bytes, by: from)
-        if network.exchangeFailure > 0, random.unit() < network.exchangeFailure { return lose(slot) }
+        if network.exchangeFailure > 0, random.unit() < network.exchangeFailure { return drop(slot) }
         switch network.delivery(bytes: bytes, pathSeconds: path, &random) {
         case .arrives(let after):
-            arrive(.request, slot, at: now + delay + after)
+            scheduleArrival(.request, slot, at: now + delay + after)
             if network.duplication > 0, random.unit() < network.duplication {
                 duplicate(slot, after: delay + after + pathTime)
             }
-        case .breaks(let after):
-            links.close(from, to)
-            refuse(slot, at: now + delay + after)
-        case .vanishes: lose(slot)
+        case .breaks(let after): reset(slot, at: now + delay + after)
+        case .vanishes: drop(slot)
         }
     }
 
     /// A request has reached its receiver.
-    mutating func request(_ event: Event) {
+    mutating func handleRequest(_ event: Event) {
         guard flights.holds(event) else { return }
         let slot = Int(event.flight)
         let to = Int(event.subject)
         let from = Int(flights[slot].from)
-        guard wiring.canAsk(from, to) else { return lose(slot) }
+        guard connectivity.canRequest(from, to) else { return drop(slot) }
         let hasRestarted = flights[slot].connectionEpoch.map { $0 != nodes[to].epoch } ?? false
         guard nodes[to].isRunning, !hasRestarted else {
-            if !nodes[to].isRunning, nodes[to].isSilent { return lose(slot) }
-            links.close(from, to)
-            return refuse(slot, at: now + VirtualTime.nanoseconds(network.pathSeconds(from, to, seed: seed)))
+            if !nodes[to].isRunning, nodes[to].isSilent { return drop(slot) }
+            return reset(slot, at: now + VirtualTime.nanoseconds(network.pathSeconds(from, to, seed: seed)))
         }
         flights[slot].connectionEpoch = nodes[to].epoch
         guard admitOrDefer(event, to) else { return }
         flights[slot].isInTransit = false
         guard let message = roundTrip(flights[slot].message) else {
-            links.close(from, to)
-            return refuse(slot, at: now + VirtualTime.nanoseconds(network.pathSeconds(from, to, seed: seed)))
+            return reset(slot, at: now + VirtualTime.nanoseconds(network.pathSeconds(from, to, seed: seed)))
         }
-        var answer: Message?
+        var response: Message?
         let peer = nodes[from].id
-        act(to) { machine, moment in
+        act(to) { machine, context in
             let result = machine.onExchange(
-                message, from: peer, now: moment.now, wallSeconds: moment.wallSeconds, authority: moment.authority)
-            answer = result.reply
+                message, from: peer, now: context.now, wallSeconds: context.wallSeconds, authority: context.authority)
+            response = result.reply
             return result.directives
         }
-        respond(slot, with: answer)
+        respond(slot, with: response)
     }
 
-    private mutating func respond(_ slot: Int, with answer: Message?) {
+    private mutating func respond(_ slot: Int, with response: Message?) {
         let from = Int(flights[slot].from)
         let to = Int(flights[slot].to)
         let path = network.pathSeconds(from, to, seed: seed)
-        guard var answer else {
-            links.close(from, to)
-            return refuse(slot, at: now + VirtualTime.nanoseconds(path))
+        guard var response else { return reset(slot, at: now + VirtualTime.nanoseconds(path)) }
+        if nodes[to].misbehaviour == .withhold { response = response.withholding }
+        let bytes = scenario.settings.replyBytes(response)
+        if let text = sendLimits.sent(response, bytes: bytes, by: to, isRequest: false, pending: nodes[to].pending, now: now)
+        {
+            fail(.limitExceeded, "\(nodes[to].id) \(text)")
         }
-        if nodes[to].misbehaviour == .withhold { answer = answer.withholding }
-        let bytes = scenario.settings.replyBytes(answer)
-        if let text = guards.sent(answer, bytes: bytes, by: to, isRequest: false, pending: nodes[to].pending, now: now) {
-            fail(.cap, "\(nodes[to].id) \(text)")
-        }
-        if let trace { trace(TraceLine(at: now, .answer(nodes[to].id, nodes[from].id, answer, bytes: bytes))) }
+        if let trace { trace(TraceLine(at: now, .answer(nodes[to].id, nodes[from].id, response, bytes: bytes))) }
         guard flights[slot].isAwaited else {
             count(bytes, by: to)
             return flights.settle(slot)
         }
-        guard let delay = transmission(bytes, by: to, until: flights[slot].deadline) else { return lose(slot) }
+        guard let delay = transmission(bytes, by: to, until: flights[slot].deadline) else { return drop(slot) }
         count(bytes, by: to)
-        guard wiring.isOpen(to, from) else { return lose(slot) }
-        flights[slot].message = answer
+        guard connectivity.isOpen(to, from) else { return drop(slot) }
+        flights[slot].message = response
         switch network.delivery(bytes: bytes, pathSeconds: path, &random) {
-        case .arrives(let after): arrive(.reply, slot, at: now + delay + after)
-        case .breaks(let after):
-            links.close(from, to)
-            refuse(slot, at: now + delay + after)
-        case .vanishes: lose(slot)
+        case .arrives(let after): scheduleArrival(.reply, slot, at: now + delay + after)
+        case .breaks(let after): reset(slot, at: now + delay + after)
+        case .vanishes: drop(slot)
         }
     }
 
     /// Handles a reply that has reached the requester.
-    mutating func reply(_ event: Event) {
+    mutating func handleReply(_ event: Event) {
         guard flights.holds(event), flights[Int(event.flight)].isAwaited else { return }
         let slot = Int(event.flight)
         let from = Int(flights[slot].from)
         guard isSenderStillRunning(slot) else { return end(slot) }
-        guard event.isServed || wiring.isOpen(Int(flights[slot].to), from) else { return lose(slot) }
+        guard event.isProcessed || connectivity.isOpen(Int(flights[slot].to), from) else { return drop(slot) }
         guard admitOrDefer(event, from) else { return }
         let exchange = flights[slot].exchange
         let peer = nodes[Int(flights[slot].to)].id
         let message = roundTrip(flights[slot].message)
         end(slot)
         guard let exchange else { return }
-        act(from) { machine, moment in
+        act(from) { machine, context in
             guard let message else {
-                return machine.onExchangeFailed(exchange, now: moment.now, wallSeconds: moment.wallSeconds)
+                return machine.onExchangeFailed(exchange, now: context.now, wallSeconds: context.wallSeconds)
             }
             return machine.onReply(
-                exchange: exchange, message, from: peer, now: moment.now, wallSeconds: moment.wallSeconds,
-                authority: moment.authority)
+                exchange: exchange, message, from: peer, now: context.now, wallSeconds: context.wallSeconds,
+                authority: context.authority)
         }
     }
 
     /// Handles a connection reset or a timeout.
-    mutating func failed(_ event: Event) {
+    mutating func handleFailure(_ event: Event) {
         guard flights.holds(event), flights[Int(event.flight)].isAwaited else { return }
         let slot = Int(event.flight)
         let from = Int(flights[slot].from)
         guard isSenderStillRunning(slot) else { return end(slot) }
         if nodes[from].isPaused { return nodes[from].inbox.append(event) }
-        if nodes[from].busyUntil > now, !event.isServed { return postpone(event, to: nodes[from].busyUntil, isServed: true) }
+        if nodes[from].busyUntil > now, !event.isProcessed {
+            return postpone(event, to: nodes[from].busyUntil, isProcessed: true)
+        }
         links.close(from, Int(flights[slot].to))
         let exchange = flights[slot].exchange
         end(slot)
         guard let exchange else { return }
         if let trace { trace(TraceLine(at: now, .failure(nodes[from].id, exchange, isTimeout: event.kind == .timeout))) }
-        act(from) { machine, moment in
-            machine.onExchangeFailed(exchange, now: moment.now, wallSeconds: moment.wallSeconds)
+        act(from) { machine, context in
+            machine.onExchangeFailed(exchange, now: context.now, wallSeconds: context.wallSeconds)
         }
     }
 
@@ -208,30 +194,32 @@ extension World {
     }
 
     /// Drops the message, so that the sender times out.
-    private mutating func lose(_ slot: Int) {
+    private mutating func drop(_ slot: Int) {
         flights[slot].isInTransit = false
-        expectTimeout(slot)
+        armTimeout(slot)
         flights.settle(slot)
     }
 
-    private mutating func refuse(_ slot: Int, at moment: UInt64) {
+    /// Closes the connection. The sender learns of it at `moment`, unless it times out first.
+    private mutating func reset(_ slot: Int, at moment: UInt64) {
+        links.close(Int(flights[slot].from), Int(flights[slot].to))
         flights[slot].isInTransit = false
         guard flights[slot].isAwaited else { return flights.settle(slot) }
-        guard moment < flights[slot].deadline else { return expectTimeout(slot) }
+        guard moment < flights[slot].deadline else { return armTimeout(slot) }
         queue.push(
             Event(.reset, at: moment, subject: Int(flights[slot].from), flight: slot, tag: flights[slot].tag))
     }
 
-    private mutating func arrive(_ kind: Event.Kind, _ slot: Int, at moment: UInt64) {
+    private mutating func scheduleArrival(_ kind: Event.Kind, _ slot: Int, at moment: UInt64) {
         let flight = flights[slot]
         let subject = kind == .request ? flight.to : flight.from
-        if moment > flight.deadline { expectTimeout(slot) }
+        if moment > flight.deadline { armTimeout(slot) }
         if kind == .request || moment <= flight.deadline {
             queue.push(Event(kind, at: moment, subject: Int(subject), flight: slot, tag: flight.tag))
         }
     }
 
-    mutating func expectTimeout(_ slot: Int) {
+    mutating func armTimeout(_ slot: Int) {
         guard flights[slot].isAwaited, !flights[slot].hasTimeout else { return }
         flights[slot].hasTimeout = true
         let deadline = max(flights[slot].deadline, now)

@@ -6,13 +6,15 @@ extension World {
     /// Called once, when the run is over.
     mutating func finish() {
         let sent = nodes.map(\.sent)
-        for index in tracker.windows.indices { tracker.windows[index].close(at: now, total: tracker.traffic) { sent } }
+        for index in tracker.windows.indices { tracker.windows[index].close(at: now, total: tracker.traffic, sent: sent) }
         measures = scenario.expectations.indices.map { measure($0) }
-        guard failure == nil, let broken = measures.firstIndex(where: { !$0.isHeld }) else { return }
-        var measured = measures[broken].measured.map { "\(rounded($0)) \(measures[broken].unit)" } ?? "it never was"
-        if tracker.trials[broken].isConvergence, let difference { measured += "; in the end \(difference)" }
+        guard failure == nil, let failedIndex = measures.firstIndex(where: { !$0.isHeld }) else { return }
+        var measured =
+            measures[failedIndex].measured.map { "\(rounded($0)) \(measures[failedIndex].unit)" } ?? "it never was"
+        if tracker.timed[failedIndex].isConvergence, let difference { measured += "; in the end \(difference)" }
         failure = Failure(
-            kind: .expectation(broken), mode: mode(of: broken), text: "expected \(measures[broken].text): \(measured)",
+            kind: .expectation(failedIndex), mode: mode(of: failedIndex),
+            text: "expected \(measures[failedIndex].text): \(measured)",
             step: lastStep,
             seconds: VirtualTime.seconds(now))
     }
@@ -20,12 +22,12 @@ extension World {
     private func mode(of index: Int) -> Failure.Mode {
         let measure = measures[index]
         let subject = Set(scenario.expectations[index].kind.subject.map { members($0) } ?? [])
-        guard nodes.indices.contains(where: { tracker.convergence.voters[$0] && !subject.contains($0) }) else {
-            return .unasked
+        guard nodes.indices.contains(where: { tracker.convergence.isCompared[$0] && !subject.contains($0) }) else {
+            return .noObserver
         }
         guard let measured = measure.measured else { return .never }
-        guard tracker.trials[index].isTimed else { return .beyond }
-        return measured > measure.target ? .late : .passing
+        guard tracker.timed[index].isTimed else { return .outOfBounds }
+        return measured > measure.target ? .late : .notSustained
     }
 
     var outcome: Outcome {
@@ -37,12 +39,12 @@ extension World {
     private var figures: [Figure] {
         var sum = Traffic()
         for node in nodes { sum += node.sent }
-        let each = Double(nodes.count) * max(VirtualTime.seconds(now), 1e-9)
+        let nodeSeconds = Double(nodes.count) * max(VirtualTime.seconds(now), 1e-9)
         return [
-            Figure(name: "bytes", value: Double(sum.payload) / each, unit: "B/s a node"),
-            Figure(name: "handshake bytes", value: Double(sum.handshakes) / each, unit: "B/s a node"),
-            Figure(name: "bytes on the wire", value: Double(sum.wire) / each, unit: "B/s a node, estimated"),
-            Figure(name: "exchanges", value: Double(sum.exchanges) / each, unit: "/s a node"),
+            Figure(name: "bytes", value: Double(sum.payload) / nodeSeconds, unit: "B/s a node"),
+            Figure(name: "handshake bytes", value: Double(sum.handshakes) / nodeSeconds, unit: "B/s a node"),
+            Figure(name: "bytes on the wire", value: Double(sum.wire) / nodeSeconds, unit: "B/s a node, estimated"),
+            Figure(name: "exchanges", value: Double(sum.exchanges) / nodeSeconds, unit: "/s a node"),
         ]
     }
 
@@ -52,8 +54,8 @@ extension World {
         let kind = scenario.expectations[index].kind
         let text = kind.phrase
         func within(_ target: Double, isHeldAtEnd: Bool = true) -> Measure {
-            let trial = tracker.trials[index]
-            let seconds = trial.metAt.flatMap { met in trial.startedAt.map { VirtualTime.seconds(met - $0) } }
+            let timed = tracker.timed[index]
+            let seconds = timed.metAt.flatMap { met in timed.startedAt.map { VirtualTime.seconds(met - $0) } }
             return Measure(
                 text: text, measured: seconds, target: target, unit: "s",
                 isHeld: isHeldAtEnd && seconds.map { $0 <= target } ?? false)
@@ -68,7 +70,7 @@ extension World {
         let window = tracker.windows[index]
         switch kind {
         case .converged(_, let seconds):
-            let latest = tracker.convergence.holds ? now : tracker.convergence.heldAt ?? 0
+            let latest = tracker.convergence.holds ? now : tracker.convergence.convergedAt ?? 0
             return within(seconds, isHeldAtEnd: VirtualTime.seconds(now - latest) <= seconds)
         case .seen(_, _, let seconds), .detected(_, _, _, _, let seconds): return within(seconds)
         case .atEnd(let group, let states): return atMost(Double(exceptions(members(group), states)), 0, "exceptions")
@@ -82,7 +84,7 @@ extension World {
             let nodes = members(group)
             let exchanges = window.seconds.map { Double(window.sum(nodes).exchanges) / $0 / Double(max(nodes.count, 1)) }
             return atMost(exchanges, maximum, "/s a node")
-        case .bytesFor(_, _, let maximum): return atMost(window.beyondIdle, maximum, "B")
+        case .bytesFor(_, _, let maximum): return atMost(window.bytesAboveIdle, maximum, "B")
         case .refused(let cause, let minimum): return atLeast(Double(refusals(cause)), Double(minimum), "records")
         case .greylisted(let group, let share): return atLeast(greylisted(members(group)), share, "of the others")
         case .recordBytes(let maximum): return atMost(Double(tracker.maxRecordBytes), Double(maximum), "B")
@@ -91,15 +93,15 @@ extension World {
 
     /// Describes how two views that should be equal differ; nil if none do.
     private var difference: String? {
-        let voters = nodes.indices.filter { tracker.convergence.voters[$0] }
-        guard let first = voters.first else { return "no node was running" }
+        let isCompared = nodes.indices.filter { tracker.convergence.isCompared[$0] }
+        guard let first = isCompared.first else { return "no node was running" }
         func describeView(_ observer: Int, _ origin: Int) -> String {
             let observation = observations[observer, origin]
             let versions = "\(observation.generation).\(observation.identity).\(observation.catalog).\(observation.load)"
             return "\(nodes[observer].id) has \(nodes[origin].id) \(observation.state?.rawValue ?? "not at all") \(versions)"
         }
         let withLoad = tracker.convergence.withLoad
-        for other in voters.dropFirst() {
+        for other in isCompared.dropFirst() {
             for origin in nodes.indices
             where observations[first, origin].fingerprint(of: origin, withLoad: withLoad)
                 != observations[other, origin].fingerprint(of: origin, withLoad: withLoad)
@@ -107,19 +109,18 @@ extension World {
                 return "\(describeView(first, origin)), \(describeView(other, origin))"
             }
         }
-        let wrong = nodes.indices.first { observations[first, $0].isAlive != tracker.convergence.isPresent[$0] }
-        return wrong.map { "all agree that \(describeView(first, $0))" }
+        let misjudged = nodes.indices.first { observations[first, $0].isAlive != tracker.convergence.isPresent[$0] }
+        return misjudged.map { "all agree that \(describeView(first, $0))" }
     }
 
     /// Counts the cases in which a node outside the group sees a member in an unexpected state.
     private func exceptions(_ group: [Int], _ states: [NodeState]) -> Int {
         let isMember = Set(group)
-        let maybeGone = states.contains(.dead) || states.contains(.left)
         var count = 0
-        for observer in nodes.indices where tracker.convergence.voters[observer] && !isMember.contains(observer) {
+        for observer in nodes.indices where tracker.convergence.isCompared[observer] && !isMember.contains(observer) {
             for member in group {
                 let state = observations[observer, member].state
-                if state.map(states.contains) ?? maybeGone { continue }
+                if state.map(states.contains) ?? states.matchesUnknownNode { continue }
                 count += 1
             }
         }
@@ -133,7 +134,7 @@ extension World {
     /// The smallest share of the others that has a member of the group greylisted.
     private func greylisted(_ group: [Int]) -> Double {
         let isMember = Set(group)
-        let others = nodes.indices.filter { tracker.convergence.voters[$0] && !isMember.contains($0) }
+        let others = nodes.indices.filter { tracker.convergence.isCompared[$0] && !isMember.contains($0) }
         guard !others.isEmpty, !group.isEmpty else { return 0 }
         return group.map { member in
             let agreeing = others.filter { nodes[$0].process?.machine.isGreylisted(nodes[member].id) ?? false }
@@ -153,7 +154,8 @@ extension World {
 
     mutating func checkVerdict(_ observer: Int, _ origin: Int, from: NodeState?, to: NodeState, _ old: ObservedNode) {
         guard observer != origin, to == .unreachable || to == .dead, from != .unreachable else { return }
-        guard isActive(origin), !nodes[observer].hasLeft, old.generation >= nodes[origin].process?.generation ?? 0 else {
+        guard nodes[origin].isActive, !nodes[observer].hasLeft, old.generation >= nodes[origin].process?.generation ?? 0
+        else {
             return
         }
         let since =
@@ -163,21 +165,17 @@ extension World {
         for index in tracker.falseDeaths.indices { tracker.falseDeaths[index].verdict(by: observer, about: origin) }
     }
 
-    private func isActive(_ node: Int) -> Bool {
-        nodes[node].isRunning && !nodes[node].isPaused && !nodes[node].hasLeft
-    }
-
     /// Whether one node can reach another, directly or through a helper.
     private func canReach(_ observer: Int, _ origin: Int) -> Bool {
         if canCommunicate(observer, origin) { return true }
         return nodes.indices.contains { helper in
-            helper != observer && helper != origin && isActive(helper) && canCommunicate(observer, helper)
+            helper != observer && helper != origin && nodes[helper].isActive && canCommunicate(observer, helper)
                 && canCommunicate(helper, origin)
         }
     }
 
     /// Whether either node can send requests to the other.
     private func canCommunicate(_ a: Int, _ b: Int) -> Bool {
-        (wiring.canAsk(a, b) || wiring.canAsk(b, a)) && accepts(a, b) && accepts(b, a)
+        (connectivity.canRequest(a, b) || connectivity.canRequest(b, a)) && accepts(a, b) && accepts(b, a)
     }
 }

@@ -16,14 +16,14 @@ struct World {
     var random: SeededGenerator
     var nodes: [SimulatedNode]
     var network: NetworkModel
-    var wiring: Connectivity
+    var connectivity: Connectivity
     /// When connectivity last changed.
     var connectivityChangedAt: UInt64 = 0
     var links = Links()
     var flights = Flights()
     var observations: ObservationTable
     var tracker: ExpectationTracker
-    var guards: SendLimitChecker
+    var sendLimits: SendLimitChecker
     var storms: [Storm] = []
     /// Events handled.
     var handled = 0
@@ -38,7 +38,7 @@ struct World {
     let trace: ((borrowing TraceLine) -> Void)?
 
     /// The largest mesh in which every message is encoded and decoded. Larger meshes only count its length.
-    static let encodedNodes = 64
+    static let maxEncodedNodes = 64
     /// Number of events at one instant, plus an allowance per node, after which the simulation counts as stalled.
     static let maxEventsPerInstant = 200_000
     static let maxEventsPerInstantPerNode = 20
@@ -53,18 +53,18 @@ struct World {
         self.groups = resolved.groups
         self.random = SeededGenerator(seed: mix64(seed ^ 0x776f_726c_64))
         self.network = scenario.network
-        self.wiring = Connectivity(nodes: scenario.nodes)
+        self.connectivity = Connectivity(nodes: scenario.nodes)
         self.observations = ObservationTable(nodes: scenario.nodes)
-        self.encodes = scenario.nodes <= World.encodedNodes
+        self.encodes = scenario.nodes <= World.maxEncodedNodes
         let replays = resolved.scenario.steps.contains { if case .misbehave(_, .replay) = $0.action { true } else { false } }
-        self.registry = Registry(seed: seed, names: names, keepsOld: replays)
-        let notAfter = WallClock.beginning + UInt64(scenario.records.certificateSeconds)
+        self.registry = Registry(seed: seed, names: names, storesForReplay: replays)
+        let notAfter = WallClock.startSeconds + UInt64(scenario.records.certificateSeconds)
         self.nodes = names.enumerated().map { index, id in
             let certificate = Certificate(node: UInt32(index), key: 1, root: .old, notAfter: notAfter)
             return SimulatedNode(id: id, index: index, certificate: certificate)
         }
         self.tracker = ExpectationTracker(resolved.scenario, groups: resolved.groups)
-        self.guards = SendLimitChecker(scenario.settings, nodes: scenario.nodes)
+        self.sendLimits = SendLimitChecker(scenario.settings, nodes: scenario.nodes)
         for index in steps.indices {
             queue.push(Event(.step, at: VirtualTime.nanoseconds(steps[index].at), subject: index))
         }
@@ -80,11 +80,11 @@ struct World {
     mutating func run(progress: ((Double) -> Void)?) {
         mark(nil)
         let end = VirtualTime.nanoseconds(scenario.runSeconds)
-        var atOnce = 0
+        var eventsAtInstant = 0
         while failure == nil, let event = queue.pop(until: end) {
-            atOnce = event.at > now ? 0 : atOnce + 1
-            if atOnce > World.maxEventsPerInstant + World.maxEventsPerInstantPerNode * nodes.count {
-                fail(.timeStands, "time stands still: \(event.kind) of \(event.subject) keeps repeating")
+            eventsAtInstant = event.at > now ? 0 : eventsAtInstant + 1
+            if eventsAtInstant > World.maxEventsPerInstant + World.maxEventsPerInstantPerNode * nodes.count {
+                fail(.stalled, "time stands still: \(event.kind) of \(event.subject) keeps repeating")
             }
             now = max(now, event.at)
             handled += 1
@@ -100,9 +100,9 @@ struct World {
         let subject = Int(event.subject)
         switch event.kind {
         case .tick: tick(event)
-        case .request: request(event)
-        case .reply: reply(event)
-        case .reset, .timeout: failed(event)
+        case .request: handleRequest(event)
+        case .reply: handleReply(event)
+        case .reset, .timeout: handleFailure(event)
         case .step: perform(subject)
         case .boot: boot(subject)
         case .exit: exit(event)
@@ -120,10 +120,10 @@ struct World {
     }
 
     /// Reschedules an event.
-    mutating func postpone(_ event: Event, to moment: UInt64, isServed: Bool? = nil) {
+    mutating func postpone(_ event: Event, to moment: UInt64, isProcessed: Bool? = nil) {
         var event = event
         event.at = moment
-        event.isServed = isServed ?? event.isServed
+        event.isProcessed = isProcessed ?? event.isProcessed
         queue.push(event)
     }
 }
@@ -148,7 +148,7 @@ struct EventContext {
 }
 
 extension World {
-    func moment(of node: Int) -> EventContext {
+    func context(of node: Int) -> EventContext {
         let wall = nodes[node].clock.seconds(at: now)
         return EventContext(
             now: Instant(nanoseconds: now), wallSeconds: wall,
@@ -159,9 +159,9 @@ extension World {
 
     /// Runs a handler of a node's machine and carries out its directives.
     mutating func act(_ node: Int, _ handler: (inout GossipMachine, EventContext) -> [Directive]) {
-        let moment = moment(of: node)
+        let context = context(of: node)
         guard let process = nodes[node].process else { return }
-        let directives = process.handle { handler(&$0, moment) }
+        let directives = process.handle { handler(&$0, context) }
         var hasChanged = false
         for directive in directives {
             switch directive {
@@ -169,13 +169,13 @@ extension World {
                 send(message, from: node, exchange: id, to: contact, timeoutSeconds: timeoutSeconds)
             case .changed(let change):
                 hasChanged = true
-                note(change, at: node)
+                recordChange(change, at: node)
             case .persistGeneration(let generation): nodes[node].disk.store(generation: generation)
-            case .log(let notice): note(notice, at: node)
+            case .log(let notice): if let trace { trace(TraceLine(at: now, .notice(nodes[node].id, notice))) }
             }
         }
         if hasChanged {
-            checkHoldings(node)
+            checkMemoryLimits(node)
             tracker.settle(node, at: now)
         }
         scheduleTick(node)
@@ -189,51 +189,47 @@ extension World {
 
     mutating func tick(_ event: Event) {
         let node = Int(event.subject)
-        guard nodes[node].isRunning, nodes[node].epoch == event.tag, event.isServed || nodes[node].tickAt <= event.at else {
+        guard nodes[node].isRunning, nodes[node].epoch == event.tag, event.isProcessed || nodes[node].tickAt <= event.at
+        else {
             return
         }
         if nodes[node].isPaused { return nodes[node].inbox.append(event) }
-        if nodes[node].busyUntil > now, !event.isServed {
-            return postpone(event, to: nodes[node].busyUntil, isServed: true)
+        if nodes[node].busyUntil > now, !event.isProcessed {
+            return postpone(event, to: nodes[node].busyUntil, isProcessed: true)
         }
         nodes[node].tickAt = VirtualTime.never
         guard let next = nodes[node].process?.nextTick, next <= now else { return scheduleTick(node) }
         let rounds = nodes[node].process?.rounds
-        act(node) { machine, moment in
-            machine.onTick(now: moment.now, wallSeconds: moment.wallSeconds, authority: moment.authority)
+        act(node) { machine, context in
+            machine.onTick(now: context.now, wallSeconds: context.wallSeconds, authority: context.authority)
         }
-        if nodes[node].process?.rounds != rounds { guards.endRound(node) }
+        if nodes[node].process?.rounds != rounds { sendLimits.endRound(node) }
     }
 
     /// Records a change in a node's view and checks the invariants.
-    private mutating func note(_ change: Change, at observer: Int) {
+    private mutating func recordChange(_ change: Change, at observer: Int) {
         if let trace { trace(TraceLine(at: now, .change(nodes[observer].id, change))) }
         let id =
             switch change {
-            case .nodeState(let id, _, _): id
-            case .record(let id, _): id
-            case .forgotten(let id): id
+            case .nodeState(let id, _, _), .record(let id, _), .forgotten(let id): id
             }
         guard let origin = scenario.index(of: id) else {
             return fail(.forged, "\(nodes[observer].id) shows \(id), which does not exist")
         }
         let old = observations[observer, origin]
-        let nodeSnapshot = nodes[observer].process?.nodeSnapshot(of: id)
-        observations[observer, origin].take(nodeSnapshot, at: UInt32(truncatingIfNeeded: now / 100_000_000))
+        let snapshot = nodes[observer].process?.nodeSnapshot(of: id)
+        observations[observer, origin].take(snapshot, at: UInt32(truncatingIfNeeded: now / 100_000_000))
         let new = observations[observer, origin]
-        if let broken = checkObservation(observer, origin, old, new) { fail(broken.kind, broken.text) }
+        if let violation = checkObservation(observer, origin, old, new) { fail(violation.kind, violation.text) }
         if case .record(_, let kind) = change, let held = nodes[observer].process?.heldRecord(kind, of: id),
             let text = checkRecord(held, of: origin, at: observer)
         {
             fail(.forged, text)
         }
         if case .nodeState(_, let from, let to) = change { checkVerdict(observer, origin, from: from, to: to, old) }
-        tracker.note(observer, origin, old, new)
+        tracker.recordChange(observer, origin, old, new)
     }
 
-    private mutating func note(_ notice: Notice, at observer: Int) {
-        if let trace { trace(TraceLine(at: now, .notice(nodes[observer].id, notice))) }
-    }
 }
 
 // The scenario's steps.
@@ -260,18 +256,18 @@ extension World {
             if let mark { self.mark(mark, since: before) }
             publish(publication, by: members(group), mark: mark)
             tracker.checkExpectations(at: now)
-        case .storm(let group, let every, let duration): beginStorm(index, members(group), every, duration)
+        case .storm(let group, let every, let duration): beginStorm(members(group), every, duration)
         case .partition(let groups):
-            wiring.split(groups.map { members($0) })
+            connectivity.split(groups.map { members($0) })
             connectivityChangedAt = now
         case .cut(let from, let to):
-            wiring.cut(from: members(from), to: members(to))
+            connectivity.cut(from: members(from), to: members(to))
             connectivityChangedAt = now
         case .clog(let group, let isOn):
-            wiring.clog(members(group), isOn)
+            connectivity.clog(members(group), isOn)
             connectivityChangedAt = now
         case .heal:
-            wiring.heal()
+            connectivity.heal()
             connectivityChangedAt = now
         case .network(let model): network = model
         case .diskFull(let group, let isFull): for node in members(group) { nodes[node].disk.isFull = isFull }
@@ -290,8 +286,7 @@ extension World {
     func members(_ group: String) -> [Int] { groups[group] ?? [] }
 
     mutating func mark(_ name: String?, since lastStep: UInt64 = 0) {
-        let sent = nodes.map(\.sent)
-        tracker.mark(name, at: now, since: lastStep) { sent }
+        tracker.mark(name, at: now, since: lastStep, sent: nodes.map(\.sent))
     }
 
     /// Changes the software version. A running node is restarted; otherwise it applies at the next start.
@@ -304,7 +299,7 @@ extension World {
 
     // MARK: - Storms
 
-    private mutating func beginStorm(_ step: Int, _ group: [Int], _ every: Double, _ duration: Double) {
+    private mutating func beginStorm(_ group: [Int], _ every: Double, _ duration: Double) {
         guard every > 0 else { return }
         storms.append(Storm(nodes: group, everySeconds: every, endsAt: now + VirtualTime.nanoseconds(duration)))
         queue.push(Event(.storm, at: now, subject: storms.count - 1))

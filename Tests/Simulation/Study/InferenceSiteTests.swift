@@ -38,28 +38,28 @@ import Testing
     }
 
     @Test("a full site has no room, and a line is first come, first served")
-    func line() {
+    func queueIsFIFO() {
         var site = site(slots: 1)
         #expect(site.hasRoom)
         site.start(0, work: 1, now: 0)
-        site.wait(1)
-        site.wait(2)
-        #expect(!site.hasRoom && site.waitingCount == 2 && site.next() == nil)
+        site.enqueue(1)
+        site.enqueue(2)
+        #expect(!site.hasRoom && site.waitingCount == 2 && site.dequeue() == nil)
         #expect(site.finish(now: 1) == 0)
-        // Who comes now has to stand behind those in line.
+        // A new request must queue behind the waiting ones.
         #expect(!site.hasRoom)
-        #expect(site.next() == 1)
+        #expect(site.dequeue() == 1)
         #expect(site.waitingCount == 1)
     }
 
     @Test("what is expected of a line")
-    func expectation() {
+    func expectedWait() {
         var site = site(slots: 2)
         #expect(site.expectedWait(meanWork: 4, inTransit: 1) == 0)
         // Two are served in 4 s; with two that run, the next waits for half of that.
         for request in 0..<2 { site.start(request, work: 4, now: 0) }
         #expect(site.expectedWait(meanWork: 4, inTransit: 0) == 2)
-        site.wait(2)
+        site.enqueue(2)
         #expect(site.expectedWait(meanWork: 4, inTransit: 1) == 6)
     }
 
@@ -68,7 +68,7 @@ import Testing
         var site = site(slots: 2, cacheTokens: 100)
         site.cache.insert(1, tokens: 50)
         for request in 0..<2 { site.start(request, work: 9, now: 0) }
-        site.wait(2)
+        site.enqueue(2)
         #expect(site.stop().sorted() == [0, 1, 2])
         #expect(site.isDown && site.nextEnd == nil && site.waitingCount == 0)
         site.restart(now: 50)
@@ -93,7 +93,7 @@ import Testing
     }
 
     @Test("the least lately used makes room")
-    func room() {
+    func evictsLeastRecentlyUsed() {
         var cache = PrefixCache(capacity: 100)
         for conversation in 1...3 { cache.insert(conversation, tokens: 30) }
         #expect(cache.use(1, prefix: 30) == 30)
@@ -104,7 +104,7 @@ import Testing
     }
 
     @Test("what is larger than all of it is not held, and what it held of it is gone")
-    func large() {
+    func oversizedEntry() {
         var cache = PrefixCache(capacity: 100)
         cache.insert(1, tokens: 60)
         cache.insert(2, tokens: 30)

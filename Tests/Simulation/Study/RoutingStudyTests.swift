@@ -3,8 +3,8 @@ import Testing
 @testable import Simulation
 
 @Suite struct RoutingStudyTests {
-    /// With everything that can happen.
-    private static let troubled: RoutingStudy = {
+    /// A study with caching, site failures and job ends.
+    private static let faultyStudy: RoutingStudy = {
         var study = RoutingStudy.small(.mooncake, load: 0.6)
         study.sites[0].cacheTokens = 200_000
         study.deaths = RoutingStudy.Deaths(share: 0.25, atSeconds: 200, withinSeconds: 60, noticedAfterSeconds: 2)
@@ -14,15 +14,15 @@ import Testing
 
     @Test("the same seed gives the same, another another", arguments: RoutingStudy.Placement.allCases)
     func determinism(placement: RoutingStudy.Placement) {
-        let first = Self.troubled.run(placement, seed: 3)
-        #expect(first == Self.troubled.run(placement, seed: 3))
-        #expect(first != Self.troubled.run(placement, seed: 4))
+        let first = Self.faultyStudy.run(placement, seed: 3)
+        #expect(first == Self.faultyStudy.run(placement, seed: 3))
+        #expect(first != Self.faultyStudy.run(placement, seed: 4))
     }
 
     @Test("every request ends once, whatever happens", arguments: RoutingStudy.Placement.allCases, UInt64(1)...3)
     func conservation(placement: RoutingStudy.Placement, seed: UInt64) {
-        let outcome = Self.troubled.run(placement, seed: seed)
-        #expect(outcome.requests == Self.troubled.requests)
+        let outcome = Self.faultyStudy.run(placement, seed: seed)
+        #expect(outcome.requests == Self.faultyStudy.requests)
         #expect(outcome.waits.count == outcome.completions.count)
         #expect(outcome.waits.allSatisfy { $0 >= 0 })
         #expect(outcome.cachedTokens <= outcome.inputTokens)
@@ -34,22 +34,22 @@ import Testing
         let study = RoutingStudy.small()
         let oracle = study.run(.oracle, seed: seed)[.waitMean]
         for placement in RoutingStudy.Placement.allCases where placement != .oracle {
-            let least = placement == .best ? 0.85 * oracle : oracle
-            #expect(study.run(placement, seed: seed)[.waitMean] >= least, "\(placement)")
+            let minimum = placement == .best ? 0.85 * oracle : oracle
+            #expect(study.run(placement, seed: seed)[.waitMean] >= minimum, "\(placement)")
         }
     }
 
     @Test("old views fell those who go by them alone, and hardly touch who hears with each answer")
-    func age() {
+    func staleViews() {
         var study = RoutingStudy.small()
         study.requests = 6000
         let (old, new) = (study.run(.best, view: 30, seed: 1), study.run(.best, view: 1, seed: 1))
         #expect(old[.waitMean] < 2 * new[.waitMean])
         #expect(old[.refusals] > 0 && old[.failures] == 0)
-        let oldGreed = study.run(.leastLoaded, view: 30, seed: 1)
-        let newGreed = study.run(.leastLoaded, view: 1, seed: 1)
-        #expect(oldGreed[.waitMean] > 4 * newGreed[.waitMean])
-        #expect(oldGreed[.waitMean] > 20 * old[.waitMean])
+        let oldLeastLoaded = study.run(.leastLoaded, view: 30, seed: 1)
+        let newLeastLoaded = study.run(.leastLoaded, view: 1, seed: 1)
+        #expect(oldLeastLoaded[.waitMean] > 4 * newLeastLoaded[.waitMean])
+        #expect(oldLeastLoaded[.waitMean] > 20 * old[.waitMean])
     }
 
     @Test("before the first byte nobody is told of a death, and each later one is counted", arguments: UInt64(1)...4)
@@ -57,15 +57,15 @@ import Testing
         var study = RoutingStudy.small(load: 0.5)
         study.requests = 4000
         study.deaths = RoutingStudy.Deaths(share: 0.34, atSeconds: 250, withinSeconds: 30)
-        let setting = StudySetting(study, seed: seed)
-        #expect(setting.deaths.count { $0 != nil } == 3)
-        // Nobody comes in at a dead site.
-        #expect(setting.requests.allSatisfy { $0.arrivedAt < setting.deaths[$0.entry] ?? .infinity })
+        let inputs = StudyInputs(study, seed: seed)
+        #expect(inputs.deaths.count { $0 != nil } == 3)
+        // No request enters at a dead site.
+        #expect(inputs.requests.allSatisfy { $0.arrivedAt < inputs.deaths[$0.entry] ?? .infinity })
         let best = study.run(.best, seed: seed)
         #expect(best.failures == 0)
         let random = study.run(.random, seed: seed)
         #expect(random.failures == 0 && random.interrupted > 0 && random.orphaned > 0)
-        // What stays at home dies with its users' own node alone.
+        // A request served at its entry site is lost only if the entry node dies.
         let home = study.run(.home, seed: seed)
         #expect(home.failures == 0 && home.interrupted == 0)
     }

@@ -4,7 +4,7 @@ import Testing
 @testable import Simulation
 
 @Suite struct WorkloadTests {
-    /// ANCHORS of the traces: means of tokens, and of the middle.
+    /// The arguments are each trace's mean input and output tokens.
     @Test(
         "lengths are those of the traces",
         arguments: [
@@ -47,7 +47,7 @@ import Testing
     func prefixes() {
         var study = RoutingStudy.small(.mooncake)
         study.requests = 20_000
-        let requests = StudySetting(study, seed: 1).requests
+        let requests = StudyInputs(study, seed: 1).requests
         let share = requests.reduce(0) { $0 + $1.prefix } / requests.reduce(0) { $0 + $1.input }
         // 36.6 % of the trace's blocks are in a cache that forgets nothing.
         #expect((0.33...0.41).contains(share), "\(share)")
@@ -57,16 +57,16 @@ import Testing
     }
 
     @Test("one seed, one setting: for all ways to choose")
-    func setting() {
+    func inputsDependOnlyOnTheSeed() {
         let study = RoutingStudy.small()
-        let first = StudySetting(study, seed: 4)
-        let second = StudySetting(study, seed: 4)
+        let first = StudyInputs(study, seed: 4)
+        let second = StudyInputs(study, seed: 4)
         #expect(first.requests.map(\.arrivedAt) == second.requests.map(\.arrivedAt))
         #expect(first.sites.map(\.slots) == second.sites.map(\.slots))
-        #expect(StudySetting(study, seed: 5).sites.map(\.tokenSeconds) != first.sites.map(\.tokenSeconds))
-        // That sites die changes nothing else.
+        #expect(StudyInputs(study, seed: 5).sites.map(\.tokenSeconds) != first.sites.map(\.tokenSeconds))
+        // Adding site failures changes no other input.
         var dying = study
         dying.deaths = RoutingStudy.Deaths(share: 0.3, atSeconds: 1e6)
-        #expect(StudySetting(dying, seed: 4).requests.map(\.arrivedAt) == first.requests.map(\.arrivedAt))
+        #expect(StudyInputs(dying, seed: 4).requests.map(\.arrivedAt) == first.requests.map(\.arrivedAt))
     }
 }

@@ -3,10 +3,10 @@ import Testing
 
 @testable import Simulation
 
-/// Whatever a member with a valid certificate does: nothing of it enters a view, and the others stay one mesh.
-@Suite struct MischiefTests {
+/// Attacks by a member with a valid certificate neither corrupt a view nor split the mesh.
+@Suite struct AttackTests {
     private func scenario(_ misbehaviour: Step.Misbehaviour) -> Scenario {
-        var scenario = Scenario.calm(6, seconds: 90).naming(3)
+        var scenario = Scenario.idle(6, seconds: 90).naming(3)
         scenario.groups.append(NodeGroup(name: "honest", members: .rest))
         scenario = scenario.doing(
             Step(at: 10, .misbehave("n3", misbehaviour)), Step(at: 40, .publish("honest", .catalog, mark: "news"))
@@ -19,29 +19,29 @@ import Testing
         (Step.Misbehaviour.forge, RecordRefusal.badSignature), (.forge, .wrongOrigin), (.foreign, .foreignFederation),
         (.oversized, .oversized), (.future, .futureDated), (.equivocate, .equivocation), (.replay, .stale),
     ])
-    func whatIsFalseIsRefused(misbehaviour: Step.Misbehaviour, cause: RecordRefusal) {
+    func maliciousRecordsAreRefused(misbehaviour: Step.Misbehaviour, cause: RecordRefusal) {
         let outcome = scenario(misbehaviour).expecting(.refused(cause: cause, atLeast: 3)).run()
         #expect(outcome.failure == nil)
     }
 
     @Test(arguments: Step.Misbehaviour.allCases)
-    func theOthersStayOneMesh(misbehaviour: Step.Misbehaviour) {
+    func honestNodesStayConnected(misbehaviour: Step.Misbehaviour) {
         let outcome = scenario(misbehaviour).expecting(.falseDeaths(atMost: 0, outside: "n3", from: nil, to: nil)).run(
             seed: 2)
         #expect(outcome.failure == nil)
     }
 
     @Test(arguments: [Step.Misbehaviour.forge, .foreign, .oversized])
-    func whoeverHandsOutForgeriesIsHeardNoMore(misbehaviour: Step.Misbehaviour) {
+    func forgersAreGreylisted(misbehaviour: Step.Misbehaviour) {
         let outcome = scenario(misbehaviour).expecting(.greylisted(group: "n3", share: 1)).run()
         #expect(outcome.failure == nil)
     }
 
-    /// What a slow line could not take in time is not sent when its sender has long ended.
-    @Test func whatCouldNotLeaveInTimeNeverDoes() {
+    /// A backlog on a slow uplink must not keep arriving long after its sender has crashed.
+    @Test func messagesPastTheirDeadlineAreNotSent() {
         var narrow = NetworkModel()
         narrow.bandwidthBytesPerSecond = 2000
-        let outcome = Scenario.calm(5, seconds: 90).naming(3).doing(
+        let outcome = Scenario.idle(5, seconds: 90).naming(3).doing(
             Step(at: 15, .misbehave("n3", .flood)), Step(at: 15, .network(narrow)),
             Step(at: 60, .network(NetworkModel())), Step(at: 60, .crash("n3", isSilent: false)),
             Step(at: 60, .mark("gone"))

@@ -2,7 +2,7 @@ import Glibc
 import Gossip
 
 /// A study's inputs, generated from a seed: sites, latencies, failures and requests. The same for every policy.
-struct StudySetting {
+struct StudyInputs {
     /// A user's request.
     struct Request {
         var arrivedAt: Double
