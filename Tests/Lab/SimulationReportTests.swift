@@ -48,7 +48,7 @@ private let scenario = {
 
     @Test("many seeds")
     func seeds() {
-        let failure = Failure(kind: .ghost, text: "a ghost", step: nil, seconds: 3)
+        let failure = Failure(kind: .resurrected, text: "a ghost", step: nil, seconds: 3)
         let outcomes = [outcome(4, seconds: 1), outcome(5, seconds: nil, failure: failure), outcome(6, seconds: 3)]
         let report = SeedsReport(scenario: scenario, range: SeedRange(first: 4, last: 6), outcomes: outcomes)
         #expect(

@@ -1,25 +1,24 @@
 import Configuration
 import Gossip
-import Host
 import Simulation
 
 extension Scenario {
-    static let nodesAllowed = 1...4096
-    static let secondsAllowed = 0.0...2_592_000.0
-    package static let seedsAllowed = 64
-    static let stepsAllowed = 1000
-    static let expectationsAllowed = 64
+    static let nodeCountRange = 1...4096
+    static let maxRunSeconds = 2_592_000.0
+    static let maxSeeds = 64
+    static let maxSteps = 1000
+    static let maxExpectations = 64
 
     package static func decode(_ fields: ConfigurationFields) -> Scenario {
         var scenario = Scenario(
             name: fields["scenario"].label(),
             description: fields["description"].string(length: 1...4096),
-            nodes: fields["nodes"].integer(in: nodesAllowed),
-            runSeconds: fields["runSeconds"].number(in: 1...secondsAllowed.upperBound, unit: "seconds"))
+            nodes: fields["nodes"].integer(in: nodeCountRange),
+            runSeconds: fields["runSeconds"].number(in: 1...maxRunSeconds, unit: "seconds"))
         scenario.nodesPerSite = fields["nodesPerSite"].integer(in: 1...64, default: 1)
         scenario.startWithinSeconds = fields["startWithinSeconds"].duration(in: 0...scenario.runSeconds, default: 0)
         if fields["seeds"].isPresent {
-            scenario.seeds = nodes(fields["seeds"], of: scenario.nodes, atMost: seedsAllowed)
+            scenario.seeds = nodes(fields["seeds"], of: scenario.nodes, atMost: maxSeeds)
         }
         scenario.settings = Settings.decode(fields["settings"])
         scenario.network = NetworkModel.decode(fields["network"], from: NetworkModel())
@@ -28,18 +27,18 @@ extension Scenario {
         scenario.chaos = fields["chaos"].optional { ChaosModel.decode($0, runSeconds: scenario.runSeconds) }
 
         let names = ScenarioNames(
-            groups: scenario.groups.map(\.name), marks: scenario.chaos == nil ? [] : [ChaosModel.peace])
-        scenario.steps = fields["steps"].list(atMost: stepsAllowed) { item in
+            groups: scenario.groups.map(\.name), marks: scenario.chaos == nil ? [] : [ChaosModel.recoveryMark])
+        scenario.steps = fields["steps"].list(atMost: maxSteps) { item in
             item.object { Step.decode($0, names, of: scenario) }
         }
-        scenario.expectations = fields["expect"].list(atLeast: 1, atMost: expectationsAllowed) { item in
+        scenario.expectations = fields["expect"].list(atLeast: 1, atMost: maxExpectations) { item in
             item.object { Expectation.decode($0, names, runSeconds: scenario.runSeconds) }
         }
         return scenario
     }
 
     /// Reads a list of unique node indices.
-    package static func nodes(_ cursor: ConfigurationCursor, of count: Int, atMost: Int) -> [Int] {
+    static func nodes(_ cursor: ConfigurationCursor, of count: Int, atMost: Int) -> [Int] {
         let indices = UniqueNames()
         return cursor.list(atMost: atMost) { item in
             let index = item.integer(in: 0...(count - 1))
@@ -113,7 +112,7 @@ extension Scenario {
         return out.text
     }
 
-    package static func list(_ items: [some CustomStringConvertible]) -> String {
+    static func list(_ items: [some CustomStringConvertible]) -> String {
         "[\(items.map(\.description).joined(separator: ", "))]"
     }
 }
@@ -228,10 +227,10 @@ final class ScenarioNames {
     }
 
     /// Reads the name of an existing group.
-    func group(_ cursor: ConfigurationCursor) -> String { known(cursor, groups, what: "a group") }
+    func group(_ cursor: ConfigurationCursor) -> String { existingName(cursor, groups, what: "a group") }
 
     /// Reads the name of a mark set by a step. Expectations are read after the steps.
-    func mark(_ cursor: ConfigurationCursor) -> String { known(cursor, marks, what: "a mark of the steps") }
+    func mark(_ cursor: ConfigurationCursor) -> String { existingName(cursor, marks, what: "a mark of the steps") }
 
     /// Reads and declares a new mark.
     func newMark(_ cursor: ConfigurationCursor) -> String {
@@ -242,7 +241,7 @@ final class ScenarioNames {
         return name
     }
 
-    private func known(_ cursor: ConfigurationCursor, _ names: [String], what: String) -> String {
+    private func existingName(_ cursor: ConfigurationCursor, _ names: [String], what: String) -> String {
         guard case .string(let text) = cursor.value?.content, names.contains(text) else {
             var guess = ""
             if case .string(let text) = cursor.value?.content { guess = NearMisses.question(text, among: names) }
@@ -255,60 +254,60 @@ final class ScenarioNames {
 }
 
 extension NodeGroup {
-    static let groupsAllowed = 1000
+    static let maxGroups = 1000
 
     /// - Parameters:
     ///   - nodes: the number of nodes in the scenario.
     ///   - seeds: the indices of the seed nodes.
     static func decode(_ cursor: ConfigurationCursor, nodes: Int, seeds: [Int]) -> [NodeGroup] {
         let names = UniqueNames()
-        var free = NodePool(nodes: nodes, seeds: seeds)
-        return cursor.list(atMost: groupsAllowed) { item in
+        var pool = NodePool(nodes: nodes, seeds: seeds)
+        return cursor.list(atMost: maxGroups) { item in
             item.object { fields in
                 let name = fields["name"].label()
                 if name == ScenarioNames.all {
                     fields["name"].fail("found \"all\", which is every node; allowed: another name")
                 }
                 names.claim(name, by: fields["name"])
-                return NodeGroup(name: name, members: members(fields, &free))
+                return NodeGroup(name: name, members: members(fields, &pool))
             }
         }
     }
 
-    private static func members(_ fields: ConfigurationFields, _ free: inout NodePool) -> Members {
-        let ways = ["nodes", "count", "share", "rest"]
-        let given = ways.filter { fields[$0].isPresent }
-        guard given.count == 1, let way = given.first else {
-            let found = given.isEmpty ? "none" : given.joined(separator: " and ")
-            let allowed = ways.joined(separator: ", ")
+    private static func members(_ fields: ConfigurationFields, _ pool: inout NodePool) -> Members {
+        let selectors = ["nodes", "count", "share", "rest"]
+        let present = selectors.filter { fields[$0].isPresent }
+        guard present.count == 1, let selector = present.first else {
+            let found = present.isEmpty ? "none" : present.joined(separator: " and ")
+            let allowed = selectors.joined(separator: ", ")
             fields.cursor.fail("found \(found) of the ways to select its members; allowed: one of \(allowed)")
             _ = fields["mayBeSeeds"]
             return .rest
         }
-        let isDrawn = way == "count" || way == "share"
+        let isDrawn = selector == "count" || selector == "share"
         if !isDrawn, fields["mayBeSeeds"].isPresent {
-            fields["mayBeSeeds"].fail("conflicts with \(way); allowed: together with count or share")
+            fields["mayBeSeeds"].fail("conflicts with \(selector); allowed: together with count or share")
         }
         let mayBeSeeds = isDrawn ? fields["mayBeSeeds"].boolean(default: false) : false
-        switch way {
+        switch selector {
         case "nodes":
-            let indices = Scenario.nodes(fields["nodes"], of: free.nodes, atMost: free.nodes)
-            free.taken += indices.count
-            free.takenSeeds += indices.count { free.seeds.contains($0) }
+            let indices = Scenario.nodes(fields["nodes"], of: pool.nodes, atMost: pool.nodes)
+            pool.taken += indices.count
+            pool.takenSeeds += indices.count { pool.seeds.contains($0) }
             return .nodes(indices)
         case "count":
-            let count = fields["count"].integer(in: 1...free.nodes)
-            free.draw(count, mayBeSeeds, by: fields["count"])
+            let count = fields["count"].integer(in: 1...pool.nodes)
+            pool.draw(count, mayBeSeeds, by: fields["count"])
             return .random(count: count, mayBeSeeds: mayBeSeeds)
         case "share":
             let share = fields["share"].number(in: 0...1)
-            free.draw(Int(share * Double(free.nodes)), mayBeSeeds, by: fields["share"])
+            pool.draw(Int(share * Double(pool.nodes)), mayBeSeeds, by: fields["share"])
             return .share(share, mayBeSeeds: mayBeSeeds)
         default:
             if !fields["rest"].boolean(default: true) {
                 fields["rest"].fail("found false; allowed: true")
             }
-            free.taken = free.nodes
+            pool.taken = pool.nodes
             return .rest
         }
     }

@@ -47,7 +47,7 @@ extension Step {
         case .partition:
             let claimed = UniqueNames()
             return .partition(
-                fields["groups"].list(atLeast: 2, atMost: NodeGroup.groupsAllowed) { item in
+                fields["groups"].list(atLeast: 2, atMost: NodeGroup.maxGroups) { item in
                     let name = names.group(item)
                     claimed.claim(name, by: item)
                     return name

@@ -78,7 +78,7 @@ func readable(_ number: Double) -> String {
 /// The aggregated results of runs with many seeds. They depend neither on the machine nor on wall-clock time.
 struct SeedsReport {
     /// Maximum number of failed seeds in the text report. The JSON lists all of them.
-    private static let failedShown = 20
+    private static let maxFailedSeedsInText = 20
 
     var scenario: Scenario
     var range: SeedRange
@@ -87,27 +87,33 @@ struct SeedsReport {
 
     private var failed: [Outcome] { outcomes.filter { $0.failure != nil } }
 
+    /// One expectation's measurement in every run.
+    private func measures(at index: Int) -> [Measure] { outcomes.compactMap { $0.measures.dropFirst(index).first } }
+
+    /// One statistic's value in every run.
+    private func figures(at index: Int) -> [Figure] { outcomes.compactMap { $0.figures.dropFirst(index).first } }
+
     /// The human-readable report.
     var text: String {
         var table = Table(["held", "expected", "least", "mean", "most"])
         for index in scenario.expectations.indices {
-            let measures = outcomes.compactMap { $0.measures.indices.contains(index) ? $0.measures[index] : nil }
+            let measures = measures(at: index)
             let spread = Spread(measures.map(\.measured))
             let held = measures.count { $0.isHeld }
             let cells = spread.cells(measures.first?.unit ?? "")
             table.add(["\(held) of \(measures.count)", measures.first?.text ?? ""] + cells)
         }
         for index in (outcomes.first?.figures ?? []).indices {
-            let figures = outcomes.compactMap { $0.figures.indices.contains(index) ? $0.figures[index] : nil }
+            let figures = self.figures(at: index)
             table.add(["", figures[0].name] + Spread(figures.map(\.value)).cells(figures[0].unit))
         }
         let failed = failed
         var text = "\(scenario.name), seeds \(range.first)..\(range.last): "
         text += "\(outcomes.count - failed.count) of \(outcomes.count) held\n\(table.text)"
-        for outcome in failed.prefix(Self.failedShown) {
+        for outcome in failed.prefix(Self.maxFailedSeedsInText) {
             text += "seed \(outcome.seed): \(outcome.failure?.text ?? "")\n"
         }
-        if failed.count > Self.failedShown { text += "and \(failed.count - Self.failedShown) more\n" }
+        if failed.count > Self.maxFailedSeedsInText { text += "and \(failed.count - Self.maxFailedSeedsInText) more\n" }
         return text
     }
 
@@ -117,7 +123,7 @@ struct SeedsReport {
             outcome.failure.map { $0.json(seed: outcome.seed) }
         }
         let expectations = scenario.expectations.indices.map { index in
-            let measures = outcomes.compactMap { $0.measures.indices.contains(index) ? $0.measures[index] : nil }
+            let measures = measures(at: index)
             let spread = Spread(measures.map(\.measured))
             return """
                 {"text":\(Quoting.json(measures.first?.text ?? "")),"held":\(measures.count { $0.isHeld }),\(spread.json),\
@@ -125,7 +131,7 @@ struct SeedsReport {
                 """
         }
         let figures = (outcomes.first?.figures ?? []).indices.map { index in
-            let figures = outcomes.compactMap { $0.figures.indices.contains(index) ? $0.figures[index] : nil }
+            let figures = self.figures(at: index)
             return """
                 {"name":\(Quoting.json(figures[0].name)),\(Spread(figures.map(\.value)).json),\
                 "unit":\(Quoting.json(figures[0].unit))}

@@ -42,15 +42,15 @@ enum StudyRuns {
     static func run(_ study: RoutingStudy, _ range: SeedRange) -> StudyTable {
         let progress = ProgressLine(study.name)
         let runs = study.runs
-        let all = runs.count * range.count
+        let total = runs.count * range.count
         let state = Locked(State(outcomes: runs.map { _ in Array(repeating: nil, count: range.count) }))
-        ParallelRunner.work(all) { index in
+        ParallelRunner.work(total) { index in
             let (run, seed) = index.quotientAndRemainder(dividingBy: range.count)
             let outcome = study.run(runs[run], seed: range.first + UInt64(seed))
             state.withLock { state in
                 state.outcomes[run][seed] = outcome
                 state.done += 1
-                progress.show("\(state.done) of \(all) runs")
+                progress.show("\(state.done) of \(total) runs")
             }
         }
         progress.clear()

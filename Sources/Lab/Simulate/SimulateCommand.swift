@@ -6,7 +6,7 @@ import Simulation
 /// `meshnode simulate SCENARIO...`: runs scenarios and studies, and reports whether their expectations held.
 package enum SimulateCommand {
     /// Options that apply to all files.
-    private struct Request {
+    private struct Options {
         var seed: UInt64?
         var range: SeedRange?
         var isTraced: Bool
@@ -14,29 +14,29 @@ package enum SimulateCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let request = Request(
+        let options = Options(
             seed: invocation.text(.simulationSeed).flatMap { UInt64($0) },
             range: invocation.text(.simulationSeeds).flatMap(SeedRange.init), isTraced: invocation.flag(.trace),
             isJSON: invocation.flag(.json))
-        let isSeeds = request.range != nil
-        try refuse(request.seed != nil && isSeeds, "--seed and --seeds are both given; allowed: one of them")
-        try refuse(request.isTraced && isSeeds, "--trace requires one --seed, not --seeds")
-        try refuse(request.isTraced && request.isJSON, "--trace and --json are both given; allowed: one of them")
+        let hasSeedRange = options.range != nil
+        try refuse(options.seed != nil && hasSeedRange, "--seed and --seeds are both given; allowed: one of them")
+        try refuse(options.isTraced && hasSeedRange, "--trace requires one --seed, not --seeds")
+        try refuse(options.isTraced && options.isJSON, "--trace and --json are both given; allowed: one of them")
         var files: [SimulatedFile] = []
         for path in [invocation.positional(CommandSpecification.scenario) ?? ""] + invocation.more {
-            let file = try load(path)
-            if case .study = file { try refuse(request.isTraced, "--trace requires a scenario, not a study") }
+            let file = try orFail(exitCode: 2) { try SimulatedFile.load(path: path) }
+            if case .study = file { try refuse(options.isTraced, "--trace requires a scenario, not a study") }
             files.append(file)
         }
         Signals.unblock()
 
         var failures: [String] = []
         for (index, file) in files.enumerated() {
-            if index > 0, !request.isJSON, !request.isTraced { Output.write("\n") }
+            if index > 0, !options.isJSON, !options.isTraced { Output.write("\n") }
             let failure =
                 switch file {
-                case .scenario(let scenario): run(scenario, request)
-                case .study(let study): run(study, request)
+                case .scenario(let scenario): run(scenario, options)
+                case .study(let study): run(study, options)
                 }
             if let failure { failures.append(failure) }
         }
@@ -45,41 +45,37 @@ package enum SimulateCommand {
         throw CommandFailure(exitCode: 1, message: last)
     }
 
-    static func load(_ path: String) throws(CommandFailure) -> SimulatedFile {
-        try orFail(exitCode: 2) { try SimulatedFile.load(path: path) }
-    }
-
-    private static func refuse(_ isWrong: Bool, _ message: String) throws(CommandFailure) {
-        if isWrong { throw CommandFailure(exitCode: 2, message: "simulate: \(message)") }
+    private static func refuse(_ isInvalid: Bool, _ message: String) throws(CommandFailure) {
+        if isInvalid { throw CommandFailure(exitCode: 2, message: "simulate: \(message)") }
     }
 
     /// - Returns: a description of the failure with its seed, or nil on success.
-    private static func run(_ scenario: Scenario, _ request: Request) -> String? {
+    private static func run(_ scenario: Scenario, _ options: Options) -> String? {
         let failed: Outcome?
-        if let range = request.range {
+        if let range = options.range {
             let outcomes = SeedRuns.run(scenario, range)
             let report = SeedsReport(scenario: scenario, range: range, outcomes: outcomes)
-            Output.write(request.isJSON ? report.json : report.text)
+            Output.write(options.isJSON ? report.json : report.text)
             failed = outcomes.first { $0.failure != nil }
         } else {
-            let seed = request.seed ?? UInt64.random(in: 1...999_999)
-            let outcome = run(scenario, seed: seed, isTraced: request.isTraced)
+            let seed = options.seed ?? UInt64.random(in: 1...999_999)
+            let outcome = run(scenario, seed: seed, isTraced: options.isTraced)
             let report = RunReport(scenario: scenario, outcome: outcome)
-            if !request.isTraced { Output.write(request.isJSON ? report.json : report.text) }
+            if !options.isTraced { Output.write(options.isJSON ? report.json : report.text) }
             failed = outcome.failure == nil ? nil : outcome
         }
         guard let failed, let failure = failed.failure else { return nil }
-        if !request.isTraced { shorten(scenario, failed) }
+        if !options.isTraced { printShrunk(scenario, failed, failure) }
         return "\(scenario.name): \(failure.line(seed: failed.seed))"
     }
 
     /// Runs a study, averaging over its own seeds unless the command line gives others.
-    private static func run(_ study: RoutingStudy, _ request: Request) -> String? {
+    private static func run(_ study: RoutingStudy, _ options: Options) -> String? {
         let range =
-            request.range ?? request.seed.map { SeedRange(first: $0, last: $0) }
+            options.range ?? options.seed.map { SeedRange(first: $0, last: $0) }
             ?? SeedRange(first: 1, last: UInt64(study.seeds))
         let report = StudyReport(table: StudyRuns.run(study, range), range: range)
-        Output.write(request.isJSON ? report.json : report.text)
+        Output.write(options.isJSON ? report.json : report.text)
         return report.failure.map { "\(study.name): \($0)" }
     }
 
@@ -95,9 +91,19 @@ package enum SimulateCommand {
         return outcome
     }
 
-    /// Prints the shortest scenario found that fails in the same way.
-    private static func shorten(_ scenario: Scenario, _ outcome: Outcome) {
-        guard let short = ScenarioMinimizer(scenario, outcome).result(ProgressLine(scenario.name)) else { return }
+    /// Approximate event budget for all shrinking runs together: a few seconds of work. Large scenarios are therefore not shrunk.
+    private static let shrinkEventBudget = 6_000_000
+    private static let maxShrinkRuns = 400
+
+    /// Prints the shortest scenario found that fails in the same way, unless the runs would take too long.
+    private static func printShrunk(_ scenario: Scenario, _ outcome: Outcome, _ failure: Failure) {
+        let runs = min(maxShrinkRuns, shrinkEventBudget / max(outcome.events, 1))
+        guard runs >= 10 else { return }
+        let progress = ProgressLine(scenario.name)
+        var shrinker = Shrinker(scenario, seed: outcome.seed, failure: failure, runs: runs)
+        let short = shrinker.shrink { runs, steps in progress.show("minimizing: \(runs) runs, \(steps) steps left") }
+            .scenario
+        progress.clear()
         Output.note("a shorter scenario that fails in the same way, with seed \(outcome.seed):\n\(short.render())")
     }
 }
@@ -116,31 +122,5 @@ private final class TraceBuffer {
     func flush() {
         Output.write(text)
         text = ""
-    }
-}
-
-/// Finds a shorter scenario that reproduces a run's failure.
-struct ScenarioMinimizer {
-    /// Approximate event budget for all runs together: a few seconds of work. Large scenarios are therefore not minimized.
-    private static let eventBudget = 6_000_000
-    private static let maximumRuns = 400
-
-    private let scenario: Scenario
-    private let outcome: Outcome
-
-    init(_ scenario: Scenario, _ outcome: Outcome) {
-        self.scenario = scenario
-        self.outcome = outcome
-    }
-
-    /// Returns nil if the runs would take too long or no shorter scenario is found.
-    func result(_ progress: ProgressLine) -> Scenario? {
-        guard let failure = outcome.failure else { return nil }
-        let runs = min(Self.maximumRuns, Self.eventBudget / max(outcome.events, 1))
-        guard runs >= 10 else { return nil }
-        var shrinker = Shrinker(scenario, seed: outcome.seed, failure: failure, runs: runs)
-        let shrunk = shrinker.shrink { runs, steps in progress.show("minimizing: \(runs) runs, \(steps) steps left") }
-        progress.clear()
-        return shrunk.scenario
     }
 }

@@ -22,7 +22,7 @@ struct StudyReport {
 
     /// The human-readable report.
     var text: String {
-        let sites = study.sites.reduce(0) { $0 + $1.count }
+        let sites = study.siteCount
         let load = ConfigurationCursor.text(of: study.load)
         var text = "\(study.name), \(seeds): \(sites) sites, \(study.requests) requests each, load \(load)\n\n"
         text += StudyColumns(table).text + "\n"
@@ -57,7 +57,7 @@ struct StudyReport {
                 "measured":\(jsonNumber(verdict.measured)),"\(kind)":\(jsonNumber(target))}
                 """
         }
-        let sites = study.sites.reduce(0) { $0 + $1.count }
+        let sites = study.siteCount
         return """
             {"study":\(Quoting.json(study.name)),"sites":\(sites),"requests":\(study.requests),\
             "seeds":{"first":\(range.first),"last":\(range.last)},"held":\(failure == nil),\

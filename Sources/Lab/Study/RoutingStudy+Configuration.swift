@@ -3,21 +3,22 @@ import Simulation
 
 extension RoutingStudy {
     /// Equal to the maximum number of candidates per model.
-    static let sitesAllowed = 64
-    static let viewsAllowed = 8
-    static let expectationsAllowed = 64
+    static let maxSites = 64
+    static let maxViews = 8
+    static let maxExpectations = 64
+
+    var siteCount: Int { sites.reduce(0) { $0 + $1.count } }
 
     package static func decode(_ fields: ConfigurationFields) -> RoutingStudy {
         var study = RoutingStudy(
             name: fields["study"].label(),
             description: fields["description"].string(length: 1...4096),
-            sites: fields["sites"].list(atLeast: 1, atMost: sitesAllowed, Sites.decode),
+            sites: fields["sites"].list(atLeast: 1, atMost: maxSites, Sites.decode),
             workload: Workload.decode(fields["workload"]),
             load: fields["load"].number(in: 0.01...10),
             views: views(fields["views"]))
-        let count = study.sites.reduce(0) { $0 + $1.count }
-        if count > sitesAllowed {
-            fields["sites"].fail("found \(count) sites; allowed: \(sitesAllowed) in all")
+        if study.siteCount > maxSites {
+            fields["sites"].fail("found \(study.siteCount) sites; allowed: \(maxSites) in all")
         }
         study.seeds = fields["seeds"].integer(in: 1...1000, default: study.seeds)
         study.skew = fields["skew"].number(in: 0...4, default: study.skew)
@@ -28,7 +29,7 @@ extension RoutingStudy {
         study.deaths = fields["deaths"].optional(Deaths.decode)
         study.walltimes = fields["walltimes"].optional(Walltimes.decode)
         if fields["placements"].isPresent { study.placements = placements(fields["placements"]) }
-        study.expectations = fields["expect"].list(atLeast: 1, atMost: expectationsAllowed) { item in
+        study.expectations = fields["expect"].list(atLeast: 1, atMost: maxExpectations) { item in
             item.object { StudyExpectation.decode($0, of: study) }
         }
         return study
@@ -36,7 +37,7 @@ extension RoutingStudy {
 
     private static func views(_ cursor: ConfigurationCursor) -> [Double] {
         let names = UniqueNames()
-        return cursor.list(atLeast: 1, atMost: viewsAllowed) { item in
+        return cursor.list(atLeast: 1, atMost: maxViews) { item in
             let seconds = item.number(in: 0.1...86_400, unit: "seconds")
             names.claim("\(seconds)", by: item)
             return seconds
@@ -56,9 +57,9 @@ extension RoutingStudy {
 }
 
 extension RoutingStudy.Sites {
-    package static func decode(_ cursor: ConfigurationCursor) -> RoutingStudy.Sites {
+    static func decode(_ cursor: ConfigurationCursor) -> RoutingStudy.Sites {
         cursor.object { fields in
-            var sites = RoutingStudy.Sites(count: fields["count"].integer(in: 1...RoutingStudy.sitesAllowed))
+            var sites = RoutingStudy.Sites(count: fields["count"].integer(in: 1...RoutingStudy.maxSites))
             sites.slots = fields["slots"].span(in: 1...10_000, default: sites.slots)
             sites.tokenSeconds = fields["tokenSeconds"].span(in: 1e-5...10, unit: "seconds", default: sites.tokenSeconds)
             sites.prefillTokensPerSecond = fields["prefillTokensPerSecond"].span(
@@ -123,13 +124,13 @@ extension StudyExpectation {
     }
 
     private static func bound(_ fields: ConfigurationFields) -> Bound {
-        let (most, least) = (fields["atMost"], fields["atLeast"])
-        if most.isPresent == least.isPresent {
-            let found = most.isPresent ? "atMost and atLeast" : "neither atMost nor atLeast"
+        let (atMost, atLeast) = (fields["atMost"], fields["atLeast"])
+        if atMost.isPresent == atLeast.isPresent {
+            let found = atMost.isPresent ? "atMost and atLeast" : "neither atMost nor atLeast"
             fields.cursor.fail("found \(found); allowed: one of them")
             return .atMost(0)
         }
-        return most.isPresent ? .atMost(most.number(in: 0...1e12)) : .atLeast(least.number(in: 0...1e12))
+        return atMost.isPresent ? .atMost(atMost.number(in: 0...1e12)) : .atLeast(atLeast.number(in: 0...1e12))
     }
 
     private static func placement(_ cursor: ConfigurationCursor, _ study: RoutingStudy) -> RoutingStudy.Placement {
