@@ -13,33 +13,33 @@ public struct ComputeSettings: Sendable, Equatable {
     /// How long the first task of a submit waits for others.
     public var coalesceSeconds = 0.03
     /// Maximum tasks per submit; the same value as in the SDK.
-    public var tasksPerSubmit = 128
+    public var maxTasksPerSubmit = 128
     /// Maximum size of a submit's body, in bytes; the service accepts 10 MB.
-    public var submitBytes = 10_000_000
+    public var maxSubmitBytes = 10_000_000
     /// Maximum in-flight submits per queue.
-    public var submitsInFlight = 3
+    public var maxSubmitsInFlight = 3
     public var submitTimeoutSeconds = 60.0
     /// Maximum attempts to submit a task, counting only service and network failures.
-    public var submitAttempts = 5
+    public var maxSubmitAttempts = 5
     /// How long to retry an endpoint that refuses to start because its previous process seems alive (`(SystemExit) 73`): three heartbeats.
     public var startRetrySeconds = 90.0
 
     /// Maximum tasks waiting to be submitted; further tasks are rejected.
-    public var queuedTasks = 2000
+    public var maxQueuedTasks = 2000
     /// Maximum tasks tracked, queued or submitted; further tasks are rejected.
-    public var heldTasks = 20_000
+    public var maxTrackedTasks = 20_000
     /// Maximum bytes of arguments retained for tasks that may still have to be submitted or resubmitted.
-    public var heldBytes = 256 << 20
+    public var maxRetainedBytes = 256 << 20
     /// Upper limit on a task's deadline.
-    public var longestDeadlineSeconds = 86_400.0
+    public var maxDeadlineSeconds = 86_400.0
 
     /// Maximum task ids per poll.
-    public var tasksPerPoll = 1000
+    public var maxTasksPerPoll = 1000
     public var pollTimeoutSeconds = 30.0
     /// Maximum size of a poll response, in bytes.
-    public var pollAnswerBytes = 64 << 20
+    public var maxPollResponseBytes = 64 << 20
     /// Maximum size of a result that an agent may send, in characters.
-    public var resultCharacters = 10_485_760
+    public var maxResultCharacters = 10_485_760
     /// Time between polls for a task by its age: `initialPollSeconds` in its first ten seconds, `pollSeconds` in its first minute,
     /// then slower up to `oldPollSeconds`.
     public var initialPollSeconds = 0.5
@@ -50,16 +50,16 @@ public struct ComputeSettings: Sendable, Equatable {
     /// Poll interval when only tasks without a waiting caller remain.
     public var lazyPollSeconds = 15.0
     /// How long a task without a waiting caller is still polled.
-    public var settledKeepSeconds = 120.0
+    public var settledRetentionSeconds = 120.0
     /// A task is lost once it has been unknown to the service for both this many polls and this many seconds.
     public var lostAfterPolls = 10
     public var lostAfterSeconds = 60.0
 
     /// The first and the longest wait after a failure; doubled each time, with jitter.
     public var backoffSeconds = 0.5
-    public var longestBackoffSeconds = 15.0
+    public var maxBackoffSeconds = 15.0
     /// The longest `Retry-After` that is obeyed.
-    public var longestRetryAfterSeconds = 120.0
+    public var maxRetryAfterSeconds = 120.0
 
     /// Maximum queued queries other than submits and polls (status, registration).
     public var maxPendingQueries = 256
@@ -77,10 +77,10 @@ public struct ComputeSettings: Sendable, Equatable {
         clamped.windowMarginSeconds = max(windowMarginSeconds, 0)
         clamped.pollReserve = min(max(pollReserve, 1), clamped.requestsPerWindow - 1)
         clamped.submitReserve = min(max(submitReserve, 1), clamped.requestsPerWindow - clamped.pollReserve)
-        clamped.tasksPerSubmit = max(tasksPerSubmit, 1)
-        clamped.submitsInFlight = max(submitsInFlight, 1)
-        clamped.submitAttempts = max(submitAttempts, 1)
-        clamped.tasksPerPoll = max(tasksPerPoll, 1)
+        clamped.maxTasksPerSubmit = max(maxTasksPerSubmit, 1)
+        clamped.maxSubmitsInFlight = max(maxSubmitsInFlight, 1)
+        clamped.maxSubmitAttempts = max(maxSubmitAttempts, 1)
+        clamped.maxTasksPerPoll = max(maxTasksPerPoll, 1)
         clamped.initialPollSeconds = max(initialPollSeconds, 0.01)
         clamped.pollSeconds = max(pollSeconds, clamped.initialPollSeconds)
         clamped.oldPollSeconds = max(oldPollSeconds, clamped.pollSeconds)

@@ -10,7 +10,6 @@ public struct ComputeStatistics: Sendable, Equatable {
     /// Remaining seconds for which all requests are paused after a 429.
     public var blockedSeconds = 0.0
 
-    public init() {}
 }
 
 /// Queued and running tasks of one endpoint.
@@ -21,14 +20,11 @@ public struct EndpointStatistics: Sendable, Equatable {
     public var outstanding = 0
     /// Submit requests since startup, each with one or more tasks.
     public var submits: UInt64 = 0
-    /// Seconds from enqueueing to submission for the latest task accepted in the last minute.
-    public var lastWaitSeconds: Double?
-    /// Median of that wait over the tasks accepted in the last minute.
+    /// Median seconds from enqueueing to submission, over the tasks accepted in the last minute.
     public var medianWaitSeconds: Double?
     /// How long a task enqueued now would wait to be submitted.
     public var queueDelaySeconds = 0.0
 
-    public init() {}
 }
 
 /// Totals since startup.
@@ -58,5 +54,4 @@ public struct ComputeCounters: Sendable, Equatable {
     /// Responses with status 429.
     public var throttled: UInt64 = 0
 
-    public init() {}
 }

@@ -52,11 +52,6 @@ public struct ComputeDetails: Sendable, Equatable {
     public var agentVersion: String?
     public var pythonVersion: String?
 
-    public init(executionSeconds: Double? = nil, agentVersion: String? = nil, pythonVersion: String? = nil) {
-        self.executionSeconds = executionSeconds
-        self.agentVersion = agentVersion
-        self.pythonVersion = pythonVersion
-    }
 }
 
 /// Why a Globus Compute operation failed. `message` is safe to show to users: it contains no token, path or site host.

@@ -32,13 +32,13 @@ public struct ResponseFrameDecoder: Sendable {
     }
 
     /// Maximum size of a data frame, in bytes. No streamed response has longer lines.
-    public static let dataBytes = 1 << 20
+    public static let maxDataBytes = 1 << 20
     /// Maximum size of any other frame, in bytes.
-    public static let noteBytes = 65_536
+    public static let maxControlBytes = 65_536
 
     private var header: [UInt8] = []
     private var kind = Kind.started
-    private var left = 0
+    private var remaining = 0
     private var controlPayload: [UInt8] = []
     private var isInsideFrame = false
     private var hasHead = false
@@ -61,23 +61,23 @@ public struct ResponseFrameDecoder: Sendable {
                 try begin()
             }
             if kind == .data {
-                if left == 0 {
+                if remaining == 0 {
                     isInsideFrame = false
                     continue
                 }
-                let count = min(left, bytes.count - position)
+                let count = min(remaining, bytes.count - position)
                 guard count > 0 else { return .needsMore }
                 let range = position..<position + count
                 position += count
-                left -= count
+                remaining -= count
                 dataCount += count
                 return .data(range)
             }
-            let count = min(left, bytes.count - position)
+            let count = min(remaining, bytes.count - position)
             controlPayload.append(contentsOf: bytes[position..<position + count])
             position += count
-            left -= count
-            guard left == 0 else { return .needsMore }
+            remaining -= count
+            guard remaining == 0 else { return .needsMore }
             isInsideFrame = false
             if kind == .error || kind == .end { hasEnded = true }
             let payload = controlPayload
@@ -90,7 +90,7 @@ public struct ResponseFrameDecoder: Sendable {
         guard !hasEnded else { throw Malformed(reason: "a frame follows the last one") }
         guard let found = Kind(rawValue: header[0]) else { throw Malformed(reason: "a frame of unknown kind \(header[0])") }
         let length = header[1...].reduce(0) { $0 << 8 | Int($1) }
-        let limit = found == .data ? Self.dataBytes : Self.noteBytes
+        let limit = found == .data ? Self.maxDataBytes : Self.maxControlBytes
         guard length <= limit else {
             throw Malformed(reason: "a frame of \(length) bytes, where \(limit) are allowed")
         }
@@ -103,7 +103,7 @@ public struct ResponseFrameDecoder: Sendable {
         case .started, .error: break
         }
         kind = found
-        left = length
+        remaining = length
         isInsideFrame = true
         header.removeAll(keepingCapacity: true)
     }

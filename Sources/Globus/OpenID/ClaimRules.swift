@@ -25,9 +25,9 @@ public struct ClaimRules: Sendable, Equatable {
     /// Allowed clock skew between the provider and this node, in seconds.
     static let skewSeconds: UInt64 = 60
     /// Size limits of an identity that is sent between nodes.
-    static let textBytes = 256
-    static let groupsLimit = 5000
-    static let assuranceLimit = 32
+    static let maxTextBytes = 256
+    static let maxGroups = 5000
+    static let maxAssuranceValues = 32
 
     /// Whether Globus uses this domain for its own users and service accounts.
     public static func isOfGlobus(domain: String) -> Bool {
@@ -73,16 +73,16 @@ public struct ClaimRules: Sendable, Equatable {
                 .filter { $0.hasPrefix("https://") }
             return GlobusIdentity(
                 subject: qualified(subject), username: name, identityProvider: issuer, domain: domain,
-                groups: Self.bounded(groups, Self.groupsLimit), policies: Self.bounded(assurance, Self.assuranceLimit),
+                groups: Self.bounded(groups, Self.maxGroups), policies: Self.bounded(assurance, Self.maxAssuranceValues),
                 authenticatedAt: Self.claim("auth_time", sources.reversed())?.count.flatMap { $0 > 0 ? $0 : nil },
-                expiresAt: token["exp"]?.count ?? WireValue.largestCount)
+                expiresAt: token["exp"]?.count ?? WireValue.maxCount)
         }
     }
 
     /// Prefixes a subject with the issuer. One that is too long or not printable is replaced by a second `#` and its digest.
     private func qualified(_ subject: String) -> String {
         let plain = "\(issuer)#\(subject)"
-        if isVisibleASCII(plain, atMost: Self.textBytes), !subject.hasPrefix("#") { return plain }
+        if isVisibleASCII(plain, atMost: Self.maxTextBytes), !subject.hasPrefix("#") { return plain }
         return "\(issuer)##\(Digest.hex(Digest.sha256(Array(subject.utf8))))"
     }
 
@@ -104,12 +104,12 @@ public struct ClaimRules: Sendable, Equatable {
         let isPlain = name.unicodeScalars.allSatisfy {
             $0.isASCII ? (33...126).contains($0.value) && !":/\\".unicodeScalars.contains($0) : $0.properties.isAlphabetic
         }
-        guard parts.count == 2, isPlain, name.utf8.count <= Self.textBytes, parts[0].contains(where: { $0 != "." }),
+        guard parts.count == 2, isPlain, name.utf8.count <= Self.maxTextBytes, parts[0].contains(where: { $0 != "." }),
             isVisibleASCII(domain, atMost: 253)
         else { return .failure(GlobusRefusal(.identity, "\(issuer) sent a user name that is not of the form NAME@DOMAIN")) }
         // A domain without a dot could be confused with a site, as in the name of that site's static token.
-        let isFree = domain.contains(".") && !reservedDomains.contains(domain) && !Self.isOfGlobus(domain: domain)
-        guard domains.contains("*") && isFree || domain != "*" && domains.contains(domain) else {
+        let isUnreserved = domain.contains(".") && !reservedDomains.contains(domain) && !Self.isOfGlobus(domain: domain)
+        guard domains.contains("*") && isUnreserved || domain != "*" && domains.contains(domain) else {
             return .failure(GlobusRefusal(.identity, "\(issuer) may not vouch for users of \(domain) at this node"))
         }
         return .success(("\(parts[0])@\(domain)", domain))
@@ -131,6 +131,6 @@ public struct ClaimRules: Sendable, Equatable {
     }
 
     private static func bounded(_ texts: [String], _ limit: Int) -> [String] {
-        Array(Set(texts.filter { $0.utf8.count <= textBytes }).sorted().prefix(limit))
+        Array(Set(texts.filter { $0.utf8.count <= maxTextBytes }).sorted().prefix(limit))
     }
 }

@@ -27,9 +27,9 @@ public struct OpenIDIssuer: Sendable {
         self.check = check
         var cache = TokenCacheSettings()
         (cache.cacheSeconds, cache.staleSeconds) = (settings.cacheSeconds, settings.staleSeconds)
-        cache.tokenBytes = OpenIDService.tokenBytes
+        cache.maxTokenBytes = OpenIDService.maxTokenBytes
         var policy = RetryPolicy()
-        policy.retries = 0
+        policy.maxRetries = 0
         opaque = TokenIntrospector(cache, clock: clock, policy: policy) { (token, _) throws(GlobusError) in
             try await check.introspect(token)
         }
@@ -149,7 +149,7 @@ public struct WebToken: Sendable {
 
     /// nil for an opaque token.
     public init?(_ token: [UInt8]) {
-        guard token.count <= OpenIDService.tokenBytes else { return nil }
+        guard token.count <= OpenIDService.maxTokenBytes else { return nil }
         let parts = token.split(separator: UInt8(ascii: "."), maxSplits: 3, omittingEmptySubsequences: false)
         func decoded(_ index: Int) -> [UInt8]? { try? Base64.decodeURL(String(decoding: parts[index], as: UTF8.self)) }
         guard parts.count == 3, let header = decoded(0).flatMap(WireValue.parseClaims), header.pairs != nil,
@@ -199,11 +199,11 @@ struct SigningKey: Sendable {
     let algorithms: [String]
     let key: PublicKey
 
-    static let limit = 64
+    static let maxKeys = 64
 
     /// Parses a key set, skipping encryption keys, weak keys and unsupported key types.
     static func all(in set: [WireValue], announced: [String]) -> [SigningKey] {
-        set.prefix(limit).compactMap { entry in
+        set.prefix(maxKeys).compactMap { entry in
             func number(_ name: String) -> [UInt8] {
                 entry[name]?.text.flatMap { try? Base64.decodeURL(String($0.prefix { $0 != "=" })) } ?? []
             }

@@ -51,7 +51,7 @@ struct OpenIDService: Sendable {
     let web: WebClient
 
     /// Maximum size of a token, in bytes. Entra's tokens contain up to 200 groups.
-    static let tokenBytes = 16_384
+    static let maxTokenBytes = 16_384
 
     func discover() async throws(GlobusError) -> OpenIDMetadata {
         let base = issuer.hasSuffix("/") ? String(issuer.dropLast()) : issuer
@@ -94,11 +94,11 @@ struct OpenIDService: Sendable {
         let request = WebRequest(
             method: body == nil ? "GET" : "POST", url: url,
             fields: (fields + [("Accept", "application/json")]).map { (name: $0.0, value: $0.1) }, body: body,
-            timeoutSeconds: AuthService.timeoutSeconds, answerBytes: AuthService.answerBytes)
-        let answer: WebResponse
-        do throws(WebError) { answer = try await web.send(request) } catch { throw GlobusError(error, issuer) }
-        guard (200..<300).contains(answer.status) else { throw GlobusError(answer, issuer) }
-        return answer.body
+            timeoutSeconds: AuthService.timeoutSeconds, answerBytes: AuthService.maxResponseBytes)
+        let response: WebResponse
+        do throws(WebError) { response = try await web.send(request) } catch { throw GlobusError(error, issuer) }
+        guard (200..<300).contains(response.status) else { throw GlobusError(response, issuer) }
+        return response.body
     }
 }
 
@@ -108,7 +108,7 @@ final class PublishedDocument<Value: Sendable>: Sendable {
     private typealias Fetch = Task<Result<Value, GlobusError>, Never>
 
     private struct State {
-        var known: (value: Value, at: UInt64)?
+        var cached: (value: Value, at: UInt64)?
         var fetch: Fetch?
         var endedAt: UInt64?
         var hasFailed = false
@@ -131,15 +131,15 @@ final class PublishedDocument<Value: Sendable>: Sendable {
     }
 
     func current() async throws(GlobusError) -> Value {
-        let (known, hasFailed) = state.withLock { ($0.known, $0.hasFailed) }
-        guard let known, case let age = (clock.monotonic() &- known.at) / 1_000_000_000, age < staleSeconds else {
+        let (cached, hasFailed) = state.withLock { ($0.cached, $0.hasFailed) }
+        guard let cached, case let age = (clock.monotonic() &- cached.at) / 1_000_000_000, age < staleSeconds else {
             return try await latest()
         }
-        if age < freshSeconds { return known.value }
+        if age < freshSeconds { return cached.value }
         let fetch = startFetch()
         // In an outage only the first callers wait.
-        if hasFailed { return known.value }
-        return (try? await fetch.value.get()) ?? known.value
+        if hasFailed { return cached.value }
+        return (try? await fetch.value.get()) ?? cached.value
     }
 
     func latest() async throws(GlobusError) -> Value { try await startFetch().value.get() }
@@ -153,13 +153,13 @@ final class PublishedDocument<Value: Sendable>: Sendable {
     }
 
     private func fetch(after endedAt: UInt64?) async -> Result<Value, GlobusError> {
-        if let endedAt, case let passed = Double(clock.monotonic() &- endedAt) / 1e9, passed < 1 {
-            await clock.sleep(1 - passed)
+        if let endedAt, case let elapsed = Double(clock.monotonic() &- endedAt) / 1e9, elapsed < 1 {
+            await clock.sleep(1 - elapsed)
         }
         let result: Result<Value, GlobusError>
         do throws(GlobusError) { result = .success(try await load()) } catch { result = .failure(error) }
         let (value, now) = (try? result.get(), clock.monotonic())
-        state.withLock { $0 = State(known: value.map { ($0, now) } ?? $0.known, endedAt: now, hasFailed: value == nil) }
+        state.withLock { $0 = State(cached: value.map { ($0, now) } ?? $0.cached, endedAt: now, hasFailed: value == nil) }
         return result
     }
 }
@@ -256,7 +256,7 @@ public struct OpenIDLogin: Sendable {
 
     private func token(_ grant: String, _ form: [(String, String)]) async throws(GlobusError) -> GlobusToken {
         let reply = try service.json(await post(.token, [("grant_type", grant)] + form))
-        guard let token = GlobusToken(reply, atMost: OpenIDService.tokenBytes) else {
+        guard let token = GlobusToken(reply, atMost: OpenIDService.maxTokenBytes) else {
             throw GlobusError(.protocolViolation, "\(service.issuer) returned an invalid response: no access token")
         }
         return token

@@ -18,19 +18,19 @@ public enum PackedBuffers {
             throw .limit("packed buffers of \(bytes.count) bytes; at most \(limits.bytes) are read")
         }
         var buffers: [String] = []
-        var at = 0
-        while at < bytes.count {
+        var position = 0
+        while position < bytes.count {
             guard buffers.count < limits.buffers else { throw .limit("more than \(limits.buffers) packed buffers") }
-            var scalars = try length(bytes, &at)
-            let start = at
+            var scalars = try length(bytes, &position)
+            let start = position
             while scalars > 0 {
-                guard at < bytes.count else { throw .malformed("a packed buffer is shorter than its length says") }
-                at += 1
+                guard position < bytes.count else { throw .malformed("a packed buffer is shorter than its length says") }
+                position += 1
                 // Skip continuation bytes.
-                while at < bytes.count, bytes[at] & 0xC0 == 0x80 { at += 1 }
+                while position < bytes.count, bytes[position] & 0xC0 == 0x80 { position += 1 }
                 scalars -= 1
             }
-            guard let buffer = String(validating: bytes[start..<at], as: UTF8.self) else {
+            guard let buffer = String(validating: bytes[start..<position], as: UTF8.self) else {
                 throw .malformed("a packed buffer is not UTF-8")
             }
             buffers.append(buffer)
@@ -38,17 +38,18 @@ public enum PackedBuffers {
         return buffers
     }
 
-    private static func length(_ bytes: [UInt8], _ at: inout Int) throws(WireError) -> Int {
-        let start = at
+    private static func length(_ bytes: [UInt8], _ position: inout Int) throws(WireError) -> Int {
+        let start = position
         var length = 0
-        while at < bytes.count, (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(bytes[at]), at - start < 9 {
-            length = length * 10 + Int(bytes[at] - UInt8(ascii: "0"))
-            at += 1
+        while position < bytes.count, (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(bytes[position]), position - start < 9
+        {
+            length = length * 10 + Int(bytes[position] - UInt8(ascii: "0"))
+            position += 1
         }
-        guard at > start, at < bytes.count, bytes[at] == UInt8(ascii: "\n"),
-            at - start == 1 || bytes[start] != UInt8(ascii: "0")
+        guard position > start, position < bytes.count, bytes[position] == UInt8(ascii: "\n"),
+            position - start == 1 || bytes[start] != UInt8(ascii: "0")
         else { throw .malformed("a packed buffer without its length at byte \(start)") }
-        at += 1
+        position += 1
         return length
     }
 }

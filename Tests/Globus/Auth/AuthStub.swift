@@ -1,10 +1,11 @@
 import Base
 import FoundationEssentials
-import Globus
 import Synchronization
 import Transport
 
-/// A stand-in for Globus Auth and Groups on a real socket; what it answers is up to the test.
+@testable import Globus
+
+/// A stand-in for Globus Auth and Groups on a real socket; the test supplies its responses.
 final class AuthStub: HTTPHandler {
     struct Request: Sendable, Equatable {
         var method: String
@@ -16,30 +17,30 @@ final class AuthStub: HTTPHandler {
         var body: String
     }
 
-    struct Answer: Sendable {
+    struct Response: Sendable {
         var status = 200
         var body: String
         var retryAfter: String?
     }
 
-    private let seen = Locked<[Request]>([])
-    private let answer: Locked<@Sendable (Request) async -> Answer>
+    private let received = Locked<[Request]>([])
+    private let handler: Locked<@Sendable (Request) async -> Response>
     private let socket: ListeningSocket
     private let worker: Worker
 
-    init(_ answer: @escaping @Sendable (Request) async -> Answer) async throws {
-        self.answer = Locked(answer)
+    init(_ handler: @escaping @Sendable (Request) async -> Response) async throws {
+        self.handler = Locked(handler)
         socket = try ListeningSocket.bind(SocketAddress(bytes: [127, 0, 0, 1], port: 0), count: 1)
         worker = try Worker(index: 0)
         worker.start()
         await worker.serve(socket, HTTPService(handler: self))
     }
 
-    var requests: [Request] { seen.withLock { $0 } }
-    var count: Int { seen.withLock { $0.count } }
+    var requests: [Request] { received.withLock { $0 } }
+    var count: Int { received.withLock { $0.count } }
     var services: GlobusServices { GlobusServices(everythingAt: "http://127.0.0.1:\(socket.address.port)") }
 
-    func answer(_ new: @escaping @Sendable (Request) async -> Answer) { answer.withLock { $0 = new } }
+    func setHandler(_ new: @escaping @Sendable (Request) async -> Response) { handler.withLock { $0 = new } }
     func stop() { worker.stop() }
 
     func handle(_ exchange: HTTPExchange) async {
@@ -53,10 +54,11 @@ final class AuthStub: HTTPHandler {
             let body = String(decoding: exchange.headBytes[range], as: UTF8.self)
             let request = Request(
                 method: method, target: target, accept: accept, authorization: authorization, contentType: type, body: body)
-            seen.withLock { $0.append(request) }
-            let answer = await answer.withLock { $0 }(request)
-            await exchange.respond(status: answer.status, contentType: "application/json", body: answer.body) { exchange in
-                if let seconds = answer.retryAfter { exchange.field("Retry-After", seconds) }
+            received.withLock { $0.append(request) }
+            let response = await handler.withLock { $0 }(request)
+            await exchange.respond(status: response.status, contentType: "application/json", body: response.body) {
+                exchange in
+                if let seconds = response.retryAfter { exchange.field("Retry-After", seconds) }
             }
         } catch { await exchange.respond(status: error.status, contentType: "text/plain", body: error.reason) }
     }
@@ -64,12 +66,12 @@ final class AuthStub: HTTPHandler {
     func refused(_ error: TransportError, from address: SocketAddress?) {}
 }
 
-/// Time that passes only when a test says so, or somebody sleeps.
+/// A clock that advances only through `advance` and `sleep`.
 final class AuthClock: Sendable {
     private let now = Atomic<UInt64>(1_000_000_000_000)
     static let start: UInt64 = 1_795_474_815
 
-    func pass(_ seconds: Double) { now.add(UInt64(seconds * 1e9), ordering: .sequentiallyConsistent) }
+    func advance(_ seconds: Double) { now.add(UInt64(seconds * 1e9), ordering: .sequentiallyConsistent) }
 
     var clock: GlobusClock {
         GlobusClock(
@@ -77,11 +79,11 @@ final class AuthClock: Sendable {
             wallSeconds: {
                 Self.start + (self.now.load(ordering: .sequentiallyConsistent) - 1_000_000_000_000) / 1_000_000_000
             },
-            sleep: { self.pass($0) })
+            sleep: { self.advance($0) })
     }
 }
 
-/// One request of the SDK and an answer to it.
+/// A request recorded from the SDK, with its response.
 struct GoldenExchange: Decodable, Sendable {
     var method, path: String
     var accept, authorization, contentType: String?
@@ -96,9 +98,9 @@ struct GoldenExchange: Decodable, Sendable {
         return (try? JSONDecoder().decode(File.self, from: data))?.exchanges ?? []
     }()
 
-    static func of(_ beginning: String) throws -> GoldenExchange {
-        guard let found = all.first(where: { $0.body.hasPrefix(beginning) }) else {
-            throw GlobusError(.configuration, "no golden exchange \(beginning)")
+    static func of(_ prefix: String) throws -> GoldenExchange {
+        guard let found = all.first(where: { $0.body.hasPrefix(prefix) }) else {
+            throw GlobusError(.configuration, "no golden exchange \(prefix)")
         }
         return found
     }
@@ -111,7 +113,7 @@ func gateway(_ secret: String = "gateway-secret") -> GlobusClient {
     GlobusClient(clientID: gatewayID) { () throws(GlobusError) in secret }
 }
 
-/// An introspection's answer in which a test changes what it is about; nil removes a member.
+/// A valid introspection response with the given members replaced; nil removes a member.
 func introspection(_ changes: [String: String?] = [:]) -> String {
     var members: [String: String] = [
         "active": "true", "scope": #""https://auth.globus.org/scopes/\#(gatewayID)/action_all""#, "sub": #""a1""#,

@@ -3,7 +3,7 @@ import Transport
 
 @testable import Globus
 
-/// What goes over the wire, beside what the SDK sends.
+/// Compares our requests with those recorded from the SDK.
 @Suite struct GoldenAuthTests {
     private func match(_ request: AuthStub.Request?, _ golden: GoldenExchange) {
         #expect(request?.method == golden.method && request?.target == golden.path)
@@ -13,18 +13,18 @@ import Transport
     }
 
     @Test(arguments: ["token=Ag-alice", "token=Ag-expired", "token=Ag-service"])
-    func introspections(_ beginning: String) async throws {
-        let golden = try GoldenExchange.of(beginning)
-        let stub = try await AuthStub { _ in AuthStub.Answer(status: golden.status, body: golden.answer) }
+    func introspections(_ prefix: String) async throws {
+        let golden = try GoldenExchange.of(prefix)
+        let stub = try await AuthStub { _ in AuthStub.Response(status: golden.status, body: golden.answer) }
         defer { stub.stop() }
         var settings = IntrospectionSettings(client: gateway())
         settings.policies = [examplePolicy]
         let introspector = TokenIntrospector(
             settings: settings, services: stub.services, web: WebClient(), clock: AuthClock().clock)
-        let token = String(beginning.dropFirst("token=".count))
-        let answer = await introspector.identify(Array(token.utf8))
+        let token = String(prefix.dropFirst("token=".count))
+        let result = await introspector.identify(Array(token.utf8))
         match(stub.requests.first, golden)
-        switch (token, answer) {
+        switch (token, result) {
         case ("Ag-alice", .active(let identity)):
             #expect(identity.username == "alice@anl.gov" && identity.domain == "anl.gov")
             #expect(identity.subject == "a11ce000-0000-4000-8000-000000000001")
@@ -35,13 +35,13 @@ import Transport
             #expect(identity.isServiceAccount && identity.subject == "33333333-3333-4333-8333-333333333333")
             #expect(identity.authenticatedAt == nil)
         case ("Ag-expired", .refused(let refusal)): #expect(refusal.reason == .inactive && refusal.status == 401)
-        default: Issue.record("\(token): \(answer)")
+        default: Issue.record("\(token): \(result)")
         }
     }
 
-    @Test func theNodesOwnToken() async throws {
+    @Test func clientCredentials() async throws {
         let golden = try GoldenExchange.of("grant_type=client_credentials&scope=https")
-        let stub = try await AuthStub { _ in AuthStub.Answer(status: golden.status, body: golden.answer) }
+        let stub = try await AuthStub { _ in AuthStub.Response(status: golden.status, body: golden.answer) }
         defer { stub.stop() }
         let client = GlobusClient(clientID: "22222222-2222-4222-8222-222222222222") { () throws(GlobusError) in "node-secret"
         }
@@ -53,9 +53,9 @@ import Transport
         match(stub.requests.first, golden)
     }
 
-    @Test func aWrongSecretIsToldByItsSetting() async throws {
+    @Test func wrongSecretErrorNamesTheSetting() async throws {
         let golden = try GoldenExchange.of("grant_type=client_credentials&scope=openid")
-        let stub = try await AuthStub { _ in AuthStub.Answer(status: golden.status, body: golden.answer) }
+        let stub = try await AuthStub { _ in AuthStub.Response(status: golden.status, body: golden.answer) }
         defer { stub.stop() }
         let token = ClientToken(
             client: gateway("wrong"), scope: "openid", resourceServer: "auth.globus.org", services: stub.services,
@@ -67,15 +67,15 @@ import Transport
         #expect(stub.count == 1)
     }
 
-    /// Ours asks for the one scope it needs; the rest is the SDK's.
+    /// We request only the scope we need; otherwise the requests equal the SDK's.
     @Test func groupsThroughADependentToken() async throws {
         let alice = try GoldenExchange.of("token=Ag-alice")
         let dependent = try GoldenExchange.of("grant_type=urn%3Aglobus")
         let all = GoldenExchange.all
-        let mine = try #require(all.first { $0.path.hasSuffix("my_groups") })
+        let myGroups = try #require(all.first { $0.path.hasSuffix("my_groups") })
         let stub = try await AuthStub { request in
-            if request.target.contains("my_groups") { return AuthStub.Answer(body: mine.answer) }
-            return AuthStub.Answer(body: request.target.hasSuffix("introspect") ? alice.answer : dependent.answer)
+            if request.target.contains("my_groups") { return AuthStub.Response(body: myGroups.answer) }
+            return AuthStub.Response(body: request.target.hasSuffix("introspect") ? alice.answer : dependent.answer)
         }
         defer { stub.stop() }
         var settings = IntrospectionSettings(client: gateway())
@@ -92,7 +92,7 @@ import Transport
         let scope = "urn%3Aglobus%3Aauth%3Ascope%3Agroups.api.globus.org%3Aview_my_groups_and_memberships"
         #expect(requests[1].body == dependent.body + "&scope=" + scope)
         #expect(requests[1].authorization == dependent.authorization)
-        #expect(requests[2].target == mine.path + "?statuses=active")
-        #expect(requests[2].authorization == mine.authorization && requests[2].accept == mine.accept)
+        #expect(requests[2].target == myGroups.path + "?statuses=active")
+        #expect(requests[2].authorization == myGroups.authorization && requests[2].accept == myGroups.accept)
     }
 }

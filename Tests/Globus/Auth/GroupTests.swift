@@ -18,12 +18,12 @@ private let token = #"[{"access_token":"G1","resource_server":"groups.api.globus
         return await introspector.identify(Array("a".utf8))
     }
 
-    private func stub(_ dependent: AuthStub.Answer, _ groups: @escaping @Sendable (AuthStub.Request) -> AuthStub.Answer)
+    private func stub(_ dependent: AuthStub.Response, _ groups: @escaping @Sendable (AuthStub.Request) -> AuthStub.Response)
         async throws -> AuthStub
     {
         try await AuthStub { request in
             if request.target.contains("my_groups") { return groups(request) }
-            return request.target.hasSuffix("introspect") ? AuthStub.Answer(body: introspection()) : dependent
+            return request.target.hasSuffix("introspect") ? AuthStub.Response(body: introspection()) : dependent
         }
     }
 
@@ -32,7 +32,7 @@ private let token = #"[{"access_token":"G1","resource_server":"groups.api.globus
             #"{"id":"g-\#($0)","my_memberships":[{"status":"\#($0)"}]}"#
         }
         let body = "[\(groups.joined(separator: ",")),{\"id\":\"g-none\"},{\"my_memberships\":[{\"status\":\"active\"}]},7]"
-        let stub = try await stub(AuthStub.Answer(body: token)) { _ in AuthStub.Answer(body: body) }
+        let stub = try await stub(AuthStub.Response(body: token)) { _ in AuthStub.Response(body: body) }
         defer { stub.stop() }
         guard case .active(let identity) = await identify(stub) else {
             Issue.record("not active")
@@ -42,11 +42,11 @@ private let token = #"[{"access_token":"G1","resource_server":"groups.api.globus
     }
 
     @Test(arguments: [
-        AuthStub.Answer(status: 503, body: ""), AuthStub.Answer(status: 401, body: ""), AuthStub.Answer(body: "{}"),
-        AuthStub.Answer(body: "x"),
+        AuthStub.Response(status: 503, body: ""), AuthStub.Response(status: 401, body: ""), AuthStub.Response(body: "{}"),
+        AuthStub.Response(body: "x"),
     ])
-    func withoutGroupsNothingIsKnown(_ answer: AuthStub.Answer) async throws {
-        let stub = try await stub(AuthStub.Answer(body: token)) { _ in answer }
+    func groupsFailureMakesTheResultUnavailable(_ response: AuthStub.Response) async throws {
+        let stub = try await stub(AuthStub.Response(body: token)) { _ in response }
         defer { stub.stop() }
         guard case .unavailable = await identify(stub) else {
             Issue.record("not unavailable")
@@ -54,14 +54,14 @@ private let token = #"[{"access_token":"G1","resource_server":"groups.api.globus
         }
     }
 
-    @Test func aDeadDependentTokenIsReplacedOnce() async throws {
+    @Test func rejectedDependentTokenIsReplacedOnce() async throws {
         let calls = Locked(0)
-        let stub = try await stub(AuthStub.Answer(body: token)) { _ in
+        let stub = try await stub(AuthStub.Response(body: token)) { _ in
             let isFirst = calls.withLock { calls -> Bool in
                 calls += 1
                 return calls == 1
             }
-            return isFirst ? AuthStub.Answer(status: 401, body: "{}") : AuthStub.Answer(body: "[]")
+            return isFirst ? AuthStub.Response(status: 401, body: "{}") : AuthStub.Response(body: "[]")
         }
         defer { stub.stop() }
         guard case .active = await identify(stub) else {
@@ -72,8 +72,8 @@ private let token = #"[{"access_token":"G1","resource_server":"groups.api.globus
     }
 
     @Test func missingConsentIsARefusal() async throws {
-        let stub = try await stub(AuthStub.Answer(status: 400, body: #"{"error":"invalid_grant"}"#)) { _ in
-            AuthStub.Answer(body: "[]")
+        let stub = try await stub(AuthStub.Response(status: 400, body: #"{"error":"invalid_grant"}"#)) { _ in
+            AuthStub.Response(body: "[]")
         }
         defer { stub.stop() }
         guard case .refused(let refusal) = await identify(stub) else {

@@ -5,7 +5,7 @@ import Transport
 
 @Suite struct LoginTests {
     /// RFC 7636 appendix B.
-    @Test func theChallengeIsTheStandards() {
+    @Test func challengeMatchesTheRFC() {
         #expect(
             LoginChallenge.challenge("dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk")
                 == "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM")
@@ -14,7 +14,7 @@ import Transport
 
     @Test func theNativeFlow() async throws {
         let stub = try await AuthStub { _ in
-            AuthStub.Answer(
+            AuthStub.Response(
                 body:
                     #"{"access_token":"A","refresh_token":"R","resource_server":"a","expires_in":10,"other_tokens":[{"access_token":"B","resource_server":"b"}]}"#
             )
@@ -45,8 +45,8 @@ import Transport
         #expect(stub.requests.allSatisfy { $0.authorization == nil })
     }
 
-    @Test func aPagesFlowShowsItsSecretToGlobusOnly() async throws {
-        let stub = try await AuthStub { _ in AuthStub.Answer(status: 400, body: #"{"error":"invalid_grant"}"#) }
+    @Test func webLoginSendsItsSecretOnlyToGlobus() async throws {
+        let stub = try await AuthStub { _ in AuthStub.Response(status: 400, body: #"{"error":"invalid_grant"}"#) }
         defer { stub.stop() }
         let login = WebLogin(
             client: gateway("sEcReT"), scopes: ["s"], redirectURI: "https://n/login", services: stub.services,

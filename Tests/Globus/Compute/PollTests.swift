@@ -2,11 +2,11 @@ import Testing
 
 @testable import Globus
 
-/// How results are asked for, and what becomes of tasks that have none.
+/// Polling for results, and tasks that never get one.
 struct PollTests {
     @Test func nothingOutstandingMeansNoPoll() {
         var service = VirtualService()
-        service.at(0, .order(.test()))
+        service.at(0, .task(.test()))
         service.run(seconds: 20)
         let polls = service.polls.count
         #expect(polls > 0)
@@ -17,7 +17,7 @@ struct PollTests {
 
     @Test func allOutstandingTasksShareAPoll() {
         var service = VirtualService()
-        for index in 0..<30 { service.at(0, .order(.test(endpoint: "e\(index % 3)"))) }
+        for index in 0..<30 { service.at(0, .task(.test(endpoint: "e\(index % 3)"))) }
         service.run(seconds: 4)
         #expect(service.polls.last?.ids.count == 30)
     }
@@ -26,7 +26,7 @@ struct PollTests {
     @Test func pollsGetRarerWithAge() {
         var service = VirtualService()
         service.report = { _, age in age >= 400 ? .succeeded("11\n1") : .pending }
-        service.at(0, .order(.test(deadlineSeconds: 500)))
+        service.at(0, .task(.test(deadlineSeconds: 500)))
         service.run(seconds: 500)
         func polls(_ from: Double, _ to: Double) -> Int {
             let start = service.submits[0].at
@@ -39,10 +39,10 @@ struct PollTests {
 
     @Test func idsPerPollAreBoundedAndTakeTurns() {
         var settings = ComputeSettings()
-        settings.tasksPerPoll = 10
+        settings.maxTasksPerPoll = 10
         var service = VirtualService(settings)
         service.report = { _, age in age >= 30 ? .succeeded("11\n1") : .pending }
-        for _ in 0..<25 { service.at(0, .order(.test())) }
+        for _ in 0..<25 { service.at(0, .task(.test())) }
         service.run(seconds: 20)
         #expect(service.polls.allSatisfy { $0.ids.count <= 10 })
         #expect(Set(service.polls.prefix(3).flatMap(\.ids)).count == 25)
@@ -53,7 +53,7 @@ struct PollTests {
     @Test func idsThatAreLeftOutArePending() {
         var service = VirtualService()
         service.report = { id, age in id == "t1" && age < 20 ? nil : age >= 5 ? .succeeded("11\n1") : .pending }
-        for _ in 0..<2 { service.at(0, .order(.test())) }
+        for _ in 0..<2 { service.at(0, .task(.test())) }
         service.run(seconds: 60)
         #expect(service.submits.count == 1)
         #expect(service.outcomes == [1: [.result("11\n1", .init())], 2: [.result("11\n1", .init())]])
@@ -62,7 +62,7 @@ struct PollTests {
     @Test func aTaskTheServiceForgotIsSubmittedOnceMore() {
         var service = VirtualService()
         service.report = { id, age in id == "t1" ? nil : age >= 5 ? .succeeded("11\n1") : .pending }
-        service.at(0, .order(.test()))
+        service.at(0, .task(.test()))
         service.run(seconds: 200)
         #expect(service.submits.count == 2)
         let waited = service.submits[1].at.seconds(since: service.submits[0].at)
@@ -75,7 +75,7 @@ struct PollTests {
         for isStarted in [false, true] {
             var service = VirtualService()
             service.report = { _, _ in nil }
-            service.at(0, .order(.test(deadlineSeconds: 1000)))
+            service.at(0, .task(.test(deadlineSeconds: 1000)))
             if isStarted { service.at(2, .started(1)) }
             service.run(seconds: 500)
             #expect(service.submits.count == (isStarted ? 1 : 2))
@@ -91,7 +91,7 @@ struct PollTests {
     @Test(arguments: [400, 403, 404]) func anUnknownIDDoesNotHideTheOthers(_ status: Int) {
         var service = VirtualService()
         service.onPoll = { _, ids in ids.contains("t7") ? CallFailure(kind: .status(status), code: "TASK_NOT_FOUND") : nil }
-        for _ in 0..<20 { service.at(0, .order(.test(deadlineSeconds: 400))) }
+        for _ in 0..<20 { service.at(0, .task(.test(deadlineSeconds: 400))) }
         service.run(seconds: 60)
         #expect(service.outcomes.count == 19)
         service.run(seconds: 200)
@@ -100,10 +100,10 @@ struct PollTests {
         #expect(service.isEmpty)
     }
 
-    @Test func anAnswerThatIsTooLongIsAskedForInParts() {
+    @Test func oversizedPollIsSplit() {
         var service = VirtualService()
         service.onPoll = { _, ids in ids.count > 3 || ids == ["t2"] ? CallFailure(kind: .tooLong) : nil }
-        for _ in 0..<16 { service.at(0, .order(.test())) }
+        for _ in 0..<16 { service.at(0, .task(.test())) }
         service.run(seconds: 100)
         #expect(service.outcomes.count == 16)
         let results = service.outcomes.filter { $0.value == [.result("11\n1", ComputeDetails())] }
@@ -113,7 +113,7 @@ struct PollTests {
     @Test func oneResultThatIsTooLongAloneFailsAlone() {
         var service = VirtualService()
         service.onPoll = { _, ids in ids.contains("t2") ? CallFailure(kind: .tooLong) : nil }
-        for _ in 0..<4 { service.at(0, .order(.test())) }
+        for _ in 0..<4 { service.at(0, .task(.test())) }
         service.run(seconds: 100)
         guard case .failed(let text, _)? = service.outcomes[2]?.first else {
             Issue.record("not failed")
@@ -131,7 +131,7 @@ struct PollTests {
     func pollsThatFailAreRepeated(_ failure: CallFailure) {
         var service = VirtualService()
         service.onPoll = { index, _ in index < 4 ? failure : nil }
-        service.at(0, .order(.test()))
+        service.at(0, .task(.test()))
         service.run(seconds: 60)
         #expect(service.outcomes == [1: [.result("11\n1", .init())]])
         #expect(service.submits.count == 1)
@@ -145,7 +145,7 @@ struct PollTests {
             service.report = { id, age in
                 age < 3 ? .pending : id == "t1" ? .failed("WorkerLost", isWorkerLost: true) : .succeeded("11\n1")
             }
-            service.at(0, .order(.test()))
+            service.at(0, .task(.test()))
             if isStarted { service.at(1, .started(1)) }
             service.run(seconds: 60)
             #expect(service.submits.count == submits)
@@ -154,10 +154,10 @@ struct PollTests {
         }
     }
 
-    @Test func aLostWorkerTwiceIsToldAsSuch() {
+    @Test func secondLostWorkerFailsTheTask() {
         var service = VirtualService()
         service.report = { _, age in age < 3 ? .pending : .failed("WorkerLost", isWorkerLost: true) }
-        service.at(0, .order(.test()))
+        service.at(0, .task(.test()))
         service.run(seconds: 60)
         #expect(service.submits.count == 2)
         #expect(service.outcomes == [1: [.failed("WorkerLost", .init())]])
@@ -166,20 +166,19 @@ struct PollTests {
     @Test func aFunctionThatRaisedIsNotRepeated() {
         var service = VirtualService()
         service.report = { _, _ in .failed("ValueError: no", isWorkerLost: false) }
-        service.at(0, .order(.test()))
+        service.at(0, .task(.test()))
         service.run(seconds: 60)
         #expect(service.submits.count == 1)
         #expect(service.outcomes == [1: [.failed("ValueError: no", .init())]])
         #expect(service.isEmpty)
     }
 
-    /// FIRST's functions say that they are done before their result is there: it is looked for soon, not as seldom as that of a task
-    /// whose callback tells of its end.
+    /// FIRST's functions report their end before the result is available, so such a task is then polled frequently.
     @Test(arguments: [false, true])
-    func aTaskThatSaysThatItIsDoneIsAskedForSoon(_ isEnding: Bool) {
+    func endingTaskIsPolledSoon(_ isEnding: Bool) {
         var service = VirtualService()
         service.report = { _, age in age >= 33 ? .succeeded("11\n1") : .pending }
-        service.at(0, .order(.test()))
+        service.at(0, .task(.test()))
         service.at(1, .started(1))
         if isEnding { service.at(30, .ending(1)) }
         let notifiedAt = service.now.adding(seconds: 30)

@@ -3,17 +3,17 @@ import Testing
 @testable import Globus
 
 struct RequestWindowTests {
-    private func window(_ seconds: [Double], kind: RequestKind = .submit, allowed: Int = 20) -> RequestWindow {
-        var window = RequestWindow(allowed: allowed, seconds: 10)
+    private func window(_ seconds: [Double], kind: RequestKind = .submit, limit: Int = 20) -> RequestWindow {
+        var window = RequestWindow(limit: limit, seconds: 10)
         for at in seconds { window.take(kind, at: at.nanoseconds) }
         return window
     }
 
-    @Test func forgetsExactlyAtItsEnd() {
+    @Test func entriesExpireExactlyAtTheEndOfTheWindow() {
         var window = window([1, 2])
-        window.forget(at: 11.0.nanoseconds - 1)
+        window.removeExpired(at: 11.0.nanoseconds - 1)
         #expect(window.used == 2)
-        window.forget(at: 11.0.nanoseconds)
+        window.removeExpired(at: 11.0.nanoseconds)
         #expect(window.used == 1)
     }
 
@@ -32,15 +32,15 @@ struct RequestWindowTests {
 
     /// Fifteen requests left and none leaves the window soon: two thirds of a second between them.
     @Test func spreadsWhatIsLeftEvenly() {
-        #expect(window([0]).evenSeconds(since: 0, keeping: 5, for: .poll) == 10.0 / 15)
-        #expect(window([]).evenSeconds(since: 0, keeping: 5, for: .poll) == 0)
+        #expect(window([0]).evenIntervalSeconds(since: 0, keeping: 5, for: .poll) == 10.0 / 15)
+        #expect(window([]).evenIntervalSeconds(since: 0, keeping: 5, for: .poll) == 0)
     }
 
     /// What leaves the window is used as it leaves.
     @Test func anEvenUseStaysAsItIs() {
         let even = (0..<15).map { Double($0) * 10 / 15 }
         let window = window(even)
-        let pace = window.evenSeconds(since: even[14].nanoseconds, keeping: 5, for: .poll)
+        let pace = window.evenIntervalSeconds(since: even[14].nanoseconds, keeping: 5, for: .poll)
         #expect(abs(pace - 10.0 / 15) < 1e-6)
     }
 

@@ -10,12 +10,12 @@ struct ServiceTests {
     @Test func aTaskIsSubmittedPolledAndDone() async throws {
         let stub = try await StubCompute { index, request in
             request.path.hasSuffix("/submit")
-                ? submitAnswer(index == 0 ? "dc75b8aa-77a6-4ce3-afdd-25ccbdefd846" : "t2")
-                : pollAnswer(success("dc75b8aa-77a6-4ce3-afdd-25ccbdefd846"), success("t2"))
+                ? submitResponse(index == 0 ? "dc75b8aa-77a6-4ce3-afdd-25ccbdefd846" : "t2")
+                : pollResponse(success("dc75b8aa-77a6-4ce3-afdd-25ccbdefd846"), success("t2"))
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        let task = try service.order()
+        let task = try service.submitTask()
         #expect(await task.outcome() == .result("11\n{\"x\": 1}", ComputeDetails()))
         #expect(task.taskID == "dc75b8aa-77a6-4ce3-afdd-25ccbdefd846")
         #expect(task.resubmissions == 0)
@@ -30,7 +30,7 @@ struct ServiceTests {
         let poll = try #require(stub.requests("/batch_status").first)
         #expect(poll.body == #"{"task_ids": ["dc75b8aa-77a6-4ce3-afdd-25ccbdefd846"]}"#)
         // The group that the service made is used again.
-        _ = try await service.order().outcome()
+        _ = try await service.submitTask().outcome()
         #expect(
             stub.requests("/submit")[1].body.contains(#""task_group_id": "f38f3d35-6cfa-44fe-88fa-71cc5bc639bf""#))
         #expect(service.isEmpty)
@@ -49,9 +49,9 @@ struct ServiceTests {
         // The fiftieth ends the wait for more.
         let service = ComputeService.test(stub) {
             $0.coalesceSeconds = 60
-            $0.tasksPerSubmit = 50
+            $0.maxTasksPerSubmit = 50
         }
-        let tasks = try (0..<50).map { _ in try service.order() }
+        let tasks = try (0..<50).map { _ in try service.submitTask() }
         for task in tasks { #expect(await task.outcome() == .result("11\n{\"x\": 1}", ComputeDetails())) }
         #expect(stub.requests("/submit").count == 1)
         #expect(service.figures.counters.results == 50)
@@ -60,12 +60,12 @@ struct ServiceTests {
 
     @Test func aSubmitWhoseConnectionBreaksIsRepeatedOnce() async throws {
         let stub = try await StubCompute { index, request in
-            guard request.path.hasSuffix("/submit") else { return pollAnswer(success("t1")) }
-            return index == 0 ? .broken : submitAnswer("t1")
+            guard request.path.hasSuffix("/submit") else { return pollResponse(success("t1")) }
+            return index == 0 ? .broken : submitResponse("t1")
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        let task = try service.order()
+        let task = try service.submitTask()
         #expect(await task.outcome() == .result("11\n{\"x\": 1}", ComputeDetails()))
         #expect(task.resubmissions == 1)
         #expect(stub.requests("/submit").count == 2)
@@ -73,36 +73,36 @@ struct ServiceTests {
 
     @Test func retryAfterIsHonoured() async throws {
         let stub = try await StubCompute { index, request in
-            guard request.path.hasSuffix("/submit") else { return pollAnswer(success("t1")) }
+            guard request.path.hasSuffix("/submit") else { return pollResponse(success("t1")) }
             return index == 0
-                ? .json(429, #"{"code": "TOO_MANY_REQUESTS", "reason": "slow"}"#, retryAfter: "1") : submitAnswer("t1")
+                ? .json(429, #"{"code": "TOO_MANY_REQUESTS", "reason": "slow"}"#, retryAfter: "1") : submitResponse("t1")
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        let begun = ContinuousClock.now
-        let task = try service.order()
+        let start = ContinuousClock.now
+        let task = try service.submitTask()
         #expect(await task.outcome() == .result("11\n{\"x\": 1}", ComputeDetails()))
-        #expect(ContinuousClock.now - begun >= .seconds(1))
+        #expect(ContinuousClock.now - start >= .seconds(1))
         #expect(service.figures.counters.throttled == 1)
     }
 
     @Test func aTokenThatIsRefusedIsRenewed() async throws {
         let stub = try await StubCompute { _, request in
             guard request.authorization == "Bearer token-2" else { return .json(401, #"{"code": "INVALID_AUTH_TOKEN"}"#) }
-            return request.path.hasSuffix("/submit") ? submitAnswer("t1") : pollAnswer(success("t1"))
+            return request.path.hasSuffix("/submit") ? submitResponse("t1") : pollResponse(success("t1"))
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        #expect(try await service.order().outcome() == .result("11\n{\"x\": 1}", ComputeDetails()))
+        #expect(try await service.submitTask().outcome() == .result("11\n{\"x\": 1}", ComputeDetails()))
         #expect(stub.requests("/submit").map(\.authorization) == ["Bearer token-1", "Bearer token-2"])
     }
 
     @Test func aReplyWithWrongCountsIsRefused() async throws {
-        let stub = try await StubCompute { _, _ in submitAnswer("t1", "t2") }
+        let stub = try await StubCompute { _, _ in submitResponse("t1", "t2") }
         defer { stub.stop() }
         let logs = Logs()
         let service = ComputeService.test(stub, logs: logs)
-        guard case .refused(let failure) = try await service.order().outcome() else {
+        guard case .refused(let failure) = try await service.submitTask().outcome() else {
             Issue.record("not refused")
             return
         }
@@ -114,11 +114,11 @@ struct ServiceTests {
     @Test func aResultOfElevenMegabytesIsTooLarge() async throws {
         let large = String(repeating: "a", count: 11 << 20)
         let stub = try await StubCompute { _, request in
-            request.path.hasSuffix("/submit") ? submitAnswer("t1") : pollAnswer(success("t1", large))
+            request.path.hasSuffix("/submit") ? submitResponse("t1") : pollResponse(success("t1", large))
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        guard case .failed(let text, _) = try await service.order().outcome() else {
+        guard case .failed(let text, _) = try await service.submitTask().outcome() else {
             Issue.record("not failed")
             return
         }
@@ -128,14 +128,14 @@ struct ServiceTests {
         #expect(service.isEmpty)
     }
 
-    @Test func anAnswerBeyondTheLimitIsNotRead() async throws {
+    @Test func oversizedResponseIsNotRead() async throws {
         let large = String(repeating: "a", count: 300_000)
         let stub = try await StubCompute { _, request in
-            request.path.hasSuffix("/submit") ? submitAnswer("t1") : pollAnswer(success("t1", large))
+            request.path.hasSuffix("/submit") ? submitResponse("t1") : pollResponse(success("t1", large))
         }
         defer { stub.stop() }
-        let service = ComputeService.test(stub) { $0.pollAnswerBytes = 100_000 }
-        guard case .failed(let text, _) = try await service.order().outcome() else {
+        let service = ComputeService.test(stub) { $0.maxPollResponseBytes = 100_000 }
+        guard case .failed(let text, _) = try await service.submitTask().outcome() else {
             Issue.record("not failed")
             return
         }
@@ -144,38 +144,38 @@ struct ServiceTests {
 
     @Test func aPollThatOmitsIDsIsRepeated() async throws {
         let stub = try await StubCompute { index, request in
-            guard !request.path.hasSuffix("/submit") else { return submitAnswer("t1") }
-            return index < 3 ? pollAnswer() : pollAnswer(success("t1"))
+            guard !request.path.hasSuffix("/submit") else { return submitResponse("t1") }
+            return index < 3 ? pollResponse() : pollResponse(success("t1"))
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        #expect(try await service.order().outcome() == .result("11\n{\"x\": 1}", ComputeDetails()))
+        #expect(try await service.submitTask().outcome() == .result("11\n{\"x\": 1}", ComputeDetails()))
         #expect(stub.requests("/batch_status").count == 4)
     }
 
     @Test func aTaskThatNeverEndsMeetsItsDeadline() async throws {
         let stub = try await StubCompute { _, request in
             request.path.hasSuffix("/submit")
-                ? submitAnswer("t1") : pollAnswer(#""t1": {"task_id": "t1", "status": "waiting-for-nodes"}"#)
+                ? submitResponse("t1") : pollResponse(#""t1": {"task_id": "t1", "status": "waiting-for-nodes"}"#)
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        #expect(try await service.order(deadlineSeconds: 0.4).outcome() == .deadline)
-        // The answer to its submit may be yet to come.
+        #expect(try await service.submitTask(deadlineSeconds: 0.4).outcome() == .deadline)
+        // Its submit may still be in flight.
         while !service.isEmpty { await Task.yield() }
     }
 
-    @Test func aFunctionThatRaisedIsToldWithItsTraceback() async throws {
+    @Test func exceptionIsReportedWithItsTraceback() async throws {
         let stub = try await StubCompute { _, request in
             request.path.hasSuffix("/submit")
-                ? submitAnswer("t1")
-                : pollAnswer(
+                ? submitResponse("t1")
+                : pollResponse(
                     #""t1": {"task_id": "t1", "status": "FAILED", "exception": "Traceback:\nException: API request failed with status code: 404\nResponse text: {}\n", "details": {"task_transitions": {"execution-start": 1.5, "execution-end": 2.0}}}"#
                 )
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        guard case .failed(let text, let details) = try await service.order().outcome() else {
+        guard case .failed(let text, let details) = try await service.submitTask().outcome() else {
             Issue.record("not failed")
             return
         }
@@ -183,34 +183,34 @@ struct ServiceTests {
         #expect(details.executionSeconds == 0.5)
     }
 
-    @Test func whatIsSettledIsReleasedAtOnce() async throws {
+    @Test func settledTaskIsReleasedAtOnce() async throws {
         let stub = try await StubCompute { _, request in
-            request.path.hasSuffix("/submit") ? submitAnswer("t1") : pollAnswer()
+            request.path.hasSuffix("/submit") ? submitResponse("t1") : pollResponse()
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        let task = try service.order()
+        let task = try service.submitTask()
         task.started()
         task.settled()
         #expect(await task.outcome() == .released)
     }
 
-    @Test func stoppingRefusesWhatIsLeft() async throws {
+    @Test func stoppingRefusesUnfinishedTasks() async throws {
         let stub = try await StubCompute { _, request in
-            request.path.hasSuffix("/submit") ? submitAnswer("t1") : pollAnswer()
+            request.path.hasSuffix("/submit") ? submitResponse("t1") : pollResponse()
         }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
-        let task = try service.order()
+        let task = try service.submitTask()
         service.stop()
         #expect(await task.outcome() == .refused(.stopped))
-        #expect(throws: ComputeFailure.stopped) { try service.order() }
+        #expect(throws: ComputeFailure.stopped) { try service.submitTask() }
         await #expect(throws: ComputeFailure.stopped) { try await service.endpoint(ComputeService.endpointID) }
         #expect(service.isEmpty)
     }
 
     @Test(arguments: ["", "../x", "a b", "0d6ede5e/status", String(repeating: "a", count: 65)])
-    func whatIsNoIDGetsIntoNoPath(_ id: String) async throws {
+    func invalidIDIsNeverSent(_ id: String) async throws {
         let stub = try await StubCompute { _, _ in .ok("{}") }
         defer { stub.stop() }
         let service = ComputeService.test(stub)

@@ -3,7 +3,7 @@ import Transport
 
 @testable import Globus
 
-/// A Compute service on loopback that says what the test wants.
+/// A Compute service on loopback whose responses the test scripts.
 final class StubCompute: Sendable {
     struct Request: Sendable {
         var method: String
@@ -12,21 +12,21 @@ final class StubCompute: Sendable {
         var body: String
     }
 
-    enum Answer: Sendable {
+    enum Response: Sendable {
         case json(Int, String, retryAfter: String? = nil)
         /// The connection ends without an answer, after the request was read.
         case broken
 
-        static func ok(_ body: String) -> Answer { .json(200, body) }
+        static func ok(_ body: String) -> Response { .json(200, body) }
     }
 
     private let worker: Worker
     let address: SocketAddress
-    private let seen = Locked<[Request]>([])
-    private let script: @Sendable (Int, Request) -> Answer
+    private let received = Locked<[Request]>([])
+    private let script: @Sendable (Int, Request) -> Response
 
-    /// - Parameter script: is told how many requests of this path came before.
-    init(_ script: @escaping @Sendable (Int, Request) -> Answer) async throws {
+    /// - Parameter script: receives the number of earlier requests to the same path.
+    init(_ script: @escaping @Sendable (Int, Request) -> Response) async throws {
         self.script = script
         worker = try Worker(index: 0)
         let socket = try ListeningSocket.bind(SocketAddress(bytes: [127, 0, 0, 1], port: 0), count: 1)
@@ -38,13 +38,13 @@ final class StubCompute: Sendable {
     func stop() { worker.stop() }
 
     var base: String { "http://127.0.0.1:\(address.port)" }
-    var requests: [Request] { seen.withLock { $0 } }
+    var requests: [Request] { received.withLock { $0 } }
     func requests(_ path: String) -> [Request] { requests.filter { $0.path.hasSuffix(path) } }
 
-    private func note(_ request: Request) -> Int {
-        seen.withLock { seen in
-            defer { seen.append(request) }
-            return seen.count { $0.path == request.path }
+    private func record(_ request: Request) -> Int {
+        received.withLock { received in
+            defer { received.append(request) }
+            return received.count { $0.path == request.path }
         }
     }
 
@@ -61,7 +61,7 @@ final class StubCompute: Sendable {
                 body = String(decoding: exchange.stream.input.readable[range], as: UTF8.self)
             } catch { return exchange.stream.close() }
             let request = Request(method: method, path: path, authorization: authorization, body: body)
-            switch stub.script(stub.note(request), request) {
+            switch stub.script(stub.record(request), request) {
             case .broken: exchange.stream.close()
             case .json(let status, let body, let retryAfter):
                 await exchange.respond(status: status, contentType: "application/json", body: body) { exchange in
@@ -87,7 +87,7 @@ extension ComputeService {
     static let endpointID = "0d6ede5e-c2dc-4d8d-a371-e897c1e5d419"
     static let functionID = "f5db6f81-f47b-4c6f-a3c7-f27e989d74a4"
 
-    /// A service for tests: as usual, but that the budget is no hindrance and failures are repeated soon.
+    /// A running service with a generous request budget and short delays.
     static func test(_ stub: StubCompute, logs: Logs = Logs(), _ change: (inout ComputeSettings) -> Void = { _ in })
         -> ComputeService
     {
@@ -103,17 +103,17 @@ extension ComputeService {
         return service
     }
 
-    func order(_ arguments: String = "6\n11\n[1]5\n11\n{}", deadlineSeconds: Double = 30) throws -> ComputeTask {
+    func submitTask(_ arguments: String = "6\n11\n[1]5\n11\n{}", deadlineSeconds: Double = 30) throws -> ComputeTask {
         try submit(
             ComputeTaskRequest(
                 endpoint: Self.endpointID, function: Self.functionID, arguments: arguments, deadlineSeconds: deadlineSeconds)
         )
     }
 
-    /// Nothing is held of any task.
+    /// Whether no state of any task remains.
     var isEmpty: Bool {
         state.withLock {
-            $0.tasks.isEmpty && $0.machine.tasks.isEmpty && $0.machine.heldBytes == 0 && $0.machine.numbers.isEmpty
+            $0.tasks.isEmpty && $0.machine.tasks.isEmpty && $0.machine.retainedBytes == 0 && $0.machine.numbersByID.isEmpty
         }
     }
 }
@@ -124,16 +124,16 @@ final class Logs: Sendable {
     var all: [String] { lines.withLock { $0 } }
 }
 
-/// What the service says to a submit of `count` tasks.
-func submitAnswer(_ ids: String...) -> StubCompute.Answer {
+/// A submit response with these task ids.
+func submitResponse(_ ids: String...) -> StubCompute.Response {
     let list = ids.map { "\"\($0)\"" }.joined(separator: ", ")
     return .ok(
         #"{"request_id": "r", "task_group_id": "f38f3d35-6cfa-44fe-88fa-71cc5bc639bf", "endpoint_id": "\#(ComputeService.endpointID)", "tasks": {"\#(ComputeService.functionID)": [\#(list)]}}"#
     )
 }
 
-/// A poll's answer with these members of `results`.
-func pollAnswer(_ results: String...) -> StubCompute.Answer {
+/// A poll response with these members of `results`.
+func pollResponse(_ results: String...) -> StubCompute.Response {
     .ok(#"{"response": "batch", "results": {\#(results.joined(separator: ", "))}}"#)
 }
 

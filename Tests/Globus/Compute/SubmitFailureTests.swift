@@ -4,11 +4,11 @@ import Testing
 
 /// What becomes of tasks whose submit failed.
 struct SubmitFailureTests {
-    /// A service that says no to the first submits, and one order.
-    private func service(_ failures: [CallFailure], orders: Int = 1, seconds: Double = 120) -> VirtualService {
+    /// Runs tasks against a service that fails the first submits.
+    private func service(_ failures: [CallFailure], tasks: Int = 1, seconds: Double = 120) -> VirtualService {
         var service = VirtualService()
         service.onSubmit = { index, _ in index < failures.count ? failures[index] : nil }
-        for _ in 0..<orders { service.at(0, .order(.test())) }
+        for _ in 0..<tasks { service.at(0, .task(.test())) }
         service.run(seconds: seconds)
         return service
     }
@@ -36,7 +36,7 @@ struct SubmitFailureTests {
         Refusal(status: 422, code: "SEMANTICALLY_INVALID", message: "unmapped identity", expected: .endpointStartFailed),
         Refusal(status: 403, message: "Quota exceeded for this endpoint", expected: .quotaExceeded),
     ])
-    func aRefusalIsFinalAndSaysWhat(_ refusal: Refusal) throws {
+    func refusalIsFinalAndGivesItsReason(_ refusal: Refusal) throws {
         let service = service([status(refusal.status, code: refusal.code, message: refusal.message)])
         #expect(service.submits.count == 1)
         guard case .refused(let failure)? = service.outcomes[1]?.first else {
@@ -54,13 +54,13 @@ struct SubmitFailureTests {
     @Test func tooManyRequestsStopsTheWholeClient() {
         var service = VirtualService()
         service.onSubmit = { index, _ in index == 0 ? CallFailure(kind: .status(429), retryAfterSeconds: 7) : nil }
-        service.at(0, .order(.test()))
-        service.at(1, .order(.test(endpoint: "e2")))
-        service.at(1, .question)
+        service.at(0, .task(.test()))
+        service.at(1, .task(.test(endpoint: "e2")))
+        service.at(1, .query)
         service.run(seconds: 60)
-        let again = service.submits[1].at.seconds(since: service.submits[0].at)
-        #expect(again >= 7.3 - 1e-6 && again < 8)
-        #expect(service.asked[0].at >= service.submits[0].at.adding(seconds: 7.29))
+        let delay = service.submits[1].at.seconds(since: service.submits[0].at)
+        #expect(delay >= 7.3 - 1e-6 && delay < 8)
+        #expect(service.grants[0].at >= service.submits[0].at.adding(seconds: 7.29))
         #expect(service.outcomes.count == 2)
         #expect(service.machine.counters.throttled == 1)
     }
@@ -70,7 +70,7 @@ struct SubmitFailureTests {
         #expect(service.submits.count == 2)
     }
 
-    @Test func aFailingServiceIsTriedAgainMoreAndMoreSeldom() {
+    @Test func retriesBackOff() {
         let service = service(Array(repeating: status(503), count: 10))
         #expect(service.submits.count == 5)
         let gaps = zip(service.submits, service.submits.dropFirst()).map { $1.at.seconds(since: $0.at) }
@@ -83,10 +83,10 @@ struct SubmitFailureTests {
         #expect(service.isEmpty)
     }
 
-    @Test func aServiceThatIsDownSaysWhenToComeBack() {
+    @Test func retryAfterOfA503IsObeyed() {
         let service = service([status(503, retryAfter: 9)])
-        let again = service.submits[1].at.seconds(since: service.submits[0].at)
-        #expect(again >= 9 && again < 10)
+        let delay = service.submits[1].at.seconds(since: service.submits[0].at)
+        #expect(delay >= 9 && delay < 10)
         #expect(service.outcomes == [1: [.result("11\n1", ComputeDetails())]])
     }
 
@@ -111,12 +111,12 @@ struct SubmitFailureTests {
         #expect(twice.isEmpty)
     }
 
-    /// The callback came before the answer to the submit broke: it runs, and has no id.
-    @Test func whatHasStartedIsNotRepeated() {
+    /// The callback arrived before the submit failed: the task is running, but has no id.
+    @Test func startedTaskIsNotResubmitted() {
         for failure in [CallFailure(kind: .transit(mayHaveArrived: true)), status(503), status(429)] {
             var service = VirtualService()
             service.onSubmit = { _, _ in failure }
-            service.at(0, .order(.test(deadlineSeconds: 60)))
+            service.at(0, .task(.test(deadlineSeconds: 60)))
             service.at(0.2, .started(1))
             service.run(seconds: 30)
             #expect(service.submits.count == 1)
@@ -129,10 +129,10 @@ struct SubmitFailureTests {
     }
 
     /// It started after the first submission was thought lost, while it waited for the second.
-    @Test func whatStartsBeforeItsRepetitionIsNotRepeated() {
+    @Test func taskThatStartsWhileRequeuedIsNotResubmitted() {
         var service = VirtualService()
         service.onSubmit = { _, _ in CallFailure(kind: .transit(mayHaveArrived: true)) }
-        service.at(0, .order(.test(deadlineSeconds: 20)))
+        service.at(0, .task(.test(deadlineSeconds: 20)))
         service.at(0.4, .started(1))
         service.run(seconds: 30)
         #expect(service.submits.count == 1)
@@ -140,7 +140,7 @@ struct SubmitFailureTests {
         #expect(service.isEmpty)
     }
 
-    @Test func aTokenThatIsNotTakenIsRenewedOnce() {
+    @Test func rejectedTokenIsRenewedOnce() {
         let once = service([status(401)])
         #expect(once.submits.count == 2)
         #expect(once.outcomes[1]?.count == 1)
@@ -153,7 +153,7 @@ struct SubmitFailureTests {
         #expect(failure.code == .unauthorized && failure.status == 502)
     }
 
-    @Test func withoutATokenNothingIsKnown() {
+    @Test func missingTokenIsRetriedUnlessRefused() {
         let later = service([CallFailure(kind: .noToken(isRefused: false))])
         #expect(later.submits.count == 2)
         let never = service([CallFailure(kind: .noToken(isRefused: true))])
@@ -161,7 +161,7 @@ struct SubmitFailureTests {
         #expect(never.isEmpty)
     }
 
-    @Test func anOldProcessFileIsWaitedFor() {
+    @Test func refusedEndpointStartIsRetriedForALimitedTime() {
         let refusal = status(422, code: "SEMANTICALLY_INVALID", message: "Failed to start: (SystemExit) 73")
         let short = service(Array(repeating: refusal, count: 4))
         #expect(short.submits.count == 5)
@@ -177,13 +177,13 @@ struct SubmitFailureTests {
     }
 
     /// One function that is not allowed must not take down the others.
-    @Test func aRefusedSubmitOfSeveralFunctionsIsTakenApart() {
+    @Test func refusedSubmitIsSplitByFunction() {
         var service = VirtualService()
         service.onSubmit = { _, batch in
             batch.functions.contains { $0.function == "bad" }
                 ? CallFailure(kind: .status(403), code: "FUNCTION_NOT_PERMITTED") : nil
         }
-        for function in ["f1", "bad", "f2", "bad"] { service.at(0, .order(.test(function: function))) }
+        for function in ["f1", "bad", "f2", "bad"] { service.at(0, .task(.test(function: function))) }
         service.run(seconds: 60)
         for good in [1, 3] as [UInt64] { #expect(service.outcomes[good] == [.result("11\n1", ComputeDetails())]) }
         for bad in [2, 4] as [UInt64] {
@@ -201,7 +201,7 @@ struct SubmitFailureTests {
         service.onSubmit = { _, batch in
             batch.functions.reduce(0) { $0 + $1.arguments.count } > 2 ? CallFailure(kind: .status(413)) : nil
         }
-        for _ in 0..<8 { service.at(0, .order(.test())) }
+        for _ in 0..<8 { service.at(0, .task(.test())) }
         service.run(seconds: 60)
         #expect(service.outcomes.values.allSatisfy { $0 == [.result("11\n1", ComputeDetails())] })
         #expect(service.outcomes.count == 8)
@@ -211,7 +211,7 @@ struct SubmitFailureTests {
     @Test func aReplyWithWrongCountsFailsThatFunctionOnly() {
         var service = VirtualService()
         service.onReply = { _, reply in reply.tasks["f1"]?.removeLast() }
-        for function in ["f1", "f2", "f1"] { service.at(0, .order(.test(function: function))) }
+        for function in ["f1", "f2", "f1"] { service.at(0, .task(.test(function: function))) }
         service.run(seconds: 30)
         for bad in [1, 3] as [UInt64] {
             guard case .refused(let failure)? = service.outcomes[bad]?.first else {
@@ -227,17 +227,17 @@ struct SubmitFailureTests {
     @Test func aReplyWithOneIDTwiceIsRefused() {
         var service = VirtualService()
         service.onReply = { _, reply in reply.tasks["f1"] = ["same", "same"] }
-        for _ in 0..<2 { service.at(0, .order(.test())) }
+        for _ in 0..<2 { service.at(0, .task(.test())) }
         service.run(seconds: 30)
         #expect(service.accepted.isEmpty)
         #expect(service.isEmpty)
     }
 
-    @Test func aLostTaskGroupIsLeft() {
+    @Test func unknownTaskGroupIsDropped() {
         var service = VirtualService()
         service.onSubmit = { index, _ in index == 1 ? CallFailure(kind: .status(404), code: "TASK_GROUP_NOT_FOUND") : nil }
-        service.at(0, .order(.test()))
-        service.at(5, .order(.test()))
+        service.at(0, .task(.test()))
+        service.at(5, .task(.test()))
         service.run(seconds: 40)
         #expect(service.submits.map(\.batch.taskGroup) == [nil, "group", nil])
         #expect(service.outcomes[2] == [.result("11\n1", ComputeDetails())])

@@ -2,51 +2,48 @@ import Testing
 
 @testable import Globus
 
-/// A Globus Compute service and a clock for the machine's tests: nothing takes time but as it says here.
+/// A simulated Globus Compute service in virtual time, for testing `ComputeMachine`.
 struct VirtualService {
     enum Event {
-        case order(ComputeTaskRequest)
+        case task(ComputeTaskRequest)
         case submitted(UInt64, Result<SubmitReply, CallFailure>)
         case polled(UInt64, Result<[TaskReport], CallFailure>)
-        case started(UInt64), ending(UInt64), settled(UInt64), givenUp(UInt64)
-        case question
+        case started(UInt64), ending(UInt64), settled(UInt64), abandoned(UInt64)
+        case query
     }
 
     struct Submit { var at: UInt64, batch: SubmitBatch }
     struct Poll { var at: UInt64, ids: [String] }
-    struct Asked { var at: UInt64, question: UInt64 }
+    struct Grant { var at: UInt64, query: UInt64 }
     struct Acceptance { var id: String, waited: Double, resubmissions: Int }
 
     var machine: ComputeMachine
     var now: UInt64 = 1_000_000_000_000
     var submitSeconds = 0.3
     var pollSeconds = 0.2
-    /// How long each task runs.
-    var runSeconds = 5.0
 
-    /// What the service says to the nth submit (from 0) instead of taking it.
+    /// The failure to return for the nth submit (from 0); nil accepts it.
     var onSubmit: (Int, SubmitBatch) -> CallFailure? = { _, _ in nil }
-    /// Changes the answer to the nth submit.
+    /// Changes the response to the nth submit.
     var onReply: (Int, inout SubmitReply) -> Void = { _, _ in }
-    /// What the service says to the nth poll instead of telling.
+    /// The failure to return for the nth poll; nil responds normally.
     var onPoll: (Int, [String]) -> CallFailure? = { _, _ in nil }
-    /// What is told of a task that has so many seconds; nil leaves it out.
+    /// The state to report for a task, given its id and age in seconds; nil omits it.
     var report: (String, Double) -> TaskReport.State?
 
-    private(set) var events: [(at: UInt64, order: Int, event: Event)] = []
+    private(set) var events: [(at: UInt64, sequence: Int, event: Event)] = []
     private var sequence = 0
     private(set) var submits: [Submit] = []
     private(set) var polls: [Poll] = []
-    private(set) var asked: [Asked] = []
+    private(set) var grants: [Grant] = []
     private(set) var outcomes: [UInt64: [ComputeOutcome]] = [:]
     private(set) var outcomeAt: [UInt64: UInt64] = [:]
     private(set) var accepted: [UInt64: [Acceptance]] = [:]
     private(set) var running: [UInt64] = []
     private(set) var refusals: [ComputeFailure] = []
     private(set) var logs: [String] = []
-    private(set) var born: [String: UInt64] = [:]
+    private(set) var acceptedAt: [String: UInt64] = [:]
     private var lastID = 0
-    var lastNumber: UInt64 { machine.lastNumber }
 
     init(_ settings: ComputeSettings = ComputeSettings(), seed: UInt64 = 1) {
         machine = ComputeMachine(settings: settings, seed: seed)
@@ -56,7 +53,7 @@ struct VirtualService {
     mutating func at(_ seconds: Double, _ event: Event) {
         sequence += 1
         let when = now.adding(seconds: seconds)
-        // Next last: of the same moment the later one first.
+        // Sorted so that the next event is last; simultaneous events run in the order they were added.
         var low = 0
         var high = events.count
         while low < high {
@@ -66,7 +63,7 @@ struct VirtualService {
         events.insert((when, sequence, event), at: low)
     }
 
-    /// Lets time pass. Only what the machine asks for, by `nextTick`, wakes it between the events.
+    /// Advances time. Between events the machine is woken only at its `nextTick`.
     mutating func run(seconds: Double) {
         let end = now.adding(seconds: seconds)
         var idle = 0
@@ -81,7 +78,7 @@ struct VirtualService {
             if next <= now {
                 handle(events.removeLast().event)
             } else {
-                carry(machine.onTick(now: now))
+                execute(machine.onTick(now: now))
             }
         }
         now = end
@@ -89,24 +86,24 @@ struct VirtualService {
 
     private mutating func handle(_ event: Event) {
         switch event {
-        case .order(let order):
-            do throws(ComputeFailure) { carry(try machine.onTaskRequest(order, now: now).1) } catch {
+        case .task(let request):
+            do throws(ComputeFailure) { execute(try machine.onTaskRequest(request, now: now).1) } catch {
                 refusals.append(error)
             }
-        case .submitted(let request, .success(let reply)): carry(machine.onSubmitted(request, reply, now: now))
+        case .submitted(let request, .success(let reply)): execute(machine.onSubmitted(request, reply, now: now))
         case .submitted(let request, .failure(let failure)), .polled(let request, .failure(let failure)):
-            carry(machine.onFailed(request, failure, now: now))
-        case .polled(let request, .success(let reports)): carry(machine.onPolled(request, reports, now: now))
-        case .started(let number): carry(machine.onStarted(number, now: now))
-        case .ending(let number): carry(machine.onEnding(number, now: now))
-        case .settled(let number): carry(machine.onSettled(number, now: now))
-        case .givenUp(let number): carry(machine.onAbandoned(number, now: now))
-        case .question:
-            do throws(ComputeFailure) { carry(try machine.onQuery(now: now).1) } catch { refusals.append(error) }
+            execute(machine.onFailed(request, failure, now: now))
+        case .polled(let request, .success(let reports)): execute(machine.onPolled(request, reports, now: now))
+        case .started(let number): execute(machine.onStarted(number, now: now))
+        case .ending(let number): execute(machine.onEnding(number, now: now))
+        case .settled(let number): execute(machine.onSettled(number, now: now))
+        case .abandoned(let number): execute(machine.onAbandoned(number, now: now))
+        case .query:
+            do throws(ComputeFailure) { execute(try machine.onQuery(now: now).1) } catch { refusals.append(error) }
         }
     }
 
-    private mutating func carry(_ directives: [ComputeDirective]) {
+    private mutating func execute(_ directives: [ComputeDirective]) {
         for directive in directives {
             switch directive {
             case .submit(let request, let batch):
@@ -119,7 +116,7 @@ struct VirtualService {
                     for function in batch.functions {
                         reply.tasks[function.function] = function.arguments.map { _ in
                             lastID += 1
-                            born["t\(lastID)"] = now.adding(seconds: submitSeconds)
+                            acceptedAt["t\(lastID)"] = now.adding(seconds: submitSeconds)
                             return "t\(lastID)"
                         }
                     }
@@ -133,11 +130,11 @@ struct VirtualService {
                     at(pollSeconds, .polled(request, .failure(failure)))
                 } else {
                     let reports = ids.compactMap { id in
-                        report(id, now.seconds(since: born[id] ?? 0)).map { TaskReport(id: id, state: $0) }
+                        report(id, now.seconds(since: acceptedAt[id] ?? 0)).map { TaskReport(id: id, state: $0) }
                     }
                     at(pollSeconds, .polled(request, .success(reports)))
                 }
-            case .ask(let question): asked.append(Asked(at: now, question: question))
+            case .grant(let query): grants.append(Grant(at: now, query: query))
             case .accepted(let task, let id, let waited, let resubmissions):
                 accepted[task, default: []].append(Acceptance(id: id, waited: waited, resubmissions: resubmissions))
             case .running(let task): running.append(task)
@@ -149,22 +146,22 @@ struct VirtualService {
         }
     }
 
-    /// The most requests in any window of so many seconds, both its ends counted.
-    func mostRequests(inSeconds seconds: Double = 10) -> Int {
-        let times = (submits.map(\.at) + polls.map(\.at) + asked.map(\.at)).sorted()
-        let length = seconds.nanoseconds
-        var most = 0
+    /// The highest number of requests in any ten seconds, both ends included.
+    func peakRequests() -> Int {
+        let times = (submits.map(\.at) + polls.map(\.at) + grants.map(\.at)).sorted()
+        let length = 10.0.nanoseconds
+        var peak = 0
         var first = 0
         for (index, time) in times.enumerated() {
             while times[first] + length < time { first += 1 }
-            most = max(most, index - first + 1)
+            peak = max(peak, index - first + 1)
         }
-        return most
+        return peak
     }
 
-    /// Nothing is held of any task.
+    /// Whether no state of any task remains.
     var isEmpty: Bool {
-        machine.tasks.isEmpty && machine.numbers.isEmpty && machine.heldBytes == 0 && machine.queuedCount == 0
+        machine.tasks.isEmpty && machine.numbersByID.isEmpty && machine.retainedBytes == 0 && machine.queuedCount == 0
             && machine.requests.isEmpty
             && machine.queues.values.allSatisfy { $0.waiting.isEmpty && $0.inFlight == 0 }
             && machine.endpoints.values.allSatisfy { $0.queued == 0 && $0.outstanding == 0 }
@@ -182,7 +179,7 @@ extension ComputeTaskRequest {
     }
 }
 
-/// Arrivals without memory, from a seed.
+/// A seeded Poisson process.
 struct PoissonArrivals {
     private var jitter: JitterGenerator
     let perSecond: Double

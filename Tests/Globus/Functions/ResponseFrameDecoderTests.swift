@@ -1,8 +1,8 @@
 import Globus
 import Testing
 
-/// The frames of our function's answers, in pieces of every size, and what is no frame.
-@Suite struct AnswerFramesTests {
+/// Decodes valid frames in chunks of every size, and rejects invalid ones.
+@Suite struct ResponseFrameDecoderTests {
     static func frame(_ kind: ResponseFrameDecoder.Kind, _ payload: String) -> [UInt8] {
         frame(kind.rawValue, payload.utf8.count, payload)
     }
@@ -11,17 +11,17 @@ import Testing
         [kind] + (0..<4).map { UInt8(truncatingIfNeeded: length >> (24 - $0 * 8)) } + Array(payload.utf8)
     }
 
-    /// Everything that comes out of some bytes, given in pieces of one size: data joined, other frames in words.
-    static func read(_ bytes: [UInt8], piece: Int) throws(ResponseFrameDecoder.Malformed) -> (
-        words: [String], data: String, ended: Bool
+    /// Decodes bytes in chunks of one size. Returns the control frames as text, and the data joined.
+    static func read(_ bytes: [UInt8], chunkSize: Int) throws(ResponseFrameDecoder.Malformed) -> (
+        controlFrames: [String], data: String, ended: Bool
     ) {
         var frames = ResponseFrameDecoder()
-        var words: [String] = []
+        var controlFrames: [String] = []
         var data: [UInt8] = []
         var start = 0
         while start < bytes.count {
-            let part = Array(bytes[start..<min(start + piece, bytes.count)])
-            start += piece
+            let part = Array(bytes[start..<min(start + chunkSize, bytes.count)])
+            start += chunkSize
             var position = 0
             reading: while true {
                 let at = position
@@ -38,21 +38,22 @@ import Testing
                 switch event {
                 case .needsMore: break reading
                 case .data(let range): data += part[range]
-                case .frame(let kind, let payload): words.append("\(kind) \(String(decoding: payload, as: UTF8.self))")
+                case .frame(let kind, let payload):
+                    controlFrames.append("\(kind) \(String(decoding: payload, as: UTF8.self))")
                 }
             }
         }
-        return (words, String(decoding: data, as: UTF8.self), frames.hasEnded)
+        return (controlFrames, String(decoding: data, as: UTF8.self), frames.hasEnded)
     }
 
     @Test(arguments: [1, 2, 3, 5, 7, 64, 10_000])
-    func anAnswerComesWholeInPiecesOfAnySize(_ piece: Int) throws {
+    func responseIsDecodedFromChunksOfAnySize(_ chunkSize: Int) throws {
         let text = String(repeating: "data: {\"x\":1}\n\n", count: 50)
         let bytes =
             Self.frame(.started, "{}") + Self.frame(.head, "{\"status\":200}") + Self.frame(.data, text)
             + Self.frame(.data, "") + Self.frame(.data, "tail") + Self.frame(.end, "{\"bytes\":754}")
-        let read = try Self.read(bytes, piece: piece)
-        #expect(read.words == ["started {}", "head {\"status\":200}", "end {\"bytes\":754}"])
+        let read = try Self.read(bytes, chunkSize: chunkSize)
+        #expect(read.controlFrames == ["started {}", "head {\"status\":200}", "end {\"bytes\":754}"])
         #expect(read.data == text + "tail")
         #expect(read.ended)
     }
@@ -70,12 +71,14 @@ import Testing
     ]
 
     @Test(arguments: malformed)
-    func whatIsNoAnswerIsRefused(_ name: String, _ bytes: [UInt8]) {
-        #expect(throws: ResponseFrameDecoder.Malformed.self, "\(name)") { try Self.read(bytes, piece: 3) }
+    func malformedFramesAreRejected(_ name: String, _ bytes: [UInt8]) {
+        #expect(throws: ResponseFrameDecoder.Malformed.self, "\(name)") { try Self.read(bytes, chunkSize: 3) }
     }
 
-    @Test func aCutAnswerHasNotEnded() throws {
+    @Test func truncatedResponseHasNotEnded() throws {
         let bytes = Self.frame(.head, "{}") + Self.frame(.data, "abc")
-        for cut in 0..<bytes.count { #expect(try !Self.read(Array(bytes[..<cut]), piece: 4).ended) }
+        for cut in 0..<bytes.count { #expect(try !Self.read(Array(bytes[..<cut]), chunkSize: 4).ended) }
     }
 }
+
+@Test func theFunctionsAreEmbedded() { #expect(!GlobusFunctions.inferenceSource.isEmpty) }

@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Testing
 
-/// Everything that fuzzing found worth keeping, once more: what crashed once must not again.
+/// Replays the fuzzing corpus, so that inputs that once crashed stay fixed.
 @Suite struct CorpusTests {
     static let folder = String(#filePath.dropLast("Globus/Wire/CorpusTests.swift".count)) + "Fuzz/corpus/"
 

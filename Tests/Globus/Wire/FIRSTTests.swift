@@ -59,7 +59,7 @@ import Testing
         #expect(error?.code == .malformed)
     }
 
-    @Test func wholeAnswers() throws {
+    @Test func nonStreamedResults() throws {
         let text = "{\n    \"id\": \"c1\",\n    \"logprob\": NaN,\n    \"response_time\": 1.0\n}"
         let whole = FIRSTResult.whole(#"{"id":"c1","logprob":null,"response_time":1.0}"#)
         #expect(try FIRSTResult(.string(text)) == whole)

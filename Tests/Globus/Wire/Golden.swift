@@ -59,7 +59,7 @@ enum Golden {
     static let submits: [Submit] = read("submit.json")
     static let unsupported: [Unsupported] = read("unsupported_pickles.json")
 
-    /// Nothing where the file cannot be read: the test of the counts tells.
+    /// Empty if the file cannot be read, which `everyVectorIsRead` detects.
     private static func read<Vector: Decodable>(_ file: String) -> [Vector] {
         guard let data = try? Data(contentsOf: URL(filePath: folder + file)) else { return [] }
         let decoder = JSONDecoder()

@@ -30,14 +30,14 @@ import Trust
             // Only the digest is known, which what is written here must have.
             guard isJSON, let value = Self.unrecorded[vector.name] else { return }
             let text = "11\n" + WireJSON.write(value, style: .python)
-            #expect(hexadecimal(Digest.sha256(Array(text.utf8))) == vector.dataSha256)
+            #expect(Digest.hex(Digest.sha256(Array(text.utf8))) == vector.dataSha256)
             #expect(try TaskResult.decode(text) == value)
             return
         }
         let value = try TaskResult.decode(data)
         if vector.pythonRepr.utf8.count < 200 {
-            let meant = try PythonLiteral.read(vector.pythonRepr)
-            #expect(try value == (isJSON ? WireJSON.parse(WireJSON.write(meant, style: .python)) : meant))
+            let expected = try PythonLiteral.read(vector.pythonRepr)
+            #expect(try value == (isJSON ? WireJSON.parse(WireJSON.write(expected, style: .python)) : expected))
         }
         // What is written again is byte for byte what Python wrote, where Python's JSON is JSON.
         if isJSON, !["float_inf", "float_nan", "lone_surrogate"].contains(vector.name) {
@@ -116,7 +116,4 @@ import Trust
         #expect(try submit.json() == vector.body)
     }
 
-    private func hexadecimal(_ bytes: [UInt8]) -> String {
-        bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-    }
 }

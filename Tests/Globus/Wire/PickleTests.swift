@@ -38,14 +38,14 @@ import Testing
             .dictionary([WirePair(key: .integer(1), value: .integer(6)), WirePair(key: .integer(2), value: .null)])
         ),
         (bytes("}K", 1, 0x85, "Ns."), .dictionary([WirePair(key: .tuple([.integer(1)]), value: .null)])),
-        // What stands behind STOP is not looked at, as in Python.
+        // Bytes after STOP are ignored, as in Python.
         (bytes("N.rest"), .null),
     ]
 
     @Test(arguments: plain)
     func reads(bytes: [UInt8], value: WireValue) throws { #expect(try PickleReader.read(bytes) == value) }
 
-    static let refused: [(bytes: [UInt8], code: WireError.Code, words: String)] = [
+    static let refused: [(bytes: [UInt8], code: WireError.Code, message: String)] = [
         (bytes("cposix\nsystem\n(S'x'\ntR."), .unsupported, "posix.system: the opcode GLOBAL at byte 0"),
         (bytes(0x8C, 2, "os", 0x8C, 6, "system", 0x93, "."), .unsupported, "os.system: the opcode STACK_GLOBAL"),
         (bytes("K", 1, "K", 2, 0x93, "."), .unsupported, "the opcode STACK_GLOBAL"),
@@ -80,14 +80,14 @@ import Testing
     ]
 
     @Test(arguments: refused)
-    func refuses(bytes: [UInt8], code: WireError.Code, words: String) {
+    func refuses(bytes: [UInt8], code: WireError.Code, message: String) {
         let error = #expect(throws: WireError.self) { try PickleReader.read(bytes) }
         #expect(error?.code == code)
-        #expect(error?.message.contains(words) == true, "\(error?.message ?? "")")
+        #expect(error?.message.contains(message) == true, "\(error?.message ?? "")")
     }
 
     /// Lists of ten times the list before: 10^n values out of 25 n bytes.
-    static func laughs(_ levels: Int, leaf: [UInt8]) -> [UInt8] {
+    static func billionLaughs(_ levels: Int, leaf: [UInt8]) -> [UInt8] {
         var pickle = bytes("]", 0x94, leaf, "a")
         for level in 0..<levels {
             pickle += bytes("0]", 0x94, "(")
@@ -97,26 +97,28 @@ import Testing
         return pickle + bytes(".")
     }
 
-    @Test func valuesNamedAgainAndAgain() throws {
-        var few = ParseLimits()
-        few.items = 1000
-        #expect(throws: Never.self) { try PickleReader.read(Self.laughs(2, leaf: Self.bytes("K", 1)), limits: few) }
+    @Test func repeatedReferencesAreLimited() throws {
+        var limits = ParseLimits()
+        limits.items = 1000
+        #expect(throws: Never.self) {
+            try PickleReader.read(Self.billionLaughs(2, leaf: Self.bytes("K", 1)), limits: limits)
+        }
         for levels in [3, 9, 60, 200] {
             let error = #expect(throws: WireError.self) {
-                try PickleReader.read(Self.laughs(levels, leaf: Self.bytes("K", 1)), limits: few)
+                try PickleReader.read(Self.billionLaughs(levels, leaf: Self.bytes("K", 1)), limits: limits)
             }
             #expect(error?.code == .limitExceeded)
         }
-        #expect(throws: WireError.self) { try PickleReader.read(Self.laughs(60, leaf: Self.bytes("K", 1))) }
-        few.items = 100_000
-        few.expandedBytes = 1000
+        #expect(throws: WireError.self) { try PickleReader.read(Self.billionLaughs(60, leaf: Self.bytes("K", 1))) }
+        limits.items = 100_000
+        limits.expandedBytes = 1000
         let leaf = Self.bytes(0x8C, 20, String(repeating: "a", count: 20))
-        #expect(throws: Never.self) { try PickleReader.read(Self.laughs(1, leaf: leaf), limits: few) }
-        #expect(throws: WireError.self) { try PickleReader.read(Self.laughs(2, leaf: leaf), limits: few) }
+        #expect(throws: Never.self) { try PickleReader.read(Self.billionLaughs(1, leaf: leaf), limits: limits) }
+        #expect(throws: WireError.self) { try PickleReader.read(Self.billionLaughs(2, leaf: leaf), limits: limits) }
     }
 
     /// Tuples of the tuple before twice: as a key they would be hashed whole.
-    @Test func tuplesNamedTwiceAsAKey() {
+    @Test func repeatedReferencesInAKeyAreLimited() {
         var pickle = Self.bytes("}(K", 1, 0x94)
         for level in 0..<100 { pickle += Self.bytes("0h", level, "h", level, 0x86, 0x94) }
         let error = #expect(throws: WireError.self) { try PickleReader.read(pickle + Self.bytes("Nu.")) }
@@ -135,20 +137,20 @@ import Testing
         let tuples = Self.bytes("N", [UInt8](repeating: 0x85, count: 200_000), ".")
         #expect(throws: WireError.self) { try PickleReader.read(tuples) }
 
-        var few = ParseLimits()
-        few.memoEntries = 2
-        #expect(throws: Never.self) { try PickleReader.read(Self.bytes("Nq", 1, "q", 1, "q", 2, "."), limits: few) }
-        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("Nq", 1, "q", 2, "q", 3, "."), limits: few) }
-        few.items = 3
-        #expect(throws: Never.self) { try PickleReader.read(Self.bytes("]NaNa."), limits: few) }
-        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("]NaNaNa."), limits: few) }
-        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("NNNN0000"), limits: few) }
-        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("(((("), limits: few) }
-        #expect(throws: Never.self) { try PickleReader.read(Self.bytes("N0N0N."), limits: few) }
-        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("N0N0N0N."), limits: few) }
-        few.bytes = 3
-        #expect(throws: Never.self) { try PickleReader.read(Self.bytes("K", 1, "."), limits: few) }
-        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("M", 1, 1, "."), limits: few) }
+        var limits = ParseLimits()
+        limits.memoEntries = 2
+        #expect(throws: Never.self) { try PickleReader.read(Self.bytes("Nq", 1, "q", 1, "q", 2, "."), limits: limits) }
+        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("Nq", 1, "q", 2, "q", 3, "."), limits: limits) }
+        limits.items = 3
+        #expect(throws: Never.self) { try PickleReader.read(Self.bytes("]NaNa."), limits: limits) }
+        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("]NaNaNa."), limits: limits) }
+        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("NNNN0000"), limits: limits) }
+        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("(((("), limits: limits) }
+        #expect(throws: Never.self) { try PickleReader.read(Self.bytes("N0N0N."), limits: limits) }
+        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("N0N0N0N."), limits: limits) }
+        limits.bytes = 3
+        #expect(throws: Never.self) { try PickleReader.read(Self.bytes("K", 1, "."), limits: limits) }
+        #expect(throws: WireError.self) { try PickleReader.read(Self.bytes("M", 1, 1, "."), limits: limits) }
     }
 
     @Test func integersOfAnySize() throws {

@@ -25,12 +25,12 @@ import Testing
 
     @Test func limitsOfPacked() throws {
         #expect(throws: WireError.self) { try PackedBuffers.unpack([0x31, 0x0A, 0xFF]) }
-        var few = ParseLimits()
-        few.buffers = 2
-        few.bytes = 6
-        #expect(try PackedBuffers.unpack("0\n0\n", limits: few).count == 2)
-        #expect(throws: WireError.self) { try PackedBuffers.unpack("0\n0\n0\n", limits: few) }
-        #expect(throws: WireError.self) { try PackedBuffers.unpack("5\naaaaa", limits: few) }
+        var limits = ParseLimits()
+        limits.buffers = 2
+        limits.bytes = 6
+        #expect(try PackedBuffers.unpack("0\n0\n", limits: limits).count == 2)
+        #expect(throws: WireError.self) { try PackedBuffers.unpack("0\n0\n0\n", limits: limits) }
+        #expect(throws: WireError.self) { try PackedBuffers.unpack("5\naaaaa", limits: limits) }
     }
 
     /// An empty list, packed so many times.

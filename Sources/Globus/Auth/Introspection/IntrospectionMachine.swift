@@ -18,23 +18,23 @@ struct IntrospectionMachine: Sendable {
     }
 
     enum Step: Sendable, Equatable {
-        case answer(Introspection)
+        case respond(Introspection)
         /// Return this result and refresh it in the background.
-        case answerAndRefresh(Introspection)
+        case respondAndRefresh(Introspection)
         /// Start a query and wait for its result.
-        case ask
+        case query
         /// Wait for another caller's query, which is in flight or queued.
         case wait
     }
 
     private let settings: TokenCacheSettings
-    private(set) var known: BoundedTable<SHA256Digest, AcceptedEntry>
-    private(set) var refused: BoundedTable<SHA256Digest, RejectedEntry>
+    private(set) var accepted: BoundedTable<SHA256Digest, AcceptedEntry>
+    private(set) var rejected: BoundedTable<SHA256Digest, RejectedEntry>
     /// Tokens with a query in flight.
     private(set) var inFlight: Set<SHA256Digest> = []
     /// The client that presented each unknown token being queried, and the number of such queries per client.
     private var clientByToken: [SHA256Digest: String] = [:]
-    private(set) var questions: [String: Int] = [:]
+    private(set) var queriesByClient: [String: Int] = [:]
     /// Unknown tokens are not queried before this time.
     private var outageUntil: UInt64 = 0
     private var outageMessage = ""
@@ -49,60 +49,60 @@ struct IntrospectionMachine: Sendable {
     /// Consecutive server errors that count as an outage. A single error may be specific to one token.
     static let failuresForOutage = 3
     /// Maximum backoff between failing queries for a known token, in seconds.
-    static let longestRetrySeconds: UInt64 = 30
+    static let maxRetrySeconds: UInt64 = 30
 
     init(_ settings: TokenCacheSettings) {
         self.settings = settings
-        known = BoundedTable(capacity: settings.knownTokens)
-        refused = BoundedTable(capacity: settings.refusedTokens)
+        accepted = BoundedTable(capacity: settings.maxAcceptedTokens)
+        rejected = BoundedTable(capacity: settings.maxRejectedTokens)
     }
 
     /// - Parameter client: The network address that presents the token; nil exempts the caller from the per-client limit.
-    mutating func arrived(_ digest: SHA256Digest, from client: String? = nil, now: UInt64, wall: UInt64) -> Step {
-        if let entry = known.find(digest) {
+    mutating func onToken(_ digest: SHA256Digest, from client: String? = nil, now: UInt64, wall: UInt64) -> Step {
+        if let entry = accepted.find(digest) {
             if entry.identity.expiresAt <= wall || entry.staleUntil <= now {
-                known.remove(digest)
+                accepted.remove(digest)
             } else {
-                let answer = Introspection.active(entry.identity)
+                let cached = Introspection.active(entry.identity)
                 // Wait only if the last query succeeded; otherwise the result would be stale anyway.
                 let canUseCached = now < entry.freshUntil || entry.failures > 0 || outageUntil > now
-                if now < entry.refreshAt || (inFlight.contains(digest) && canUseCached) { return .answer(answer) }
+                if now < entry.refreshAt || (inFlight.contains(digest) && canUseCached) { return .respond(cached) }
                 if inFlight.contains(digest) { return .wait }
-                if outageUntil > now { return .answer(answer) }
+                if outageUntil > now { return .respond(cached) }
                 inFlight.insert(digest)
-                return canUseCached ? .answerAndRefresh(answer) : .ask
+                return canUseCached ? .respondAndRefresh(cached) : .query
             }
-        } else if let entry = refused.find(digest) {
-            if entry.until > now { return .answer(.refused(entry.refusal)) }
-            refused.remove(digest)
+        } else if let entry = rejected.find(digest) {
+            if entry.until > now { return .respond(.refused(entry.refusal)) }
+            rejected.remove(digest)
         }
         if inFlight.contains(digest) { return .wait }
-        if outageUntil > now { return .answer(unavailable(now)) }
+        if outageUntil > now { return .respond(unavailable(now)) }
         guard inFlight.count < settings.maxConcurrentQueries + settings.maxQueuedQueries else {
-            return .answer(.unavailable(retryAfterSeconds: 1, "too many new users at once"))
+            return .respond(.unavailable(retryAfterSeconds: 1, "too many new users at once"))
         }
         if let client {
-            let own = questions[client] ?? 0
-            guard own < settings.maxQueriesPerClient else {
-                return .answer(.unavailable(retryAfterSeconds: 1, "too many new tokens at once from your network address"))
+            let pending = queriesByClient[client] ?? 0
+            guard pending < settings.maxQueriesPerClient else {
+                return .respond(.unavailable(retryAfterSeconds: 1, "too many new tokens at once from your network address"))
             }
-            questions[client] = own + 1
+            queriesByClient[client] = pending + 1
             clientByToken[digest] = client
         }
         inFlight.insert(digest)
-        return .ask
+        return .query
     }
 
-    mutating func knows(_ digest: SHA256Digest) -> Bool { known.find(digest) != nil }
+    mutating func knows(_ digest: SHA256Digest) -> Bool { accepted.find(digest) != nil }
 
     private mutating func endQuery(_ digest: SHA256Digest) {
         inFlight.remove(digest)
-        guard let client = clientByToken.removeValue(forKey: digest), let own = questions[client] else { return }
-        questions[client] = own > 1 ? own - 1 : nil
+        guard let client = clientByToken.removeValue(forKey: digest), let pending = queriesByClient[client] else { return }
+        queriesByClient[client] = pending > 1 ? pending - 1 : nil
     }
 
     /// - Returns: The result for the waiting callers.
-    mutating func answered(
+    mutating func onResult(
         _ digest: SHA256Digest, _ outcome: Result<GlobusIdentity, GlobusRefusal>, now: UInt64, wall: UInt64
     ) -> Introspection {
         endQuery(digest)
@@ -110,39 +110,39 @@ struct IntrospectionMachine: Sendable {
         outageUntil = 0
         switch outcome {
         case .success(let identity):
-            refused.remove(digest)
+            rejected.remove(digest)
             // Expired by the local clock although Globus reports it active: accept it now, but do not cache it.
-            let left = identity.expiresAt > wall ? identity.expiresAt - wall : 0
-            guard left > 0 else {
-                known.remove(digest)
+            let remainingSeconds = identity.expiresAt > wall ? identity.expiresAt - wall : 0
+            guard remainingSeconds > 0 else {
+                accepted.remove(digest)
                 return .active(identity)
             }
-            let lifetime = min(settings.boundedCacheSeconds, left)
-            known.put(
+            let lifetime = min(settings.boundedCacheSeconds, remainingSeconds)
+            accepted.put(
                 digest,
                 AcceptedEntry(
                     identity: identity, refreshAt: now + UInt64(Double(lifetime) * Self.refreshFraction * 1e9),
                     freshUntil: now + lifetime * 1_000_000_000,
-                    staleUntil: now + min(settings.boundedStaleSeconds, left) * 1_000_000_000))
+                    staleUntil: now + min(settings.boundedStaleSeconds, remainingSeconds) * 1_000_000_000))
             return .active(identity)
         case .failure(let refusal):
-            known.remove(digest)
-            refused.put(digest, RejectedEntry(refusal: refusal, until: now + settings.refusalSeconds * 1_000_000_000))
+            accepted.remove(digest)
+            rejected.put(digest, RejectedEntry(refusal: refusal, until: now + settings.refusalSeconds * 1_000_000_000))
             return .refused(refusal)
         }
     }
 
     /// Handles a slow response from Globus Auth: a known user is served from the cache, as in an outage.
-    mutating func onSlowAnswer(_ digest: SHA256Digest, now: UInt64, wall: UInt64) -> GlobusIdentity? {
-        guard inFlight.contains(digest), let entry = known.find(digest), entry.identity.expiresAt > wall,
+    mutating func onSlowResponse(_ digest: SHA256Digest, now: UInt64, wall: UInt64) -> GlobusIdentity? {
+        guard inFlight.contains(digest), let entry = accepted.find(digest), entry.identity.expiresAt > wall,
             entry.staleUntil > now
         else { return nil }
-        known.update(digest) { $0.failures = max($0.failures, 1) }
+        accepted.update(digest) { $0.failures = max($0.failures, 1) }
         return entry.identity
     }
 
     /// Handles a failed query: known users are served from the cache, others must retry later.
-    mutating func failed(_ digest: SHA256Digest, _ error: GlobusError, now: UInt64, wall: UInt64) -> Introspection {
+    mutating func onFailure(_ digest: SHA256Digest, _ error: GlobusError, now: UInt64, wall: UInt64) -> Introspection {
         endQuery(digest)
         consecutiveFailures += 1
         if settings.pausesInOutage,
@@ -152,12 +152,12 @@ struct IntrospectionMachine: Sendable {
             outageUntil = now + min(max(requested, Self.outageSeconds), Self.maxOutageSeconds) * 1_000_000_000
             outageMessage = error.message
         }
-        guard let entry = known.find(digest), entry.identity.expiresAt > wall, entry.staleUntil > now else {
+        guard let entry = accepted.find(digest), entry.identity.expiresAt > wall, entry.staleUntil > now else {
             return .unavailable(retryAfterSeconds: retrySeconds(now), error.message)
         }
-        known.update(digest) { entry in
+        accepted.update(digest) { entry in
             entry.failures = min(entry.failures + 1, 16)
-            entry.refreshAt = now + min(UInt64(1) << UInt64(entry.failures - 1), Self.longestRetrySeconds) * 1_000_000_000
+            entry.refreshAt = now + min(UInt64(1) << UInt64(entry.failures - 1), Self.maxRetrySeconds) * 1_000_000_000
         }
         return .active(entry.identity)
     }

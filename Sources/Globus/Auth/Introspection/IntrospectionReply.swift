@@ -28,7 +28,7 @@ struct IntrospectionReply: Sendable {
     let policies: [String: Bool]
 
     /// Maximum number of entries read from a list.
-    static let entries = 1024
+    static let maxEntries = 1024
 
     /// - Throws: If the response has no `active` field.
     init(_ value: WireValue) throws(GlobusError) {
@@ -42,11 +42,11 @@ struct IntrospectionReply: Sendable {
         username = value["username"]?.text
         audience = value["aud"]?.texts ?? []
         expiresAt = value["exp"]?.count
-        identities = (value["identity_set_detail"]?.items ?? []).prefix(Self.entries).compactMap { entry in
+        identities = (value["identity_set_detail"]?.items ?? []).prefix(Self.maxEntries).compactMap { entry in
             guard let id = entry["sub"]?.text ?? entry["id"]?.text, let name = entry["username"]?.text else { return nil }
             return Identity(id: id, username: name, provider: entry["identity_provider"]?.text)
         }
-        session = (value["session_info"]?["authentications"]?.pairs ?? []).prefix(Self.entries).compactMap { pair in
+        session = (value["session_info"]?["authentications"]?.pairs ?? []).prefix(Self.maxEntries).compactMap { pair in
             pair.value["idp"]?.text.map {
                 Authentication(identity: pair.name, provider: $0, time: pair.value["auth_time"]?.count ?? 0)
             }
@@ -63,25 +63,25 @@ extension IntrospectionReply {
         guard isActive else {
             return .failure(GlobusRefusal(.inactive, "the Globus token is expired, revoked or unknown: log in again"))
         }
-        let ours = [settings.client.clientID] + settings.audiences
-        guard audience.isEmpty || ours.contains(where: { audience.contains($0) }) else {
+        let ownAudiences = [settings.client.clientID] + settings.audiences
+        guard audience.isEmpty || ownAudiences.contains(where: { audience.contains($0) }) else {
             return .failure(GlobusRefusal(.audience, "the Globus token is for another service"))
         }
         guard scope.contains(settings.scope) else {
             return .failure(GlobusRefusal(.scope, "the Globus token lacks the scope \(settings.scope): log in with it"))
         }
-        let ends = expiresAt ?? 0
-        guard ends + settings.skewSeconds > nowSeconds else {
+        let expiry = expiresAt ?? 0
+        guard expiry + settings.skewSeconds > nowSeconds else {
             return .failure(GlobusRefusal(.expired, "the Globus token has expired: log in again"))
         }
-        guard let chosen = sessionIdentity(settings.preferredDomains), Self.isName(chosen.subject),
-            Self.isName(chosen.username)
+        guard let chosen = sessionIdentity(settings.preferredDomains), Self.isSafeName(chosen.subject),
+            Self.isSafeName(chosen.username)
         else {
             return .failure(GlobusRefusal(.identity, "Globus Auth returned no valid identity for the token"))
         }
-        let isProgram = chosen.username == "\(chosen.subject)@\(Self.serviceAccountDomain)"
+        let isServiceAccount = chosen.username == "\(chosen.subject)@\(Self.serviceAccountDomain)"
         let satisfied = settings.policies.filter { policies[$0] == true }
-        guard satisfied.count == settings.policies.count || (isProgram && !settings.policiesForServiceAccounts) else {
+        guard satisfied.count == settings.policies.count || (isServiceAccount && !settings.policiesForServiceAccounts) else {
             return .failure(
                 GlobusRefusal(
                     .policy,
@@ -92,13 +92,13 @@ extension IntrospectionReply {
             GlobusIdentity(
                 subject: chosen.subject, username: chosen.username, identityProvider: chosen.provider,
                 domain: Self.domain(chosen.username), policies: satisfied.sorted(), authenticatedAt: chosen.time,
-                isServiceAccount: isProgram, expiresAt: ends, scope: scope, clientID: clientID))
+                isServiceAccount: isServiceAccount, expiresAt: expiry, scope: scope, clientID: clientID))
     }
 
     /// The domain of usernames that belong to client credentials.
     static let serviceAccountDomain = "clients.auth.globus.org"
     /// Maximum length of a name, in bytes.
-    static let nameBytes = 320
+    static let maxNameBytes = 320
 
     private struct SessionIdentity {
         var subject: String
@@ -132,8 +132,8 @@ extension IntrospectionReply {
     }
 
     /// Whether a name is safe to use: nothing that could be read as markup or end a log line.
-    static func isName(_ text: String) -> Bool {
-        !text.isEmpty && text.utf8.count <= nameBytes
+    static func isSafeName(_ text: String) -> Bool {
+        !text.isEmpty && text.utf8.count <= maxNameBytes
             && text.unicodeScalars.allSatisfy { $0.value > 32 && $0.value != 127 && $0 != "<" && $0 != ">" }
     }
 }

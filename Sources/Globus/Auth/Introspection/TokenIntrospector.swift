@@ -1,5 +1,4 @@
 import Base
-import Synchronization
 import Transport
 import Trust
 
@@ -31,16 +30,15 @@ public final class TokenIntrospector: Sendable {
     private let jitter: GlobusJitter
     private let policy: RetryPolicy
     private let state: Locked<State>
-    private let asked = Atomic<Int>(0)
 
     /// - Parameter policy: How a failed query is retried while users wait for it.
     public convenience init(
         settings: IntrospectionSettings, services: GlobusServices, web: WebClient, clock: GlobusClock = .system,
         jitter: GlobusJitter = GlobusJitter(seed: 0), policy: RetryPolicy = .once
     ) {
-        let question = TokenQuery(settings, AuthService(services: services, web: web), clock)
+        let query = TokenQuery(settings, AuthService(services: services, web: web), clock)
         self.init(settings.cache, clock: clock, jitter: jitter, policy: policy) { (token, digest) throws(GlobusError) in
-            try await question.ask(token, digest)
+            try await query.run(token, digest)
         }
     }
 
@@ -56,28 +54,25 @@ public final class TokenIntrospector: Sendable {
         state = Locked(State(machine: IntrospectionMachine(settings)))
     }
 
-    /// Number of queries made so far, for metrics.
-    public var questions: Int { asked.load(ordering: .relaxed) }
-
     /// - Parameters:
     ///   - token: The text after `Bearer `.
     ///   - client: The caller's network address. One that presents too many unknown tokens at once must retry later; nil exempts the caller from
     ///     this limit.
     public func identify(_ token: [UInt8], from client: String? = nil) async -> Introspection {
-        guard (1...settings.tokenBytes).contains(token.count), token.allSatisfy({ (33...126).contains($0) }) else {
+        guard (1...settings.maxTokenBytes).contains(token.count), token.allSatisfy({ (33...126).contains($0) }) else {
             return .refused(GlobusRefusal(.malformed, "the token is too long, or not printable ASCII"))
         }
         let digest = token.withUnsafeBytes { Trust.Digest.sha256($0) }
         let step = decide(digest, client)
         switch step {
-        case .answer(let answer): return answer
-        case .answerAndRefresh(let answer):
+        case .respond(let result): return result
+        case .respondAndRefresh(let result):
             start(Query(digest: digest, token: String(decoding: token, as: UTF8.self), client: client))
-            return answer
-        case .ask, .wait: break
+            return result
+        case .query, .wait: break
         }
-        let asked = Query(digest: digest, token: String(decoding: token, as: UTF8.self), client: client)
-        return await withUnsafeContinuation { continuation in wait(asked, continuation, starts: step == .ask) }
+        let query = Query(digest: digest, token: String(decoding: token, as: UTF8.self), client: client)
+        return await withUnsafeContinuation { continuation in wait(query, continuation, starts: step == .query) }
     }
 
     func knows(_ token: [UInt8]) -> Bool {
@@ -88,50 +83,50 @@ public final class TokenIntrospector: Sendable {
     private func decide(_ digest: SHA256Digest, _ client: String?) -> IntrospectionMachine.Step {
         let now = clock.monotonic()
         let wall = clock.wallSeconds()
-        return state.withLock { $0.machine.arrived(digest, from: client, now: now, wall: wall) }
+        return state.withLock { $0.machine.onToken(digest, from: client, now: now, wall: wall) }
     }
 
     /// Waits for a new or an in-flight query. If that query has just finished, the lookup starts over.
-    private func wait(_ asked: Query, _ waiter: Waiter, starts: Bool) {
+    private func wait(_ query: Query, _ waiter: Waiter, starts: Bool) {
         let now = clock.monotonic()
         let wall = clock.wallSeconds()
         let step = state.withLock { state -> IntrospectionMachine.Step in
             var step = IntrospectionMachine.Step.wait
             if starts {
-                step = .ask
-            } else if !state.machine.inFlight.contains(asked.digest) {
-                step = state.machine.arrived(asked.digest, from: asked.client, now: now, wall: wall)
+                step = .query
+            } else if !state.machine.inFlight.contains(query.digest) {
+                step = state.machine.onToken(query.digest, from: query.client, now: now, wall: wall)
             }
-            if step == .ask || step == .wait { state.waiting[asked.digest, default: []].append(waiter) }
+            if step == .query || step == .wait { state.waiting[query.digest, default: []].append(waiter) }
             return step
         }
         switch step {
-        case .answer(let answer): waiter.resume(returning: answer)
-        case .answerAndRefresh(let answer):
-            waiter.resume(returning: answer)
-            start(asked)
-        case .ask: start(asked)
+        case .respond(let result): waiter.resume(returning: result)
+        case .respondAndRefresh(let result):
+            waiter.resume(returning: result)
+            start(query)
+        case .query: start(query)
         case .wait: break
         }
     }
 
-    private func start(_ question: Query) {
+    private func start(_ query: Query) {
         let starts = state.withLock { state -> Bool in
             guard state.running < settings.maxConcurrentQueries else {
-                state.queue.append(question)
+                state.queue.append(query)
                 return false
             }
             state.running += 1
             return true
         }
-        if starts { Task { await self.run(question) } }
+        if starts { Task { await self.run(query) } }
     }
 
     /// Runs a query, then the queued ones.
     private func run(_ first: Query) async {
         var next: Query? = first
-        while let question = next {
-            await ask(question)
+        while let query = next {
+            await perform(query)
             next = state.withLock { state in
                 if state.queue.isEmpty {
                     state.running -= 1
@@ -148,38 +143,37 @@ public final class TokenIntrospector: Sendable {
     private func releaseKnownUser(_ digest: SHA256Digest) {
         let (now, wall) = (clock.monotonic(), clock.wallSeconds())
         let released = state.withLock { state -> (GlobusIdentity, [Waiter])? in
-            guard let identity = state.machine.onSlowAnswer(digest, now: now, wall: wall) else { return nil }
+            guard let identity = state.machine.onSlowResponse(digest, now: now, wall: wall) else { return nil }
             return (identity, state.waiting.removeValue(forKey: digest) ?? [])
         }
         guard let (identity, waiters) = released else { return }
         for waiter in waiters { waiter.resume(returning: .active(identity)) }
     }
 
-    private func ask(_ asked: Query) async {
+    private func perform(_ query: Query) async {
         let timeoutTask = Task {
             try await Task.sleep(for: Self.knownUserTimeout)
-            self.releaseKnownUser(asked.digest)
+            self.releaseKnownUser(query.digest)
         }
         defer { timeoutTask.cancel() }
         let outcome: Result<Result<GlobusIdentity, GlobusRefusal>, GlobusError>
         do throws(GlobusError) {
             outcome = .success(
                 try await policy.run(clock, jitter) { () async throws(GlobusError) in
-                    self.asked.add(1, ordering: .relaxed)
-                    return try await self.check(asked.token, asked.digest)
+                    try await self.check(query.token, query.digest)
                 })
         } catch { outcome = .failure(error) }
         let now = clock.monotonic()
         let wall = clock.wallSeconds()
-        let (answer, waiting) = state.withLock { state -> (Introspection, [Waiter]) in
-            let answer =
+        let (result, waiters) = state.withLock { state -> (Introspection, [Waiter]) in
+            let result =
                 switch outcome {
-                case .success(let found): state.machine.answered(asked.digest, found, now: now, wall: wall)
-                case .failure(let error): state.machine.failed(asked.digest, error, now: now, wall: wall)
+                case .success(let found): state.machine.onResult(query.digest, found, now: now, wall: wall)
+                case .failure(let error): state.machine.onFailure(query.digest, error, now: now, wall: wall)
                 }
-            return (answer, state.waiting.removeValue(forKey: asked.digest) ?? [])
+            return (result, state.waiting.removeValue(forKey: query.digest) ?? [])
         }
-        for waiter in waiting { waiter.resume(returning: answer) }
+        for waiter in waiters { waiter.resume(returning: result) }
     }
 }
 
@@ -194,10 +188,10 @@ struct TokenQuery: Sendable {
         self.settings = settings
         self.service = service
         self.clock = clock
-        dependents = DependentTokenCache(capacity: settings.cache.knownTokens)
+        dependents = DependentTokenCache(capacity: settings.cache.maxAcceptedTokens)
     }
 
-    func ask(_ token: String, _ digest: SHA256Digest) async throws(GlobusError) -> Result<GlobusIdentity, GlobusRefusal> {
+    func run(_ token: String, _ digest: SHA256Digest) async throws(GlobusError) -> Result<GlobusIdentity, GlobusRefusal> {
         var form = [("token", token)]
         if !settings.policies.isEmpty { form.append(("authentication_policies", settings.policies.joined(separator: ","))) }
         form.append(("include", "session_info,identity_set_detail"))
@@ -214,13 +208,13 @@ struct TokenQuery: Sendable {
 
     /// Groups in which a membership is active.
     private func groups(_ token: String, _ digest: SHA256Digest) async throws(GlobusError) -> [String] {
-        for isSecond in [false, true] {
+        for isRetry in [false, true] {
             let dependent = try await dependent(token, digest)
             do throws(GlobusError) {
                 let url = service.services.groups + "/v2/groups/my_groups?statuses=active"
                 return try Self.active(try await service.get(url, token: dependent, "Globus Groups"))
             } catch {
-                guard error.code == .unauthorized, !isSecond else { throw error }
+                guard error.code == .unauthorized, !isRetry else { throw error }
                 dependents.drop(digest)
             }
         }
@@ -229,19 +223,19 @@ struct TokenQuery: Sendable {
 
     private func dependent(_ token: String, _ digest: SHA256Digest) async throws(GlobusError) -> String {
         let now = clock.monotonic()
-        if let known = dependents.find(digest, now) { return known }
+        if let cached = dependents.find(digest, now) { return cached }
         let form = [
             ("grant_type", "urn:globus:auth:grant_type:dependent_token"), ("token", token), ("scope", Self.groupsScope),
         ]
-        let answer: WireValue
+        let response: WireValue
         do throws(GlobusError) {
-            answer = try await service.post("/v2/oauth2/token", form, .confidential(settings.client))
+            response = try await service.post("/v2/oauth2/token", form, .confidential(settings.client))
         } catch {
             // The token was active a moment ago, so the user's consent must be missing.
             guard error.code == .badRequest || error.code == .forbidden else { throw error }
             throw GlobusError(error.code, error.message, status: error.status, name: Self.consentMissing)
         }
-        guard let found = GlobusToken.all(answer).first(where: { $0.resourceServer == Self.groupsServer }) else {
+        guard let found = GlobusToken.all(response).first(where: { $0.resourceServer == Self.groupsServer }) else {
             throw GlobusError(.protocolViolation, "Globus Auth returned no token for Groups", name: Self.consentMissing)
         }
         dependents.put(digest, found, now)
@@ -324,14 +318,14 @@ public struct TokenCacheSettings: Sendable {
     /// How long a known user stays accepted while the provider is unavailable, in seconds since its last response.
     public var staleSeconds: UInt64 = 3600
     /// Cache capacities for accepted and for rejected tokens.
-    public var knownTokens = 10_000
-    public var refusedTokens = 10_000
+    public var maxAcceptedTokens = 10_000
+    public var maxRejectedTokens = 10_000
     /// Maximum number of in-flight and of queued queries for unknown tokens. Further callers must retry later.
     public var maxConcurrentQueries = 32
     public var maxQueuedQueries = 1024
     /// Maximum number of queries for unknown tokens per client, in flight or queued. Beyond that, the client must retry later.
     public var maxQueriesPerClient = 8
-    var tokenBytes = TokenLimits.tokenBytes
+    var maxTokenBytes = TokenLimits.maxTokenBytes
     /// Whether new tokens are rejected for a few seconds after the provider has failed.
     var pausesInOutage = true
 

@@ -8,7 +8,7 @@ struct AuthService: Sendable {
     let web: WebClient
 
     /// Maximum size of a response, in bytes.
-    static let answerBytes = 1 << 20
+    static let maxResponseBytes = 1 << 20
     /// Timeout of one call, in seconds.
     static let timeoutSeconds = 10.0
 
@@ -29,8 +29,8 @@ struct AuthService: Sendable {
         fields.append(("Content-Type", "application/x-www-form-urlencoded"))
         let request = WebRequest(
             method: "POST", url: services.auth + path, fields: fields.map { (name: $0.0, value: $0.1) },
-            body: Array(FormBody.encode(form).utf8), timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.answerBytes)
-        do throws(GlobusError) { return try await answer(request, "Globus Auth") } catch {
+            body: Array(FormBody.encode(form).utf8), timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.maxResponseBytes)
+        do throws(GlobusError) { return try await send(request, "Globus Auth") } catch {
             guard error.name == "invalid_client" || (error.code == .unauthorized && error.name == nil) else { throw error }
             throw GlobusError(
                 .unauthorized,
@@ -44,30 +44,30 @@ struct AuthService: Sendable {
         -> WireValue
     {
         let basic = Base64.encode(Array("\(client.clientID):\(try client.secret())".utf8))
-        return try await answer(
+        return try await send(
             WebRequest(
                 method: method, url: services.auth + path,
                 fields: [
                     ("Accept", "application/json"), ("Content-Type", "application/json"),
                     ("Authorization", "Basic \(basic)"),
                 ],
-                body: body.map { Array($0.utf8) }, timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.answerBytes),
+                body: body.map { Array($0.utf8) }, timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.maxResponseBytes),
             "Globus Auth")
     }
 
     func get(_ url: String, token: String, _ service: String) async throws(GlobusError) -> WireValue {
-        try await answer(
+        try await send(
             WebRequest(
                 url: url, fields: [("Accept", "application/json"), ("Authorization", "Bearer \(token)")],
-                timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.answerBytes), service)
+                timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.maxResponseBytes), service)
     }
 
-    private func answer(_ request: WebRequest, _ service: String) async throws(GlobusError) -> WireValue {
-        let answer: WebResponse
-        do throws(WebError) { answer = try await web.send(request) } catch { throw GlobusError(error, service) }
-        guard (200..<300).contains(answer.status) else { throw GlobusError(answer, service) }
-        guard let body = WireValue.parseClaims(answer.body) else {
-            throw GlobusError(.protocolViolation, "\(service) returned a response that is not JSON", status: answer.status)
+    private func send(_ request: WebRequest, _ service: String) async throws(GlobusError) -> WireValue {
+        let response: WebResponse
+        do throws(WebError) { response = try await web.send(request) } catch { throw GlobusError(error, service) }
+        guard (200..<300).contains(response.status) else { throw GlobusError(response, service) }
+        guard let body = WireValue.parseClaims(response.body) else {
+            throw GlobusError(.protocolViolation, "\(service) returned a response that is not JSON", status: response.status)
         }
         return body
     }
@@ -112,4 +112,36 @@ enum FormBody {
     }
 
     static func escape(_ text: String) -> String { percentEncoded(text).replacing("%20", with: "+") }
+}
+
+/// Reads the claims of tokens and the responses of identity providers.
+extension WireValue {
+    /// Maximum nesting depth. Tokens are untrusted input and are parsed on an event loop's stack.
+    private static let maxDepth = 32
+
+    static func parseClaims(_ bytes: [UInt8]) -> WireValue? {
+        var limits = ParseLimits()
+        limits.depth = maxDepth
+        return try? WireJSON.parse(bytes, limits: limits)
+    }
+
+    /// Upper limit on numbers in any unit, so that arithmetic on them cannot overflow. As seconds since 1970, this is the year 33658.
+    static let maxCount: UInt64 = 1_000_000_000_000
+
+    /// The value as a non-negative integer, also from a string or a decimal; clamped to `maxCount`.
+    var count: UInt64? {
+        let found: UInt64? =
+            switch self {
+            case .integer(let found): UInt64(exactly: found)
+            case .double(let found):
+                found >= Double(Self.maxCount) ? Self.maxCount : UInt64(exactly: found.rounded(.down))
+            case .largeInteger(let digits): digits.hasPrefix("-") ? nil : Self.maxCount
+            case .string(let found): UInt64(found)
+            default: nil
+            }
+        return found.map { min($0, Self.maxCount) }
+    }
+
+    /// The strings of a list, or a single string as a list.
+    var texts: [String] { text.map { [$0] } ?? items?.compactMap(\.text) ?? [] }
 }

@@ -31,15 +31,15 @@ public struct ClientRegistration: Sendable {
 
     /// Looks up a scope; nil if it does not exist.
     public func scope(named name: String) async throws(GlobusError) -> Scope? {
-        let answer: WireValue
+        let response: WireValue
         do throws(GlobusError) {
-            answer = try await service.manage(
+            response = try await service.manage(
                 "GET", "/v2/api/scopes?" + FormBody.encode([("scope_strings", name)]), as: client)
         } catch {
             if error.status == 404 { return nil }
             throw error
         }
-        guard let found = answer["scopes"]?.items?.first(where: { $0["scope_string"]?.text == name }) else { return nil }
+        guard let found = response["scopes"]?.items?.first(where: { $0["scope_string"]?.text == name }) else { return nil }
         var dependencies: [Dependency] = []
         for item in found["dependent_scopes"]?.items ?? [] {
             dependencies.append(

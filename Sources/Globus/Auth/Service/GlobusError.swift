@@ -56,8 +56,8 @@ extension GlobusError {
     }
 
     /// Builds the error from a non-2xx response.
-    public init(_ answer: WebResponse, _ service: String) {
-        let body = WireValue.parseClaims(answer.body)
+    public init(_ response: WebResponse, _ service: String) {
+        let body = WireValue.parseClaims(response.body)
         let first = body?["errors"]?.items?.first
         let name = [body?["code"], body?["error"], first?["code"]].lazy.compactMap { $0?.text }.first
         let details = [
@@ -66,7 +66,7 @@ extension GlobusError {
             first?["message"],
         ].lazy.compactMap { $0?.text }.first
         let code: Code =
-            switch answer.status {
+            switch response.status {
             case _ where body?["authorization_parameters"]?.pairs != nil: .forbidden
             case 401: .unauthorized
             case 403: .forbidden
@@ -77,10 +77,10 @@ extension GlobusError {
             default: .protocolViolation
             }
         let detail = [name, details].compactMap { $0 }.joined(separator: ": ")
-        let shown = String(detail.unicodeScalars.prefix(Self.maxMessageCharacters)).withoutControlCharacters
+        let excerpt = String(detail.unicodeScalars.prefix(Self.maxMessageCharacters)).withoutControlCharacters
         self.init(
-            code, "\(service) answered \(answer.status)\(detail.isEmpty ? "" : " (\(shown))")",
-            status: answer.status, retryAfterSeconds: Self.seconds(answer.field("retry-after")), name: name)
+            code, "\(service) answered \(response.status)\(detail.isEmpty ? "" : " (\(excerpt))")",
+            status: response.status, retryAfterSeconds: Self.seconds(response.field("retry-after")), name: name)
     }
 
     /// Maximum number of characters passed on from a service's error text.

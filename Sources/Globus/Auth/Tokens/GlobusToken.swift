@@ -15,7 +15,7 @@ public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomD
     public var description: String { "token for \(resourceServer)" }
     public var debugDescription: String { description }
 
-    init?(_ value: WireValue, atMost bytes: Int = TokenLimits.tokenBytes) {
+    init?(_ value: WireValue, atMost bytes: Int = TokenLimits.maxTokenBytes) {
         guard let token = value["access_token"]?.text, !token.isEmpty, token.utf8.allSatisfy({ (33...126).contains($0) }),
             token.utf8.count <= bytes
         else { return nil }
@@ -24,21 +24,21 @@ public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomD
         scope = value["scope"]?.text ?? ""
         resourceServer = value["resource_server"]?.text ?? ""
         // Assume a short lifetime if none is given: renewing too early is harmless.
-        expiresInSeconds = min(value["expires_in"]?.count ?? 300, TokenLimits.longestSeconds)
+        expiresInSeconds = min(value["expires_in"]?.count ?? 300, TokenLimits.maxLifetimeSeconds)
     }
 
     /// All tokens of a response: an object with `other_tokens`, or a list of dependent tokens.
-    static func all(_ answer: WireValue) -> [GlobusToken] {
-        let values = answer.items ?? [answer] + (answer["other_tokens"]?.items ?? [])
+    static func all(_ response: WireValue) -> [GlobusToken] {
+        let values = response.items ?? [response] + (response["other_tokens"]?.items ?? [])
         return values.compactMap { GlobusToken($0) }
     }
 }
 
 enum TokenLimits {
     /// Maximum size of a token, in bytes.
-    static let tokenBytes = 8192
+    static let maxTokenBytes = 8192
     /// Upper limit on a token's lifetime, in seconds.
-    static let longestSeconds: UInt64 = 366 * 86_400
+    static let maxLifetimeSeconds: UInt64 = 366 * 86_400
 }
 
 /// The node's own token, obtained with its client credentials. It is renewed in the background before it expires, one request
@@ -70,9 +70,9 @@ public final class ClientToken: Sendable {
     }
 
     /// A token is renewed a tenth of its lifetime before it expires, clamped to this range of seconds.
-    static let aheadSeconds: ClosedRange<UInt64> = 60...3600
+    static let renewalMarginSeconds: ClosedRange<UInt64> = 60...3600
     /// How long a failure is returned to callers without a new request, in seconds.
-    static let quietSeconds: UInt64 = 1
+    static let backoffSeconds: UInt64 = 1
 
     /// - Parameters:
     ///   - scope: One or more scopes of the same resource server, separated by spaces.
@@ -114,17 +114,17 @@ public final class ClientToken: Sendable {
     }
 
     private func wait(_ continuation: UnsafeContinuation<Result<String, GlobusError>, Never>, _ now: UInt64) {
-        enum Step { case answer(Result<String, GlobusError>), fetch, wait }
+        enum Step { case resume(Result<String, GlobusError>), fetch, wait }
         let step = state.withLock { state -> Step in
-            if let cached = state.cached, cached.expiresAt > now { return .answer(.success(cached.token)) }
-            if let failure = state.failure, state.backoffUntil > now, !state.isFetching { return .answer(.failure(failure)) }
+            if let cached = state.cached, cached.expiresAt > now { return .resume(.success(cached.token)) }
+            if let failure = state.failure, state.backoffUntil > now, !state.isFetching { return .resume(.failure(failure)) }
             state.waiting.append(continuation)
             guard !state.isFetching else { return .wait }
             state.isFetching = true
             return .fetch
         }
         switch step {
-        case .answer(let outcome): continuation.resume(returning: outcome)
+        case .resume(let outcome): continuation.resume(returning: outcome)
         case .fetch: Task { await self.fetch() }
         case .wait: break
         }
@@ -142,15 +142,16 @@ public final class ClientToken: Sendable {
             switch outcome {
             case .success(let token):
                 let lifetime = token.expiresInSeconds
-                let ahead = min(
-                    lifetime / 2, max(Self.aheadSeconds.lowerBound, min(lifetime / 10, Self.aheadSeconds.upperBound)))
+                let margin = min(
+                    lifetime / 2,
+                    max(Self.renewalMarginSeconds.lowerBound, min(lifetime / 10, Self.renewalMarginSeconds.upperBound)))
                 state.cached = CachedToken(
-                    token: token.accessToken, renewAt: requestedAt + (lifetime - ahead) * 1_000_000_000,
+                    token: token.accessToken, renewAt: requestedAt + (lifetime - margin) * 1_000_000_000,
                     expiresAt: requestedAt + lifetime * 1_000_000_000)
                 state.failure = nil
             case .failure(let error):
                 state.failure = error
-                state.backoffUntil = clock.monotonic() + Self.quietSeconds * 1_000_000_000
+                state.backoffUntil = clock.monotonic() + Self.backoffSeconds * 1_000_000_000
             }
             defer { state.waiting.removeAll() }
             return state.waiting
@@ -159,9 +160,9 @@ public final class ClientToken: Sendable {
     }
 
     private func request() async throws(GlobusError) -> GlobusToken {
-        let answer = try await service.post(
+        let response = try await service.post(
             "/v2/oauth2/token", [("grant_type", "client_credentials"), ("scope", scope)], .confidential(client))
-        guard let token = GlobusToken.all(answer).first(where: { $0.resourceServer == resourceServer }) else {
+        guard let token = GlobusToken.all(response).first(where: { $0.resourceServer == resourceServer }) else {
             throw GlobusError(.badRequest, "Globus Auth returned no token for \(resourceServer)")
         }
         return token

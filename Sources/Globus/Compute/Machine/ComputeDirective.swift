@@ -5,7 +5,7 @@ enum ComputeDirective: Sendable, Equatable {
     /// Poll the state of these tasks and report the outcome with `onPolled` or `onFailed`.
     case poll(request: UInt64, tasks: [String])
     /// A queued query may be sent now.
-    case ask(question: UInt64)
+    case grant(query: UInt64)
     /// The service has accepted the task.
     case accepted(task: UInt64, id: String, waitedSeconds: Double, resubmissions: Int)
     /// The service reports that a batch is running; emitted once.

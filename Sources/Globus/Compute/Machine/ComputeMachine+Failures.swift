@@ -20,9 +20,9 @@ extension ComputeMachine {
     }
 
     mutating func throttle(_ retryAfterSeconds: Double?) {
-        throttles += 1
+        consecutiveThrottles += 1
         counters.throttled += 1
-        let wait = max(backoff(throttles + 1), min(retryAfterSeconds ?? 0, settings.longestRetryAfterSeconds))
+        let wait = max(backoff(consecutiveThrottles + 1), min(retryAfterSeconds ?? 0, settings.maxRetryAfterSeconds))
         blockedUntil = max(blockedUntil, now.adding(seconds: wait))
     }
 
@@ -30,20 +30,19 @@ extension ComputeMachine {
         // 1. Drop tasks that have ended or been released in the meantime.
         let numbers = numbers.filter { tasks[$0] != nil }
         for number in numbers where tasks[number]?.isReleased == true { end(number, .released) }
-        let left = numbers.filter { tasks[$0] != nil }
-        guard !left.isEmpty else { return }
+        let remaining = numbers.filter { tasks[$0] != nil }
+        guard !remaining.isEmpty else { return }
         // 2. Act on the kind of failure.
-        let verdict = SubmitVerdict(failure, endpoint: key.endpoint)
-        switch verdict {
-        case .again: retry(left, key, failure)
+        switch SubmitVerdict(failure) {
+        case .retry: retry(remaining, key, failure)
         case .uncertain:
             queues[key]?.failures += 1
             delay(key, seconds: backoff(queues[key]?.failures ?? 1))
-            for number in left.reversed() {
+            for number in remaining.reversed() {
                 resubmit(number, or: .lost("The connection to Globus Compute broke while the request was submitted."))
             }
         case .newToken(let refusal):
-            for number in left.reversed() {
+            for number in remaining.reversed() {
                 if tasks[number]?.hadUnauthorized == true {
                     end(number, .refused(refusal))
                 } else {
@@ -51,24 +50,24 @@ extension ComputeMachine {
                     requeue(number)
                 }
             }
-        case .later:
+        case .throttled:
             throttle(failure.retryAfterSeconds)
-            for number in left.reversed() { requeue(number) }
+            for number in remaining.reversed() { requeue(number) }
         case .newGroup:
             queues[key]?.taskGroup = nil
-            retry(left, key, failure)
-        case .startRefused(let refusal): startRefused(left, key, refusal)
+            retry(remaining, key, failure)
+        case .startRefused(let refusal): startRefused(remaining, key, refusal)
         case .tooLarge(let refusal):
-            guard left.count > 1 else { return refuse(left, refusal) }
-            let half = Set(left.prefix(left.count / 2))
-            separate(left, by: { half.contains($0) ? 0 : 1 })
+            guard remaining.count > 1 else { return refuse(remaining, refusal) }
+            let half = Set(remaining.prefix(remaining.count / 2))
+            separate(remaining, by: { half.contains($0) ? 0 : 1 })
         case .refused(let refusal):
-            let known = tasks
-            let functions = Set(left.compactMap { known[$0]?.function }).sorted()
-            guard functions.count > 1 else { return refuse(left, refusal) }
+            let entries = tasks
+            let functions = Set(remaining.compactMap { entries[$0]?.function }).sorted()
+            guard functions.count > 1 else { return refuse(remaining, refusal) }
             // A single function may be at fault, so submit each separately.
-            separate(left, by: { number in functions.firstIndex { $0 == known[number]?.function } ?? 0 })
-        case .refusedAll(let refusal): refuse(left, refusal)
+            separate(remaining, by: { number in functions.firstIndex { $0 == entries[number]?.function } ?? 0 })
+        case .refusedAll(let refusal): refuse(remaining, refusal)
         }
     }
 
@@ -85,11 +84,11 @@ extension ComputeMachine {
     /// Retries the tasks after a backoff, unless they have used up their attempts.
     private mutating func retry(_ numbers: [UInt64], _ key: QueueKey, _ failure: CallFailure) {
         queues[key]?.failures += 1
-        let wanted = min(failure.retryAfterSeconds ?? 0, settings.longestRetryAfterSeconds)
-        delay(key, seconds: max(backoff(queues[key]?.failures ?? 1), wanted))
+        let retryAfter = min(failure.retryAfterSeconds ?? 0, settings.maxRetryAfterSeconds)
+        delay(key, seconds: max(backoff(queues[key]?.failures ?? 1), retryAfter))
         for number in numbers.reversed() {
             tasks[number]?.failedAttempts += 1
-            if tasks[number]?.failedAttempts ?? 0 >= settings.submitAttempts {
+            if tasks[number]?.failedAttempts ?? 0 >= settings.maxSubmitAttempts {
                 end(number, .refused(SubmitVerdict.unavailable(failure)))
             } else {
                 requeue(number)
@@ -114,7 +113,7 @@ extension ComputeMachine {
         let first = lastRequest
         lastRequest += UInt64(numbers.count)
         for number in numbers.reversed() {
-            tasks[number]?.share = first + UInt64(part(number)) + 1
+            tasks[number]?.partition = first + UInt64(part(number)) + 1
             requeue(number)
         }
     }
@@ -127,11 +126,11 @@ extension ComputeMachine {
     /// Returns a task to the head of its queue and forgets its service id, if it had one.
     mutating func requeue(_ number: UInt64) {
         guard let task = tasks[number], task.state != .queued else { return }
-        if let id = task.id { numbers[id] = nil }
+        if let id = task.id { numbersByID[id] = nil }
         // Its callback arrived during the submit, so it is running whatever the service responded.
         guard !task.isStarted, task.arguments != nil else {
             if let reason = task.reason { return end(number, reason) }
-            tasks[number]?.state = .unnamed
+            tasks[number]?.state = .startedWithoutID
             return
         }
         if !task.isSettled { endpoints[task.queue.endpoint]?.outstanding -= 1 }
@@ -161,13 +160,13 @@ extension ComputeMachine {
 /// What a failed submit means for its tasks.
 enum SubmitVerdict: Sendable, Equatable {
     /// The service did not accept it: retry after a backoff.
-    case again
+    case retry
     /// The service may have accepted it.
     case uncertain
     /// Retry with a new token; reject the tasks if that was already tried.
     case newToken(ComputeFailure)
     /// Rate limited (429).
-    case later
+    case throttled
     /// The task group is no longer usable.
     case newGroup
     /// The user endpoint's previous process seems alive: retry for a limited time.
@@ -178,22 +177,22 @@ enum SubmitVerdict: Sendable, Equatable {
     /// Rejected for all tasks of the endpoint and configuration.
     case refusedAll(ComputeFailure)
 
-    init(_ failure: CallFailure, endpoint: String) {
+    init(_ failure: CallFailure) {
         let detail = [failure.code, failure.message].filter { !$0.isEmpty }.joined(separator: ": ")
         func refusal(_ code: ComputeFailure.Code, _ message: String, retryAfter: Int? = nil) -> ComputeFailure {
             ComputeFailure(code, message, detail: detail, retryAfterSeconds: retryAfter)
         }
         let unauthorized = refusal(.unauthorized, "Globus Compute rejected this node's credential.")
         switch failure.kind {
-        case .transit(let mayHaveArrived): self = mayHaveArrived ? .uncertain : .again
-        case .noToken(let isRefused): self = isRefused ? .refusedAll(unauthorized) : .again
+        case .transit(let mayHaveArrived): self = mayHaveArrived ? .uncertain : .retry
+        case .noToken(let isRefused): self = isRefused ? .refusedAll(unauthorized) : .retry
         case .unreadable, .tooLong:
             self = .refusedAll(refusal(.protocolViolation, "Globus Compute returned an invalid response."))
         case .status(let status):
             let lowercasedMessage = failure.message.lowercased()
             switch (status, failure.code) {
             case (401, _): self = .newToken(unauthorized)
-            case (429, _): self = .later
+            case (429, _): self = .throttled
             case (_, "TASK_PAYLOAD_TOO_LARGE"), (413, _):
                 self = .tooLarge(refusal(.tooLarge, "The request is too large for Globus Compute."))
             case (_, "TASK_GROUP_NOT_FOUND"), (_, "TASK_GROUP_ACCESS_FORBIDDEN"): self = .newGroup
@@ -219,7 +218,7 @@ enum SubmitVerdict: Sendable, Equatable {
                 self = .refused(
                     refusal(.forbidden, "Globus Compute does not let this node use the endpoint or the function."))
             case (502, _), (504, _): self = .uncertain
-            case (408, _), (425, _), (500..., _): self = .again
+            case (408, _), (425, _), (500..., _): self = .retry
             default: self = .refused(refusal(.badRequest, "Globus Compute does not understand the request."))
             }
         }

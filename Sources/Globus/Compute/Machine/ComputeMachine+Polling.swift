@@ -2,30 +2,31 @@ extension ComputeMachine {
     /// When the next poll is due; nil while no task is outstanding or a poll is in flight.
     func pollDue() -> UInt64? {
         guard !isPolling, nextPoll < .max else { return nil }
-        let room = pollRoom
-        guard room < .max else { return nil }
-        return max(nextPoll, lastPoll.adding(seconds: pollPaceSeconds), pollNotBefore, blockedUntil, room, now)
+        let slot = nextPollSlot
+        guard slot < .max else { return nil }
+        return max(nextPoll, lastPoll.adding(seconds: pollPaceSeconds), pollNotBefore, blockedUntil, slot, now)
     }
 
     /// Seconds between polls: the part of the window that submits do not need, spread evenly. Polls always get their reserve.
     var pollPaceSeconds: Double {
         var demand = demand
         let expected = demand.perSecond(at: now) * settings.windowSeconds
-        let allowed = Double(window.allowed)
+        let allowed = Double(window.limit)
         let submits = min(
             max(expected + expected.squareRoot(), Double(settings.submitReserve)), allowed - Double(settings.pollReserve))
         return window.length.seconds(since: 0) / max(allowed - submits, 1)
     }
 
     /// When the window has room for a poll. Beyond the poll reserve, one slot is left for a waiting submit.
-    private var pollRoom: UInt64 {
+    private var nextPollSlot: UInt64 {
         let polls = window.entries.filter { $0.kind == .poll }
-        let anyRoom = window.available(keeping: 0, for: .poll, now: now) ?? .max
-        guard polls.count >= settings.pollReserve else { return anyRoom }
-        let withRoom =
-            window.available(keeping: 0, for: .poll, and: (queuedCount > 0 ? 1 : 0) + slotsOwedToQueries, now: now) ?? .max
-        guard settings.pollReserve > 0 else { return withRoom }
-        return min(withRoom, max(anyRoom, polls[polls.count - settings.pollReserve].at + window.length))
+        let anySlot = window.available(keeping: 0, for: .poll, now: now) ?? .max
+        guard polls.count >= settings.pollReserve else { return anySlot }
+        let spareSlot =
+            window.available(keeping: 0, for: .poll, and: (queuedCount > 0 ? 1 : 0) + slotsReservedForQueries, now: now)
+            ?? .max
+        guard settings.pollReserve > 0 else { return spareSlot }
+        return min(spareSlot, max(anySlot, polls[polls.count - settings.pollReserve].at + window.length))
     }
 
     /// Polls the outstanding tasks, the most overdue first.
@@ -35,7 +36,7 @@ extension ComputeMachine {
             nextPoll = due.first?.nextPollAt ?? .max
             return
         }
-        let chosen = first.isSuspect ? [first] : Array(due.lazy.filter { !$0.isSuspect }.prefix(pollLimit))
+        let chosen = first.isPolledAlone ? [first] : Array(due.lazy.filter { !$0.isPolledAlone }.prefix(pollLimit))
         isPolling = true
         lastPoll = now
         window.take(.poll, at: now)
@@ -50,13 +51,13 @@ extension ComputeMachine {
         guard case .poll(let requested)? = requests.removeValue(forKey: request) else { return finish() }
         isPolling = false
         pollFailures = 0
-        throttles = 0
-        if requested.count >= pollLimit { pollLimit = min(pollLimit * 2, settings.tasksPerPoll) }
+        consecutiveThrottles = 0
+        if requested.count >= pollLimit { pollLimit = min(pollLimit * 2, settings.maxTasksPerPoll) }
         // 1. Results first: the service may have forgotten them already.
         var reported: Set<UInt64> = []
         var toResubmit: [(UInt64, ComputeOutcome)] = []
         for report in reports {
-            guard let number = numbers[report.id], reported.insert(number).inserted else { continue }
+            guard let number = numbersByID[report.id], reported.insert(number).inserted else { continue }
             switch report.state {
             case .succeeded(let result): end(number, .result(result, report.details))
             case .unreadable(let reason): end(number, .failed(reason, report.details))
@@ -86,8 +87,7 @@ extension ComputeMachine {
         guard let task = tasks[number] else { return }
         let next = now.adding(seconds: pollInterval(of: task))
         tasks[number]?.omissions = 0
-        tasks[number]?.isSuspect = false
-        tasks[number]?.polledAt = now
+        tasks[number]?.isPolledAlone = false
         tasks[number]?.nextPollAt = next
     }
 
@@ -108,8 +108,7 @@ extension ComputeMachine {
         guard let task = tasks[number], task.id != nil else { return }
         if task.omissions == 0 { tasks[number]?.omittedSince = now }
         tasks[number]?.omissions += 1
-        tasks[number]?.polledAt = now
-        let interval = task.isSuspect ? 6 : pollInterval(of: task)
+        let interval = task.isPolledAlone ? 6 : pollInterval(of: task)
         tasks[number]?.nextPollAt = now.adding(seconds: interval)
         guard task.omissions + 1 > settings.lostAfterPolls,
             now.seconds(since: tasks[number]?.omittedSince ?? now) > settings.lostAfterSeconds
@@ -132,7 +131,8 @@ extension ComputeMachine {
             } else if let number = requested.first, failure.kind == .tooLong {
                 end(
                     number,
-                    .failed("MaxResultSizeExceeded(\(settings.pollAnswerBytes), \(settings.resultCharacters))", .init()))
+                    .failed(
+                        "MaxResultSizeExceeded(\(settings.maxPollResponseBytes), \(settings.maxResultCharacters))", .init()))
                 pollFailures = 0
             }
         case .status(400), .status(403), .status(404):
@@ -140,7 +140,7 @@ extension ComputeMachine {
             if requested.count > 1 {
                 pollLimit = max(1, requested.count / 2)
             } else if let number = requested.first {
-                tasks[number]?.isSuspect = true
+                tasks[number]?.isPolledAlone = true
                 omitted(number)
             }
         case .status(429): throttle(failure.retryAfterSeconds)

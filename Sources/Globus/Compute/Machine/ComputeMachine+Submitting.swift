@@ -6,13 +6,13 @@ extension ComputeMachine {
     /// task waits long for an exhausted budget (docs/internals/globus-compute.md).
     func submitDue() -> (queue: QueueKey, at: UInt64)? {
         guard queuedCount > 0,
-            let room = window.available(keeping: settings.pollReserve, for: .poll, and: slotsOwedToQueries, now: now)
+            let slot = window.available(keeping: settings.pollReserve, for: .poll, and: slotsReservedForQueries, now: now)
         else { return nil }
-        let earliest = max(room, blockedUntil, lastSubmit.adding(seconds: paceSeconds))
+        let earliest = max(slot, blockedUntil, lastSubmit.adding(seconds: paceSeconds))
         var best: (queue: QueueKey, at: UInt64, task: UInt64)?
-        for (key, queue) in queues where queue.inFlight < settings.submitsInFlight {
+        for (key, queue) in queues where queue.inFlight < settings.maxSubmitsInFlight {
             guard let first = queue.waiting.first, let task = tasks[first] else { continue }
-            let isFull = queue.waiting.count >= settings.tasksPerSubmit
+            let isFull = queue.waiting.count >= settings.maxTasksPerSubmit
             let ready = isFull ? task.arrivedAt : task.arrivedAt.adding(seconds: settings.coalesceSeconds)
             let at = max(earliest, ready, queue.notBefore, now)
             if let found = best, (found.at, found.task) < (at, first) { continue }
@@ -26,27 +26,30 @@ extension ComputeMachine {
         var demand = demand
         let arrivals = demand.perSecond(at: now)
         guard arrivals > 0 else { return 0 }
-        return max(0, window.evenSeconds(since: lastSubmit, keeping: settings.pollReserve, for: .poll) - 1 / arrivals)
+        return max(
+            0, window.evenIntervalSeconds(since: lastSubmit, keeping: settings.pollReserve, for: .poll) - 1 / arrivals)
     }
 
     /// Submits the queue's first task together with those that can share its request.
     mutating func submit(_ key: QueueKey) {
         guard let waiting = queues[key]?.waiting, let first = waiting.first, let lead = tasks[first] else { return }
-        // 1. Choose tasks in order, from one share, within the limits.
+        // 1. Choose tasks in order, from one partition, within the limits.
         var chosen: [UInt64] = []
         var bytes = 512 + 3 * (key.endpointConfig?.utf8.count ?? 0)
         bytes += 3 * (key.resourceSpecification?.utf8.count ?? 0) + 3 * (key.userRuntime?.utf8.count ?? 0)
         var functions: [SubmitBatch.Function] = []
         var functionIndices: [String: Int] = [:]
         for number in waiting {
-            guard chosen.count < settings.tasksPerSubmit else { break }
-            guard let task = tasks[number], let arguments = task.arguments, task.share == lead.share else { continue }
-            let more = task.bytes + (functionIndices[task.function] == nil ? task.function.utf8.count + 8 : 0)
-            guard chosen.isEmpty || bytes + more <= settings.submitBytes else { break }
-            bytes += more
+            guard chosen.count < settings.maxTasksPerSubmit else { break }
+            guard let task = tasks[number], let arguments = task.arguments, task.partition == lead.partition else {
+                continue
+            }
+            let addedBytes = task.bytes + (functionIndices[task.function] == nil ? task.function.utf8.count + 8 : 0)
+            guard chosen.isEmpty || bytes + addedBytes <= settings.maxSubmitBytes else { break }
+            bytes += addedBytes
             chosen.append(number)
-            if let place = functionIndices[task.function] {
-                functions[place].arguments.append(arguments)
+            if let index = functionIndices[task.function] {
+                functions[index].arguments.append(arguments)
             } else {
                 functionIndices[task.function] = functions.count
                 functions.append(.init(function: task.function, arguments: [arguments]))
@@ -61,10 +64,7 @@ extension ComputeMachine {
         queuedCount -= chosen.count
         endpoints[key.endpoint]?.queued -= chosen.count
         endpoints[key.endpoint]?.outstanding += chosen.count
-        for number in chosen {
-            tasks[number]?.state = .submitting(request: request)
-            tasks[number]?.sentAt = now
-        }
+        for number in chosen { tasks[number]?.state = .submitting(request: request) }
         window.take(.submit, at: now)
         lastSubmit = now
         counters.submits += 1
@@ -77,11 +77,11 @@ extension ComputeMachine {
 
     /// Seconds that a new task for this endpoint would wait to be submitted.
     func queueDelaySeconds(of endpoint: String) -> Double {
-        let even = window.evenSeconds(since: lastSubmit, keeping: settings.pollReserve, for: .poll)
-        let ahead = queues.values.reduce(0) { $0 + $1.waiting.count / max(settings.tasksPerSubmit, 1) }
-        let room = window.available(keeping: settings.pollReserve, for: .poll, and: slotsOwedToQueries, now: now) ?? now
-        let held = queues.reduce(UInt64(0)) { $1.key.endpoint == endpoint ? max($0, $1.value.notBefore) : $0 }
-        let next = max(room, blockedUntil, held, lastSubmit.adding(seconds: paceSeconds))
+        let even = window.evenIntervalSeconds(since: lastSubmit, keeping: settings.pollReserve, for: .poll)
+        let ahead = queues.values.reduce(0) { $0 + $1.waiting.count / max(settings.maxTasksPerSubmit, 1) }
+        let slot = window.available(keeping: settings.pollReserve, for: .poll, and: slotsReservedForQueries, now: now) ?? now
+        let backoffEnd = queues.reduce(UInt64(0)) { $1.key.endpoint == endpoint ? max($0, $1.value.notBefore) : $0 }
+        let next = max(slot, blockedUntil, backoffEnd, lastSubmit.adding(seconds: paceSeconds))
         return max(next.seconds(since: now), settings.coalesceSeconds) + Double(ahead) * max(even, 0)
     }
 
@@ -92,7 +92,7 @@ extension ComputeMachine {
             return finish()
         }
         // 1. Reset the queue's failure state.
-        throttles = 0
+        consecutiveThrottles = 0
         queues[key]?.inFlight -= 1
         queues[key]?.failures = 0
         queues[key]?.startRefusedSince = nil
@@ -127,13 +127,13 @@ extension ComputeMachine {
         tasks[number]?.acceptedAt = now
         tasks[number]?.omissions = 0
         tasks[number]?.hadUnauthorized = false
-        tasks[number]?.isSuspect = false
-        numbers[id] = number
+        tasks[number]?.isPolledAlone = false
+        numbersByID[id] = number
         let wait = task.isReleased ? settings.lazyPollSeconds : settings.initialPollSeconds
         tasks[number]?.nextPollAt = now.adding(seconds: wait)
         nextPoll = min(nextPoll, now.adding(seconds: wait))
         earliestDeadline = min(earliestDeadline, tasks[number]?.endsAt ?? .max)
-        if task.isStarted || task.resubmissions > 0 || task.isBatch { forgetArguments(number) }
+        if task.isStarted || task.resubmissions > 0 || task.isBatch { dropArguments(number) }
         guard !task.isReleased else { return }
         let waited = sentAt.seconds(since: task.arrivedAt)
         endpoints[task.queue.endpoint]?.waits.add(waited, at: now)
@@ -143,7 +143,7 @@ extension ComputeMachine {
     /// Whether the ids have a valid length, are distinct and are not already in use.
     private func areNew(_ ids: [String]) -> Bool {
         Set(ids).count == ids.count
-            && ids.allSatisfy { (1...128).contains($0.utf8.count) && numbers[$0] == nil }
+            && ids.allSatisfy { (1...128).contains($0.utf8.count) && numbersByID[$0] == nil }
     }
 
     /// Reuses a task group until it holds 10,000 tasks.

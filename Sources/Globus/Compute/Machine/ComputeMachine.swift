@@ -11,22 +11,22 @@ struct ComputeMachine: Sendable {
     var demand = ArrivalRate()
 
     var tasks: [UInt64: TaskEntry] = [:]
-    var numbers: [String: UInt64] = [:]
+    var numbersByID: [String: UInt64] = [:]
     var queues: [QueueKey: SubmitQueue] = [:]
     var requests: [UInt64: Request] = [:]
-    var questions: [(number: UInt64, since: UInt64)] = []
+    var queries: [(number: UInt64, since: UInt64)] = []
     var endpoints: [String: EndpointActivity] = [:]
     var lastNumber: UInt64 = 0
     var lastRequest: UInt64 = 0
 
     var queuedCount = 0
-    var heldBytes = 0
+    var retainedBytes = 0
     /// A lower bound on the earliest deadline of any task.
     var earliestDeadline = UInt64.max
     var lastSubmit: UInt64 = 0
     /// All requests are paused until this time, after a 429.
     var blockedUntil: UInt64 = 0
-    var throttles = 0
+    var consecutiveThrottles = 0
 
     var lastPoll: UInt64 = 0
     var isPolling = false
@@ -50,8 +50,8 @@ struct ComputeMachine: Sendable {
         self.settings = settings
         jitter = JitterGenerator(seed: seed)
         window = RequestWindow(
-            allowed: settings.requestsPerWindow, seconds: settings.windowSeconds + settings.windowMarginSeconds)
-        pollLimit = settings.tasksPerPoll
+            limit: settings.requestsPerWindow, seconds: settings.windowSeconds + settings.windowMarginSeconds)
+        pollLimit = settings.maxTasksPerPoll
     }
 
     /// Advances time. Call it at `nextTick`, or at any other time.
@@ -73,7 +73,7 @@ struct ComputeMachine: Sendable {
 
     mutating func begin(_ now: UInt64) {
         self.now = max(self.now, now)
-        window.forget(at: self.now)
+        window.removeExpired(at: self.now)
     }
 
     /// Starts the requests that are due and returns the accumulated directives.
@@ -83,7 +83,7 @@ struct ComputeMachine: Sendable {
         // 2. Submits first, then the poll, then queries. None starves, because each leaves room for the others.
         while let due = submitDue(), due.at <= now { submit(due.queue) }
         if let due = pollDue(), due <= now { poll() }
-        while let due = queryDue(), due <= now { ask() }
+        while let due = queryDue(), due <= now { grantQuery() }
         defer { directives = [] }
         return directives
     }
@@ -97,7 +97,7 @@ struct ComputeMachine: Sendable {
     /// Backoff in seconds after this many consecutive failures: doubled each time, with jitter.
     mutating func backoff(_ failures: Int) -> Double {
         let doubled = settings.backoffSeconds * Double(1 << min(max(failures - 1, 0), 20))
-        return min(doubled, settings.longestBackoffSeconds) * (0.5 + jitter.unit() / 2)
+        return min(doubled, settings.maxBackoffSeconds) * (0.5 + jitter.unit() / 2)
     }
 
     // MARK: - Ending tasks
@@ -121,8 +121,8 @@ struct ComputeMachine: Sendable {
     mutating func end(_ number: UInt64, _ outcome: ComputeOutcome) {
         report(number, outcome)
         guard let task = tasks.removeValue(forKey: number) else { return }
-        if task.arguments != nil { heldBytes -= task.bytes }
-        if let id = task.id { numbers[id] = nil }
+        if task.arguments != nil { retainedBytes -= task.bytes }
+        if let id = task.id { numbersByID[id] = nil }
         if task.state == .queued {
             withdraw(task)
         } else if !task.isSettled {
@@ -130,10 +130,10 @@ struct ComputeMachine: Sendable {
         }
     }
 
-    mutating func forgetArguments(_ number: UInt64) {
+    mutating func dropArguments(_ number: UInt64) {
         guard let task = tasks[number], task.arguments != nil else { return }
         tasks[number]?.arguments = nil
-        heldBytes -= task.bytes
+        retainedBytes -= task.bytes
     }
 
     mutating func withdraw(_ task: TaskEntry) {
@@ -148,17 +148,17 @@ struct ComputeMachine: Sendable {
             if case .submitting = task.state {
                 // Keep the entry: ids in the submit response are matched by position.
                 report(task.number, .deadline)
-                forgetArguments(task.number)
+                dropArguments(task.number)
             } else {
                 end(task.number, .deadline)
             }
         }
         earliestDeadline = tasks.values.reduce(.max) { min($0, $1.endsAt) }
-        forgetIdleQueues()
+        removeIdleQueues()
     }
 
     /// Removes queues, with their task groups, and endpoints that have been idle for ten minutes.
-    mutating func forgetIdleQueues() {
+    mutating func removeIdleQueues() {
         for (key, queue) in queues
         where queue.waiting.isEmpty && queue.inFlight == 0 && now.seconds(since: queue.usedAt) > 600 {
             queues[key] = nil
@@ -171,37 +171,38 @@ struct ComputeMachine: Sendable {
 
 extension ComputeMachine {
     /// Adds a task to the queue of its endpoint and configuration.
-    mutating func onTaskRequest(_ order: ComputeTaskRequest, now: UInt64) throws(ComputeFailure) -> (
+    mutating func onTaskRequest(_ request: ComputeTaskRequest, now: UInt64) throws(ComputeFailure) -> (
         number: UInt64, [ComputeDirective]
     ) {
         begin(now)
         // 1. Reject what exceeds the limits.
-        let bytes = Self.sentBytes(order.arguments)
-        guard bytes + Self.bodyBytes(order) <= settings.submitBytes else {
+        let bytes = Self.encodedBytes(request.arguments)
+        guard bytes + Self.envelopeBytes(request) <= settings.maxSubmitBytes else {
             throw ComputeFailure(
-                .tooLarge, "The request is \(bytes) bytes for Globus Compute, which accepts at most \(settings.submitBytes)."
+                .tooLarge,
+                "The request is \(bytes) bytes for Globus Compute, which accepts at most \(settings.maxSubmitBytes)."
             )
         }
-        guard queuedCount < settings.queuedTasks, tasks.count < settings.heldTasks,
-            heldBytes + bytes <= settings.heldBytes
+        guard queuedCount < settings.maxQueuedTasks, tasks.count < settings.maxTrackedTasks,
+            retainedBytes + bytes <= settings.maxRetainedBytes
         else {
             counters.refused += 1
             throw ComputeFailure(
                 .queueFull, "Too many requests are queued for Globus Compute on this node.",
-                retryAfterSeconds: max(1, Int(queueDelaySeconds(of: order.endpoint).rounded(.up))))
+                retryAfterSeconds: max(1, Int(queueDelaySeconds(of: request.endpoint).rounded(.up))))
         }
         // 2. Queue it.
         let key = QueueKey(
-            endpoint: order.endpoint, endpointConfig: order.endpointConfig,
-            resourceSpecification: order.resourceSpecification, userRuntime: order.userRuntime)
-        let lifetime = min(max(order.deadlineSeconds, 0), settings.longestDeadlineSeconds)
+            endpoint: request.endpoint, endpointConfig: request.endpointConfig,
+            resourceSpecification: request.resourceSpecification, userRuntime: request.userRuntime)
+        let lifetime = min(max(request.deadlineSeconds, 0), settings.maxDeadlineSeconds)
         lastNumber += 1
         var task = TaskEntry(
-            number: lastNumber, queue: key, function: order.function, arguments: order.arguments, bytes: bytes,
+            number: lastNumber, queue: key, function: request.function, arguments: request.arguments, bytes: bytes,
             arrivedAt: self.now, deadlineAt: self.now.adding(seconds: lifetime))
-        task.isBatch = order.isBatch
+        task.isBatch = request.isBatch
         tasks[task.number] = task
-        heldBytes += bytes
+        retainedBytes += bytes
         counters.orders += 1
         earliestDeadline = min(earliestDeadline, task.deadlineAt)
         enqueue(task.number, first: false)
@@ -219,14 +220,14 @@ extension ComputeMachine {
         begin(now)
         guard let task = tasks[number], !task.isStarted else { return finish() }
         tasks[number]?.isStarted = true
-        forgetArguments(number)
+        dropArguments(number)
         if task.state == .queued {
             // It is queued for resubmission, but the first submission is running after all.
             if let reason = task.reason, reason != .released {
                 end(number, reason)
             } else {
                 withdraw(task)
-                tasks[number]?.state = .unnamed
+                tasks[number]?.state = .startedWithoutID
                 endpoints[task.queue.endpoint]?.outstanding += 1
             }
         }
@@ -240,7 +241,7 @@ extension ComputeMachine {
             tasks[number]?.isSettled = true
             endpoints[task.queue.endpoint]?.outstanding -= 1
         }
-        release(number, keepSeconds: settings.settledKeepSeconds)
+        release(number, keepSeconds: settings.settledRetentionSeconds)
         return finish()
     }
 
@@ -255,17 +256,17 @@ extension ComputeMachine {
     /// The caller no longer waits for the task. A submitted task cannot be cancelled.
     mutating func onAbandoned(_ number: UInt64, now: UInt64) -> [ComputeDirective] {
         begin(now)
-        release(number, keepSeconds: settings.longestDeadlineSeconds)
+        release(number, keepSeconds: settings.maxDeadlineSeconds)
         return finish()
     }
 
     private mutating func release(_ number: UInt64, keepSeconds: Double) {
         guard let task = tasks[number] else { return }
         switch task.state {
-        case .queued, .unnamed: end(number, .released)
+        case .queued, .startedWithoutID: end(number, .released)
         case .submitting, .outstanding:
             report(number, .released)
-            forgetArguments(number)
+            dropArguments(number)
             tasks[number]?.keepUntil = min(task.keepUntil, now.adding(seconds: keepSeconds))
             tasks[number]?.nextPollAt = max(task.nextPollAt, now.adding(seconds: settings.lazyPollSeconds))
             earliestDeadline = min(earliestDeadline, tasks[number]?.keepUntil ?? .max)
@@ -284,7 +285,7 @@ extension ComputeMachine {
     }
 
     /// Upper bound on a text's size as an ASCII JSON string, in bytes. Non-ASCII counts as its longest escape.
-    static func sentBytes(_ text: String) -> Int {
+    static func encodedBytes(_ text: String) -> Int {
         var text = text
         return text.withUTF8 { bytes in
             bytes.reduce(4) { sum, byte in
@@ -299,9 +300,9 @@ extension ComputeMachine {
     }
 
     /// Upper bound on the size of a submit's body without the arguments, in bytes.
-    static func bodyBytes(_ order: ComputeTaskRequest) -> Int {
-        512 + sentBytes(order.function) + 3 * (order.endpointConfig?.utf8.count ?? 0)
-            + 3 * (order.resourceSpecification?.utf8.count ?? 0) + 3 * (order.userRuntime?.utf8.count ?? 0)
+    static func envelopeBytes(_ request: ComputeTaskRequest) -> Int {
+        512 + encodedBytes(request.function) + 3 * (request.endpointConfig?.utf8.count ?? 0)
+            + 3 * (request.resourceSpecification?.utf8.count ?? 0) + 3 * (request.userRuntime?.utf8.count ?? 0)
     }
 
     /// Adopts a batch that an earlier run of the node submitted. It is polled like any other and never resubmitted.
@@ -311,9 +312,9 @@ extension ComputeMachine {
         _ id: String, endpoint: String, deadlineSeconds: Double, now: UInt64
     ) -> (number: UInt64, [ComputeDirective])? {
         begin(now)
-        guard numbers[id] == nil, tasks.count < settings.heldTasks else { return nil }
+        guard numbersByID[id] == nil, tasks.count < settings.maxTrackedTasks else { return nil }
         lastNumber += 1
-        let lifetime = min(max(deadlineSeconds, 0), settings.longestDeadlineSeconds)
+        let lifetime = min(max(deadlineSeconds, 0), settings.maxDeadlineSeconds)
         var task = TaskEntry(
             number: lastNumber, queue: QueueKey(endpoint: endpoint), function: "", arguments: nil, bytes: 0,
             arrivedAt: self.now, deadlineAt: self.now.adding(seconds: lifetime))
@@ -322,7 +323,7 @@ extension ComputeMachine {
         task.acceptedAt = self.now
         task.nextPollAt = self.now
         tasks[task.number] = task
-        numbers[id] = task.number
+        numbersByID[id] = task.number
         endpoints[endpoint, default: EndpointActivity()].outstanding += 1
         endpoints[endpoint]?.usedAt = self.now
         nextPoll = min(nextPoll, self.now)
@@ -334,34 +335,34 @@ extension ComputeMachine {
     /// and polls, but waits at most one or two windows.
     mutating func onQuery(now: UInt64) throws(ComputeFailure) -> (number: UInt64, [ComputeDirective]) {
         begin(now)
-        guard questions.count < settings.maxPendingQueries else {
+        guard queries.count < settings.maxPendingQueries else {
             throw ComputeFailure(
                 .queueFull, "Too many queries are queued for Globus Compute on this node.", retryAfterSeconds: 10)
         }
         lastRequest += 1
         let number = lastRequest
-        questions.append((number, self.now))
+        queries.append((number, self.now))
         return (number, finish())
     }
 
     /// Slots that submits and polls must leave free because a query has waited for a whole window.
-    var slotsOwedToQueries: Int {
-        guard let first = questions.first else { return 0 }
+    var slotsReservedForQueries: Int {
+        guard let first = queries.first else { return 0 }
         return now >= first.since + window.length ? 1 : 0
     }
 
     func queryDue() -> UInt64? {
-        guard let first = questions.first else { return nil }
-        let leavesRoom = window.available(3, keeping: settings.pollReserve, for: .poll, now: now) ?? .max
-        let anyRoom = window.available(keeping: 0, for: .poll, now: now) ?? .max
-        let at = min(leavesRoom, max(anyRoom, first.since + window.length))
+        guard let first = queries.first else { return nil }
+        let spareSlot = window.available(3, keeping: settings.pollReserve, for: .poll, now: now) ?? .max
+        let anySlot = window.available(keeping: 0, for: .poll, now: now) ?? .max
+        let at = min(spareSlot, max(anySlot, first.since + window.length))
         return max(at, blockedUntil, now)
     }
 
-    mutating func ask() {
-        guard !questions.isEmpty else { return }
-        window.take(.question, at: now)
+    mutating func grantQuery() {
+        guard !queries.isEmpty else { return }
+        window.take(.query, at: now)
         counters.questions += 1
-        directives.append(.ask(question: questions.removeFirst().number))
+        directives.append(.grant(query: queries.removeFirst().number))
     }
 }

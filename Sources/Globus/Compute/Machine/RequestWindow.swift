@@ -1,5 +1,5 @@
 /// What a request to Globus Compute is for.
-enum RequestKind: Sendable, Equatable { case submit, poll, question }
+enum RequestKind: Sendable, Equatable { case submit, poll, query }
 
 /// A sliding window rate limiter: no interval of the window's length has more requests than allowed.
 struct RequestWindow: Sendable {
@@ -8,27 +8,26 @@ struct RequestWindow: Sendable {
         let kind: RequestKind
     }
 
-    let allowed: Int
+    let limit: Int
     /// Length of the window, in nanoseconds.
     let length: UInt64
     /// The requests in the window, oldest first.
     private(set) var entries: [Entry] = []
 
-    init(allowed: Int, seconds: Double) {
-        self.allowed = allowed
+    init(limit: Int, seconds: Double) {
+        self.limit = limit
         length = seconds.nanoseconds
     }
 
     var used: Int { entries.count }
-    func used(by kind: RequestKind) -> Int { entries.count { $0.kind == kind } }
 
     /// Drops entries that have left the window. Call it before reading anything.
-    mutating func forget(at now: UInt64) {
+    mutating func removeExpired(at now: UInt64) {
         entries.removeFirst(entries.prefix { $0.at + length <= now }.count)
     }
 
     mutating func take(_ kind: RequestKind, at now: UInt64) {
-        precondition(entries.count < allowed, "a request beyond the budget")
+        precondition(entries.count < limit, "a request beyond the budget")
         entries.append(Entry(at: now, kind: kind))
     }
 
@@ -37,7 +36,7 @@ struct RequestWindow: Sendable {
     func free(before index: Int, keeping reserve: Int, for kind: RequestKind, and extraReserve: Int = 0) -> Int {
         let rest = entries.dropFirst(index)
         let missing = max(0, reserve - rest.count { $0.kind == kind })
-        return allowed - rest.count - missing - extraReserve
+        return limit - rest.count - missing - extraReserve
     }
 
     /// The earliest time at which `free` is at least `count`; nil if never.
@@ -51,7 +50,7 @@ struct RequestWindow: Sendable {
     }
 
     /// The smallest even interval between requests from `last` on, in seconds, at which none of them finds the window full.
-    func evenSeconds(since last: UInt64, keeping reserve: Int, for kind: RequestKind) -> Double {
+    func evenIntervalSeconds(since last: UInt64, keeping reserve: Int, for kind: RequestKind) -> Double {
         var widest = 0.0
         for (index, entry) in entries.enumerated() {
             let possible = max(0, free(before: index, keeping: reserve, for: kind))

@@ -6,7 +6,7 @@ struct TaskEntry: Sendable {
         case submitting(request: UInt64)
         case outstanding(id: String)
         /// It has no id because the submit response never arrived, but a callback reported that it started.
-        case unnamed
+        case startedWithoutID
     }
 
     let number: UInt64
@@ -36,21 +36,19 @@ struct TaskEntry: Sendable {
     var resubmissions = 0
     var failedAttempts = 0
     var hadUnauthorized = false
-    /// Set when a failed submit is split: from then on, only tasks of the same share are submitted together.
-    var share: UInt64?
-    var sentAt: UInt64 = 0
+    /// Set when a failed submit is split: from then on, only tasks of the same partition are submitted together.
+    var partition: UInt64?
     /// Why the task is queued for resubmission; reported as its outcome if it cannot be resubmitted.
     var reason: ComputeOutcome?
 
     // While outstanding.
     var acceptedAt: UInt64 = 0
-    var polledAt: UInt64 = 0
     var nextPollAt: UInt64 = 0
     /// Consecutive polls whose response omitted the task, and the time of the first.
     var omissions = 0
     var omittedSince: UInt64 = 0
     /// The service rejected a poll for this task alone, so it is not polled together with others.
-    var isSuspect = false
+    var isPolledAlone = false
 
     /// When the task expires.
     var endsAt: UInt64 {
@@ -108,11 +106,6 @@ struct RecentWaits: Sendable {
         next = (next + 1) % Self.capacity
     }
 
-    func last(at now: UInt64) -> Double? {
-        let recent = waits.filter { now.seconds(since: $0.at) <= 60 }
-        return recent.max { $0.at < $1.at }?.seconds
-    }
-
     func median(at now: UInt64) -> Double? {
         let recent = waits.filter { now.seconds(since: $0.at) <= 60 }.map(\.seconds).sorted()
         return recent.isEmpty ? nil : recent[recent.count / 2]
@@ -120,28 +113,27 @@ struct RecentWaits: Sendable {
 }
 
 extension ComputeMachine {
-    func figures(at now: UInt64) -> ComputeStatistics {
+    func statistics(at now: UInt64) -> ComputeStatistics {
         var current = self
         current.begin(now)
         return current.currentStatistics
     }
 
     private var currentStatistics: ComputeStatistics {
-        var figures = ComputeStatistics()
-        figures.counters = counters
-        figures.windowUsed = window.used
-        figures.windowAllowed = window.allowed
-        figures.blockedSeconds = blockedUntil.seconds(since: now)
+        var statistics = ComputeStatistics()
+        statistics.counters = counters
+        statistics.windowUsed = window.used
+        statistics.windowAllowed = window.limit
+        statistics.blockedSeconds = blockedUntil.seconds(since: now)
         for (id, activity) in endpoints {
             var endpoint = EndpointStatistics()
             endpoint.queued = activity.queued
             endpoint.outstanding = activity.outstanding
             endpoint.submits = activity.submits
-            endpoint.lastWaitSeconds = activity.waits.last(at: now)
             endpoint.medianWaitSeconds = activity.waits.median(at: now)
             endpoint.queueDelaySeconds = queueDelaySeconds(of: id)
-            figures.endpoints[id] = endpoint
+            statistics.endpoints[id] = endpoint
         }
-        return figures
+        return statistics
     }
 }

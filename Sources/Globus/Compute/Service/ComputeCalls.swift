@@ -16,7 +16,7 @@ struct ComputeCalls: Sendable {
         let bearer: String
         do throws(GlobusError) { bearer = try await token.token() } catch {
             throw CallFailure(
-                kind: .noToken(isRefused: !error.isTransient), message: shortened(error.message),
+                kind: .noToken(isRefused: !error.isTransient), message: truncated(error.message),
                 retryAfterSeconds: error.retryAfterSeconds.map(Double.init))
         }
         // 2. The call.
@@ -26,45 +26,47 @@ struct ComputeCalls: Sendable {
             method: method, url: base + path, fields: fields.map { (name: $0.0, value: $0.1) },
             body: body.map { Array($0.utf8) },
             timeoutSeconds: timeoutSeconds, answerBytes: answerBytes)
-        let answer: WebResponse
-        do throws(WebError) { answer = try await web.send(request) } catch {
+        let response: WebResponse
+        do throws(WebError) { response = try await web.send(request) } catch {
             let kind: CallFailure.Kind =
                 error.code == .tooLarge ? .tooLong : .transit(mayHaveArrived: error.mayHaveArrived)
-            throw CallFailure(kind: kind, message: shortened(error.message))
+            throw CallFailure(kind: kind, message: truncated(error.message))
         }
         // 3. The status.
-        if (200..<300).contains(answer.status) { return answer.body }
-        if answer.status == 401 { token.drop(bearer) }
-        throw CallFailure(answer)
+        if (200..<300).contains(response.status) { return response.body }
+        if response.status == 401 { token.drop(bearer) }
+        throw CallFailure(response)
     }
 }
 
 extension CallFailure {
     /// Builds the failure from a non-2xx response. Its body has one of several shapes, or does not come from Globus.
-    init(_ answer: WebResponse) {
-        kind = .status(answer.status)
-        retryAfterSeconds = answer.field("retry-after").flatMap { Double($0) }.flatMap { $0.isFinite && $0 >= 0 ? $0 : nil }
-        guard answer.body.count <= 1 << 20, let body = try? WireJSON.parse(answer.body), body.pairs != nil else {
-            message = shortened(String(decoding: answer.body.prefix(4096), as: UTF8.self))
+    init(_ response: WebResponse) {
+        kind = .status(response.status)
+        retryAfterSeconds = response.field("retry-after").flatMap { Double($0) }.flatMap {
+            $0.isFinite && $0 >= 0 ? $0 : nil
+        }
+        guard response.body.count <= 1 << 20, let body = try? WireJSON.parse(response.body), body.pairs != nil else {
+            message = truncated(String(decoding: response.body.prefix(4096), as: UTF8.self))
             return
         }
         let first = body["errors"]?.items?.first
         let codes = [body["code"], body["error"], first?["code"]]
         code = codes.lazy.compactMap { $0?.text ?? $0?.integer.map(String.init) }.first ?? ""
-        code = shortened(code, to: 100)
+        code = truncated(code, to: 100)
         let messages = [
             body["message"], body["reason"], body["detail"], body["error_description"], first?["detail"], first?["message"],
             first?["title"],
         ]
-        message = shortened(messages.lazy.compactMap { $0?.text }.first ?? "", to: 1000)
-        if let wanted = body["authorization_parameters"], wanted.pairs != nil {
-            message += "; authorization_parameters: " + shortened(WireJSON.write(wanted, style: .compact))
+        message = truncated(messages.lazy.compactMap { $0?.text }.first ?? "", to: 1000)
+        if let parameters = body["authorization_parameters"], parameters.pairs != nil {
+            message += "; authorization_parameters: " + truncated(WireJSON.write(parameters, style: .compact))
         }
     }
 }
 
 /// Truncates a text to `limit` characters on a single line.
-func shortened(_ text: String, to limit: Int = 500) -> String {
+func truncated(_ text: String, to limit: Int = 500) -> String {
     let line = String(
         String.UnicodeScalarView(text.unicodeScalars.prefix(limit + 1).map { $0.value < 32 || $0.value == 127 ? " " : $0 }))
     return line.unicodeScalars.count > limit ? String(line.unicodeScalars.prefix(limit)) + "…" : line
@@ -82,9 +84,9 @@ extension ClientToken: TokenSource {}
 extension SubmitReply {
     /// Parses a submit response; nil if it is invalid.
     init?(_ body: [UInt8]) {
-        guard let answer = try? WireJSON.parse(body), let functions = answer["tasks"]?.pairs else { return nil }
+        guard let response = try? WireJSON.parse(body), let functions = response["tasks"]?.pairs else { return nil }
         // `endpoint_id` is ignored because it may be the user endpoint's.
-        taskGroup = answer["task_group_id"]?.text
+        taskGroup = response["task_group_id"]?.text
         tasks = [:]
         for pair in functions {
             guard case .string(let function) = pair.key, let ids = pair.value.items else { return nil }
@@ -97,19 +99,19 @@ extension TaskReport {
     /// Parses a poll response; nil if it is invalid.
     static func reports(_ body: [UInt8], settings: ComputeSettings) -> [TaskReport]? {
         var limits = ParseLimits()
-        limits.bytes = settings.pollAnswerBytes
-        limits.expandedBytes = settings.pollAnswerBytes
-        guard let answer = try? WireJSON.parse(body, limits: limits), let results = answer["results"]?.pairs else {
+        limits.bytes = settings.maxPollResponseBytes
+        limits.expandedBytes = settings.maxPollResponseBytes
+        guard let response = try? WireJSON.parse(body, limits: limits), let results = response["results"]?.pairs else {
             return nil
         }
         return results.compactMap { pair in
             guard case .string(let id) = pair.key else { return nil }
-            return TaskReport(id: id, pair.value, resultCharacters: settings.resultCharacters)
+            return TaskReport(id: id, pair.value, maxResultCharacters: settings.maxResultCharacters)
         }
     }
 
     /// A task object: done means `success` or `failed`, everything else is pending.
-    private init(id: String, _ task: WireValue, resultCharacters: Int) {
+    private init(id: String, _ task: WireValue, maxResultCharacters: Int) {
         self.id = id
         details = ComputeDetails(task["details"])
         let exception = task["exception"]?.text ?? task["reason"]?.text
@@ -119,10 +121,10 @@ extension TaskReport {
                 state = .unreadable(exception ?? "the task has ended without a result")
                 return
             }
-            let count = result.utf8.count <= resultCharacters ? 0 : result.unicodeScalars.count
+            let count = result.utf8.count <= maxResultCharacters ? 0 : result.unicodeScalars.count
             state =
-                count <= resultCharacters
-                ? .succeeded(result) : .unreadable("MaxResultSizeExceeded(\(count), \(resultCharacters))")
+                count <= maxResultCharacters
+                ? .succeeded(result) : .unreadable("MaxResultSizeExceeded(\(count), \(maxResultCharacters))")
         case "failed":
             let text = exception ?? "the task has failed without a reason"
             state = .failed(text, isWorkerLost: RemoteFailure(exceptionText: text).isTransient)
@@ -135,8 +137,8 @@ extension TaskReport {
 extension ComputeDetails {
     init(_ details: WireValue?) {
         self.init()
-        agentVersion = details?["globus_compute_sdk_version"]?.text.map { shortened($0, to: 40) }
-        pythonVersion = details?["python_version"]?.text.map { shortened($0, to: 40) }
+        agentVersion = details?["globus_compute_sdk_version"]?.text.map { truncated($0, to: 40) }
+        pythonVersion = details?["python_version"]?.text.map { truncated($0, to: 40) }
         let transitions = details?["task_transitions"]
         if let start = transitions?["execution-start"]?.number, let end = transitions?["execution-end"]?.number, end >= start
         {
@@ -170,8 +172,10 @@ public struct EndpointStatus: Sendable, Equatable {
 
     /// Parses a status response; nil if it is invalid. Numbers may be strings, and `details` may be missing.
     init?(_ body: [UInt8]) {
-        guard let answer = try? WireJSON.parse(body), let status = answer["status"]?.text?.lowercased() else { return nil }
-        let details = answer["details"]
+        guard let response = try? WireJSON.parse(body), let status = response["status"]?.text?.lowercased() else {
+            return nil
+        }
+        let details = response["details"]
         func count(_ name: String) -> Int? {
             details?[name]?.integer.flatMap { (0...1_000_000_000).contains($0) ? $0 : nil }
         }
@@ -194,8 +198,8 @@ public struct EndpointDescription: Sendable, Equatable {
     public var isMultiUser: Bool?
 
     init?(_ body: [UInt8]) {
-        guard let answer = try? WireJSON.parse(body), answer.pairs != nil else { return nil }
-        name = shortened(answer["name"]?.text ?? "", to: 200)
-        isMultiUser = answer["multi_user"]?.truth
+        guard let response = try? WireJSON.parse(body), response.pairs != nil else { return nil }
+        name = truncated(response["name"]?.text ?? "", to: 200)
+        isMultiUser = response["multi_user"]?.truth
     }
 }

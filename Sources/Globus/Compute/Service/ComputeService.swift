@@ -8,14 +8,14 @@ public final class ComputeService: Sendable {
     private let log: @Sendable (String) -> Void
     private let origin = ContinuousClock.now
     let state: Locked<State>
-    let answers: Locked<[String: CachedEndpointStatus]> = Locked([:])
+    let statusCache: Locked<[String: CachedEndpointStatus]> = Locked([:])
 
     struct State: Sendable {
         var machine: ComputeMachine
         var tasks: [UInt64: ComputeTask] = [:]
-        var questions: [UInt64: CheckedContinuation<Bool, Never>] = [:]
+        var queries: [UInt64: CheckedContinuation<Bool, Never>] = [:]
         /// Queries that were granted a slot before they started to wait.
-        var permitted: Set<UInt64> = []
+        var granted: Set<UInt64> = []
         var timer: Task<Void, Never>?
         var wakesAt = UInt64.max
         var isRunning = false
@@ -44,34 +44,34 @@ public final class ComputeService: Sendable {
 
     /// Stops the service. Unfinished tasks are reported as refused; those already submitted keep running unobserved.
     public func stop() {
-        let (tasks, questions) = state.withLock { state in
+        let (tasks, queries) = state.withLock { state in
             state.isStopped = true
             state.timer?.cancel()
             state.timer = nil
             defer {
                 state.tasks = [:]
-                state.questions = [:]
+                state.queries = [:]
                 state.machine = ComputeMachine(settings: settings, seed: 0)
             }
-            return (Array(state.tasks.values), Array(state.questions.values))
+            return (Array(state.tasks.values), Array(state.queries.values))
         }
         for task in tasks { task.finish(.refused(.stopped)) }
-        for question in questions { question.resume(returning: false) }
+        for query in queries { query.resume(returning: false) }
     }
 
     /// Queues a task and returns immediately.
     /// - Throws: `.tooLarge`, `.queueFull`, `.badRequest` (an invalid id), `.stopped`.
-    public func submit(_ order: ComputeTaskRequest) throws(ComputeFailure) -> ComputeTask {
-        guard isIdentifier(order.endpoint), isIdentifier(order.function) else {
+    public func submit(_ request: ComputeTaskRequest) throws(ComputeFailure) -> ComputeTask {
+        guard isIdentifier(request.endpoint), isIdentifier(request.function) else {
             throw ComputeFailure(.badRequest, "The endpoint id or the function id is not a valid UUID.")
         }
         let result: Result<(ComputeTask, [Action]), ComputeFailure> = state.withLock { state in
             guard !state.isStopped else { return .failure(.stopped) }
             do throws(ComputeFailure) {
-                let (number, directives) = try state.machine.onTaskRequest(order, now: now)
+                let (number, directives) = try state.machine.onTaskRequest(request, now: now)
                 let task = ComputeTask(number: number, service: self)
                 state.tasks[number] = task
-                return .success((task, settle(&state, directives)))
+                return .success((task, resolve(&state, directives)))
             } catch { return .failure(error) }
         }
         let (task, actions) = try result.get()
@@ -92,31 +92,31 @@ public final class ComputeService: Sendable {
             else { return .failure(ComputeFailure(.badRequest, "The task is already tracked.")) }
             let task = ComputeTask(number: number, service: self)
             state.tasks[number] = task
-            return .success((task, settle(&state, directives)))
+            return .success((task, resolve(&state, directives)))
         }
         let (task, actions) = try result.get()
-        task.accepted(id: taskID, waitedSeconds: 0, resubmissions: 0)
+        task.markAccepted(id: taskID, waitedSeconds: 0, resubmissions: 0)
         perform(actions)
         return task
     }
 
     /// Current activity and wait times.
-    public var figures: ComputeStatistics { state.withLock { $0.machine.figures(at: now) } }
+    public var figures: ComputeStatistics { state.withLock { $0.machine.statistics(at: now) } }
 
     // MARK: - The machine
 
     /// Monotonic nanoseconds, offset from 0 so that a timestamp of 0 lies far in the past.
     var now: UInt64 {
-        let passed = (ContinuousClock.now - origin).components
-        return 3_600_000_000_000 + UInt64(max(passed.seconds, 0)) * 1_000_000_000
-            + UInt64(max(passed.attoseconds, 0) / 1_000_000_000)
+        let elapsed = (ContinuousClock.now - origin).components
+        return 3_600_000_000_000 + UInt64(max(elapsed.seconds, 0)) * 1_000_000_000
+            + UInt64(max(elapsed.attoseconds, 0) / 1_000_000_000)
     }
 
     /// Passes an event to the state machine and executes its directives.
     func feed(_ event: (inout ComputeMachine, UInt64) -> [ComputeDirective]) {
         let actions: [Action] = state.withLock { state in
             guard !state.isStopped else { return [] }
-            return settle(&state, event(&state.machine, now))
+            return resolve(&state, event(&state.machine, now))
         }
         perform(actions)
     }
@@ -125,7 +125,7 @@ public final class ComputeService: Sendable {
     enum Action: Sendable {
         case submit(UInt64, SubmitBatch)
         case poll(UInt64, [String])
-        case permit(CheckedContinuation<Bool, Never>)
+        case grant(CheckedContinuation<Bool, Never>)
         case accepted(ComputeTask, id: String, waitedSeconds: Double, resubmissions: Int)
         case running(ComputeTask)
         case finish(ComputeTask, ComputeOutcome)
@@ -133,17 +133,17 @@ public final class ComputeService: Sendable {
     }
 
     /// Resolves directives to actions, drops finished tasks and sets the timer. Call it with the lock held.
-    func settle(_ state: inout State, _ directives: [ComputeDirective]) -> [Action] {
+    func resolve(_ state: inout State, _ directives: [ComputeDirective]) -> [Action] {
         var actions: [Action] = []
         for directive in directives {
             switch directive {
             case .submit(let request, let batch): actions.append(.submit(request, batch))
             case .poll(let request, let ids): actions.append(.poll(request, ids))
-            case .ask(let question):
-                if let waiting = state.questions.removeValue(forKey: question) {
-                    actions.append(.permit(waiting))
+            case .grant(let query):
+                if let waiting = state.queries.removeValue(forKey: query) {
+                    actions.append(.grant(waiting))
                 } else {
-                    state.permitted.insert(question)
+                    state.granted.insert(query)
                 }
             case .accepted(let number, let id, let waited, let resubmissions):
                 if let task = state.tasks[number] {
@@ -188,11 +188,11 @@ public final class ComputeService: Sendable {
         for action in actions {
             switch action {
             case .submit(let request, let batch): Task { await self.send(request, batch) }
-            case .poll(let request, let ids): Task { await self.ask(request, ids) }
-            case .permit(let waiting): waiting.resume(returning: true)
+            case .poll(let request, let ids): Task { await self.poll(request, ids) }
+            case .grant(let waiting): waiting.resume(returning: true)
             case .accepted(let task, let id, let waited, let resubmissions):
-                task.accepted(id: id, waitedSeconds: waited, resubmissions: resubmissions)
-            case .running(let task): task.isRunning()
+                task.markAccepted(id: id, waitedSeconds: waited, resubmissions: resubmissions)
+            case .running(let task): task.markRunning()
             case .finish(let task, let outcome): task.finish(outcome)
             case .log(let text): log(text)
             }
@@ -221,10 +221,10 @@ extension ComputeService {
     /// Sends a submit and passes the outcome to the state machine.
     func send(_ request: UInt64, _ batch: SubmitBatch) async {
         do throws(CallFailure) {
-            let answer = try await calls.send(
+            let response = try await calls.send(
                 "POST", "/v3/endpoints/\(batch.queue.endpoint)/submit", body: try batch.body(),
                 timeoutSeconds: settings.submitTimeoutSeconds)
-            guard let reply = SubmitReply(answer) else { throw CallFailure(kind: .unreadable) }
+            guard let reply = SubmitReply(response) else { throw CallFailure(kind: .unreadable) }
             feed { machine, now in machine.onSubmitted(request, reply, now: now) }
         } catch {
             feed { machine, now in machine.onFailed(request, error, now: now) }
@@ -232,14 +232,16 @@ extension ComputeService {
     }
 
     /// Sends a poll and passes the outcome to the state machine.
-    func ask(_ request: UInt64, _ ids: [String]) async {
+    func poll(_ request: UInt64, _ ids: [String]) async {
         do throws(CallFailure) {
             let body = WireJSON.write(
                 .dictionary([WirePair("task_ids", .list(ids.map { .string($0) }))]), style: .python)
-            let answer = try await calls.send(
+            let response = try await calls.send(
                 "POST", "/v2/batch_status", body: body, timeoutSeconds: settings.pollTimeoutSeconds,
-                answerBytes: settings.pollAnswerBytes)
-            guard let reports = TaskReport.reports(answer, settings: settings) else { throw CallFailure(kind: .unreadable) }
+                answerBytes: settings.maxPollResponseBytes)
+            guard let reports = TaskReport.reports(response, settings: settings) else {
+                throw CallFailure(kind: .unreadable)
+            }
             feed { machine, now in machine.onPolled(request, reports, now: now) }
         } catch {
             feed { machine, now in machine.onFailed(request, error, now: now) }
@@ -267,27 +269,27 @@ extension ComputeService {
     public func status(of endpoint: String, maximumAgeSeconds: Double = .infinity) async throws(ComputeFailure)
         -> EndpointStatus
     {
-        let flight: Task<Result<EndpointStatus, ComputeFailure>, Never> = answers.withLock { answers in
+        let fetch: Task<Result<EndpointStatus, ComputeFailure>, Never> = statusCache.withLock { statusCache in
             let time = now
-            if let known = answers[endpoint],
-                known.isInFlight || time < known.until && time.seconds(since: known.answeredAt) < maximumAgeSeconds
+            if let cached = statusCache[endpoint],
+                cached.isInFlight || time < cached.until && time.seconds(since: cached.fetchedAt) < maximumAgeSeconds
             {
-                return known.flight
+                return cached.fetch
             }
             // Bound the cache, so that querying arbitrary endpoints cannot exhaust memory.
-            if answers.count >= settings.maxPendingQueries { answers = answers.filter { $0.value.isInFlight } }
-            let flight = Task { await self.fetchStatus(of: endpoint) }
-            answers[endpoint] = CachedEndpointStatus(flight: flight)
-            return flight
+            if statusCache.count >= settings.maxPendingQueries { statusCache = statusCache.filter { $0.value.isInFlight } }
+            let fetch = Task { await self.fetchStatus(of: endpoint) }
+            statusCache[endpoint] = CachedEndpointStatus(fetch: fetch)
+            return fetch
         }
-        return try await flight.value.get()
+        return try await fetch.value.get()
     }
 
     /// A cached status, or the in-flight query for it.
     struct CachedEndpointStatus: Sendable {
-        let flight: Task<Result<EndpointStatus, ComputeFailure>, Never>
+        let fetch: Task<Result<EndpointStatus, ComputeFailure>, Never>
         var isInFlight = true
-        var answeredAt: UInt64 = 0
+        var fetchedAt: UInt64 = 0
         var until: UInt64 = 0
     }
 
@@ -298,11 +300,12 @@ extension ComputeService {
             guard let status = EndpointStatus(body) else { throw .invalidResponse }
             result = .success(status)
         } catch { result = .failure(error) }
-        let good = if case .success = result { true } else { false }
-        answers.withLock { answers in
-            answers[endpoint]?.isInFlight = false
-            answers[endpoint]?.answeredAt = now
-            answers[endpoint]?.until = now.adding(seconds: good ? settings.statusSeconds : settings.statusFailureSeconds)
+        let succeeded = if case .success = result { true } else { false }
+        statusCache.withLock { statusCache in
+            statusCache[endpoint]?.isInFlight = false
+            statusCache[endpoint]?.fetchedAt = now
+            statusCache[endpoint]?.until = now.adding(
+                seconds: succeeded ? settings.statusSeconds : settings.statusFailureSeconds)
         }
         return result
     }
@@ -330,16 +333,16 @@ extension ComputeService {
     public func allowedFunctions(of endpoint: String) async throws(ComputeFailure) -> (restricted: Bool, functions: [String])
     {
         let body = try await query("GET", "/v3/endpoints/", endpoint, "/allowed_functions")
-        guard let answer = try? WireJSON.parse(body), answer.pairs != nil else { throw .invalidResponse }
-        let functions = answer["functions"]?.items?.compactMap(\.text) ?? []
-        return (answer["restricted"]?.truth ?? !functions.isEmpty, functions.map { $0.lowercased() })
+        guard let response = try? WireJSON.parse(body), response.pairs != nil else { throw .invalidResponse }
+        let functions = response["functions"]?.items?.compactMap(\.text) ?? []
+        return (response["restricted"]?.truth ?? !functions.isEmpty, functions.map { $0.lowercased() })
     }
 
     /// Registers a function. Each call creates a new id, which the caller should store.
     public func register(_ function: FunctionRegistration) async throws(ComputeFailure) -> String {
         let body = try await query("POST", "/v3/functions", body: function.json)
-        let answer = try? WireJSON.parse(body)
-        guard let id = answer?["function_uuid"]?.text, isIdentifier(id) else { throw .invalidResponse }
+        let response = try? WireJSON.parse(body)
+        guard let id = response?["function_uuid"]?.text, isIdentifier(id) else { throw .invalidResponse }
         return id.lowercased()
     }
 
@@ -368,25 +371,25 @@ extension ComputeService {
     }
 
     private func waitForSlot() async throws(ComputeFailure) {
-        let startedAt: Result<(UInt64, [Action]), ComputeFailure> = state.withLock { state in
+        let admission: Result<(UInt64, [Action]), ComputeFailure> = state.withLock { state in
             guard !state.isStopped else { return .failure(.stopped) }
             do throws(ComputeFailure) {
                 let (number, directives) = try state.machine.onQuery(now: now)
-                return .success((number, settle(&state, directives)))
+                return .success((number, resolve(&state, directives)))
             } catch { return .failure(error) }
         }
-        let (number, actions) = try startedAt.get()
+        let (number, actions) = try admission.get()
         perform(actions)
-        let isPermitted = await withCheckedContinuation { continuation in
-            let known: Bool? = state.withLock { state in
+        let isGranted = await withCheckedContinuation { continuation in
+            let decision: Bool? = state.withLock { state in
                 if state.isStopped { return false }
-                if state.permitted.remove(number) != nil { return true }
-                state.questions[number] = continuation
+                if state.granted.remove(number) != nil { return true }
+                state.queries[number] = continuation
                 return nil
             }
-            if let known { continuation.resume(returning: known) }
+            if let decision { continuation.resume(returning: decision) }
         }
-        if !isPermitted { throw .stopped }
+        if !isGranted { throw .stopped }
     }
 }
 
@@ -396,14 +399,14 @@ extension ComputeFailure {
 
     /// Builds the failure of a query.
     init(_ failure: CallFailure) {
-        switch SubmitVerdict(failure, endpoint: "") {
+        switch SubmitVerdict(failure) {
         case .newToken(let refusal), .startRefused(let refusal), .tooLarge(let refusal), .refused(let refusal),
             .refusedAll(let refusal):
             self = refusal
-        case .later:
+        case .throttled:
             self = SubmitVerdict.unavailable(failure)
             code = .rateLimited
-        case .again, .uncertain, .newGroup: self = SubmitVerdict.unavailable(failure)
+        case .retry, .uncertain, .newGroup: self = SubmitVerdict.unavailable(failure)
         }
     }
 }

@@ -91,7 +91,7 @@ public final class ComputeTask: Sendable {
         for waiter in waiters { waiter.continuation.resume(returning: stage) }
     }
 
-    func isRunning() { advance(to: .running) }
+    func markRunning() { advance(to: .running) }
 
     /// Records that a callback reported the function as running, so it is never resubmitted.
     public func started() { service.feed { machine, now in machine.onStarted(self.number, now: now) } }
@@ -112,7 +112,7 @@ public final class ComputeTask: Sendable {
     public var hasEnded: Bool { state.withLock { $0.outcome != nil } }
     public var resubmissions: Int { state.withLock { $0.resubmissions } }
 
-    func accepted(id: String, waitedSeconds: Double, resubmissions: Int) {
+    func markAccepted(id: String, waitedSeconds: Double, resubmissions: Int) {
         state.withLock { state in
             state.id = id
             state.waited = .nanoseconds(Int64(min(max(waitedSeconds, 0), 1e8) * 1e9))

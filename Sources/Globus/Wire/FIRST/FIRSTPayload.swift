@@ -51,19 +51,19 @@ public enum FIRSTPayload {
         if let name = members.duplicate {
             throw .malformed("the field `\(printable(name.utf8, limit: 80))` appears twice")
         }
-        var own: [WirePair] = []
-        if let model { own.append(WirePair("model", .string(model))) }
-        own.append(WirePair("stream", .bool(stream != nil)))
-        own.append(WirePair("openai_endpoint", .string(endpoint)))
-        own.append(WirePair("api_port", .integer(Int64(port))))
+        var gatewayMembers: [WirePair] = []
+        if let model { gatewayMembers.append(WirePair("model", .string(model))) }
+        gatewayMembers.append(WirePair("stream", .bool(stream != nil)))
+        gatewayMembers.append(WirePair("openai_endpoint", .string(endpoint)))
+        gatewayMembers.append(WirePair("api_port", .integer(Int64(port))))
         if let stream {
-            own.append(WirePair("streaming_server_host", .string(stream.host)))
-            own.append(WirePair("streaming_server_port", .integer(Int64(stream.port))))
-            own.append(WirePair("streaming_server_protocol", .string(stream.scheme)))
-            own.append(WirePair("stream_task_id", .string(stream.task)))
-            own.append(WirePair("stream_task_token", .string(stream.token)))
+            gatewayMembers.append(WirePair("streaming_server_host", .string(stream.host)))
+            gatewayMembers.append(WirePair("streaming_server_port", .integer(Int64(stream.port))))
+            gatewayMembers.append(WirePair("streaming_server_protocol", .string(stream.scheme)))
+            gatewayMembers.append(WirePair("stream_task_id", .string(stream.task)))
+            gatewayMembers.append(WirePair("stream_task_token", .string(stream.token)))
         }
-        return "[{\"model_params\": {" + members.text(with: own) + "}}]"
+        return "[{\"model_params\": {" + members.text(with: gatewayMembers) + "}}]"
     }
 
     private static func read(_ body: [UInt8], into members: inout MemberList) throws(JSONSyntaxError) {
@@ -98,9 +98,9 @@ public enum FIRSTPayload {
         }
 
         /// The client's members plus the gateway's, which replace client members of the same name.
-        func text(with own: [WirePair]) -> String {
+        func text(with gatewayMembers: [WirePair]) -> String {
             var text: [UInt8] = []
-            var left = own
+            var unwritten = gatewayMembers
             func add(_ key: some Sequence<UInt8>, _ value: some Sequence<UInt8>) {
                 if !text.isEmpty { text.append(contentsOf: ", ".utf8) }
                 text.append(UInt8(ascii: "\""))
@@ -109,13 +109,13 @@ public enum FIRSTPayload {
                 text.append(contentsOf: value)
             }
             for member in members {
-                if let index = left.firstIndex(where: { $0.key == .string(member.name) }) {
-                    add(member.name.utf8, WireJSON.write(left.remove(at: index).value, style: .python).utf8)
+                if let index = unwritten.firstIndex(where: { $0.key == .string(member.name) }) {
+                    add(member.name.utf8, WireJSON.write(unwritten.remove(at: index).value, style: .python).utf8)
                 } else {
                     add(bytes[member.key], bytes[member.value])
                 }
             }
-            for pair in left { add((pair.key.text ?? "").utf8, WireJSON.write(pair.value, style: .python).utf8) }
+            for pair in unwritten { add((pair.key.text ?? "").utf8, WireJSON.write(pair.value, style: .python).utf8) }
             return String(decoding: text, as: UTF8.self)
         }
     }

@@ -52,7 +52,7 @@ struct PickleHeap {
 /// anything is built, because copying, comparing or printing the value visits every reference.
 struct PickleBuilder {
     /// The expanded size of an object, including its parts.
-    private struct Weight {
+    private struct Size {
         var items = 1
         var bytes = 0
         /// Nesting depth of containers.
@@ -60,8 +60,8 @@ struct PickleBuilder {
     }
 
     private enum State {
-        case unseen, open
-        case weighed(Weight)
+        case unvisited, visiting
+        case measured(Size)
     }
 
     private let heap: PickleHeap
@@ -74,51 +74,51 @@ struct PickleBuilder {
         _ root: PickleHeap.Reference, of heap: PickleHeap, limits: ParseLimits
     ) throws(WireError) -> WireValue {
         var builder = PickleBuilder(heap: heap, limits: limits)
-        _ = try builder.weigh(root, depth: 0)
+        _ = try builder.measure(root, depth: 0)
         return try builder.value(root)
     }
 
     private init(heap: PickleHeap, limits: ParseLimits) {
         self.heap = heap
         self.limits = limits
-        states = Array(repeating: .unseen, count: heap.objects.count)
+        states = Array(repeating: .unvisited, count: heap.objects.count)
         built = Array(repeating: nil, count: heap.objects.count)
     }
 
-    private mutating func weigh(_ reference: PickleHeap.Reference, depth: Int) throws(WireError) -> Weight {
+    private mutating func measure(_ reference: PickleHeap.Reference, depth: Int) throws(WireError) -> Size {
         let parts: [PickleHeap.Reference]
         switch heap[reference] {
-        case .scalar(.string(let text)): return try checked(Weight(bytes: text.utf8.count), depth)
-        case .scalar(.bytes(let bytes)): return try checked(Weight(bytes: bytes.count), depth)
-        case .scalar: return Weight()
+        case .scalar(.string(let text)): return try checked(Size(bytes: text.utf8.count), depth)
+        case .scalar(.bytes(let bytes)): return try checked(Size(bytes: bytes.count), depth)
+        case .scalar: return Size()
         case .list(let items), .tuple(let items), .dictionary(let items): parts = items
         }
         switch states[Int(reference)] {
-        case .open: throw .unsupported("a pickle with a container that holds itself")
-        case .weighed(let weight): return try checked(weight, depth)
-        case .unseen: break
+        case .visiting: throw .unsupported("a pickle with a container that holds itself")
+        case .measured(let size): return try checked(size, depth)
+        case .unvisited: break
         }
-        var weight = Weight(height: 1)
-        _ = try checked(weight, depth)
-        states[Int(reference)] = .open
+        var size = Size(height: 1)
+        _ = try checked(size, depth)
+        states[Int(reference)] = .visiting
         for part in parts {
-            let added = try weigh(part, depth: depth + 1)
-            weight.items += added.items
-            weight.bytes += added.bytes
-            weight.height = max(weight.height, added.height + 1)
-            _ = try checked(weight, depth)
+            let added = try measure(part, depth: depth + 1)
+            size.items += added.items
+            size.bytes += added.bytes
+            size.height = max(size.height, added.height + 1)
+            _ = try checked(size, depth)
         }
-        states[Int(reference)] = .weighed(weight)
-        return weight
+        states[Int(reference)] = .measured(size)
+        return size
     }
 
-    private func checked(_ weight: Weight, _ depth: Int) throws(WireError) -> Weight {
-        guard weight.items <= limits.items else { throw .limit("a pickle with more than \(limits.items) values") }
-        guard weight.bytes <= limits.expandedBytes else {
+    private func checked(_ size: Size, _ depth: Int) throws(WireError) -> Size {
+        guard size.items <= limits.items else { throw .limit("a pickle with more than \(limits.items) values") }
+        guard size.bytes <= limits.expandedBytes else {
             throw .limit("a pickle with strings of more than \(limits.expandedBytes) bytes")
         }
-        guard depth + weight.height <= limits.depth else { throw .limit("a pickle nested deeper than \(limits.depth)") }
-        return weight
+        guard depth + size.height <= limits.depth else { throw .limit("a pickle nested deeper than \(limits.depth)") }
+        return size
     }
 
     private mutating func value(_ reference: PickleHeap.Reference) throws(WireError) -> WireValue {

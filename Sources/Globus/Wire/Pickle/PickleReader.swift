@@ -8,7 +8,7 @@ import Base
 struct PickleReader {
     let bytes: [UInt8]
     let limits: ParseLimits
-    var at = 0
+    var position = 0
     var heap = PickleHeap()
     var stack: [PickleHeap.Reference] = []
     /// The stack depth at each MARK.
@@ -39,11 +39,11 @@ struct PickleReader {
             if try structural(opcode) { continue }
             if try container(opcode) { continue }
             guard let scalar = try scalar(opcode) else { throw refusal(of: opcode) }
-            try make(.scalar(scalar))
+            try pushNew(.scalar(scalar))
         }
     }
 
-    func malformed(_ what: String) -> WireError { .malformed("not a pickle at byte \(at): \(what)") }
+    func malformed(_ reason: String) -> WireError { .malformed("not a pickle at byte \(position): \(reason)") }
 
     /// Executes a framing, memo or stack opcode; false for any other opcode.
     private mutating func structural(_ opcode: UInt8) throws(WireError) -> Bool {
@@ -53,10 +53,10 @@ struct PickleReader {
             guard version <= 5 else { throw .unsupported("a pickle of protocol \(version); up to 5 are read") }
         case PickleOpcode.frame:
             let count = try length(byteCount: 8)
-            guard count <= bytes.count - at else { throw malformed("a frame is longer than the remaining input") }
-        case PickleOpcode.memoize: try remember(UInt32(truncatingIfNeeded: memo.count))
-        case PickleOpcode.binPut: try remember(UInt32(try littleEndian(1)))
-        case PickleOpcode.longBinPut: try remember(UInt32(try littleEndian(4)))
+            guard count <= bytes.count - position else { throw malformed("a frame is longer than the remaining input") }
+        case PickleOpcode.memoize: try memoize(UInt32(truncatingIfNeeded: memo.count))
+        case PickleOpcode.binPut: try memoize(UInt32(try littleEndian(1)))
+        case PickleOpcode.longBinPut: try memoize(UInt32(try littleEndian(4)))
         case PickleOpcode.binGet: try pushMemoized(UInt32(try littleEndian(1)))
         case PickleOpcode.longBinGet: try pushMemoized(UInt32(try littleEndian(4)))
         case PickleOpcode.mark:
@@ -64,14 +64,14 @@ struct PickleReader {
             marks.append(stack.count)
         case PickleOpcode.pop:
             // Directly after a mark, POP removes the mark.
-            if marks.last == stack.count { marks.removeLast() } else { _ = try popped() }
+            if marks.last == stack.count { marks.removeLast() } else { _ = try pop() }
         default: return false
         }
         return true
     }
 
     /// Creates and pushes a value. It counts toward the limit even if it is dropped later, because it still takes memory.
-    mutating func make(_ object: PickleHeap.Object) throws(WireError) {
+    mutating func pushNew(_ object: PickleHeap.Object) throws(WireError) {
         guard heap.objects.count < limits.items else { throw .limit("a pickle with more than \(limits.items) values") }
         try push(heap.add(object))
     }
@@ -82,7 +82,7 @@ struct PickleReader {
     }
 
     /// Pops the top value, which must lie above the last mark.
-    mutating func popped() throws(WireError) -> PickleHeap.Reference {
+    mutating func pop() throws(WireError) -> PickleHeap.Reference {
         guard stack.count > (marks.last ?? 0), let top = stack.popLast() else {
             throw malformed("a value is missing on the stack")
         }
@@ -98,14 +98,14 @@ struct PickleReader {
     }
 
     /// Pops everything above the last mark, and the mark itself.
-    mutating func poppedToMark() throws(WireError) -> [PickleHeap.Reference] {
+    mutating func popToMark() throws(WireError) -> [PickleHeap.Reference] {
         guard let mark = marks.popLast() else { throw malformed("a mark is missing") }
         let items = Array(stack[mark...])
         stack.removeSubrange(mark...)
         return items
     }
 
-    private mutating func remember(_ index: UInt32) throws(WireError) {
+    private mutating func memoize(_ index: UInt32) throws(WireError) {
         memo[index] = try top()
         guard memo.count <= limits.memoEntries else {
             throw .limit("a pickle whose memo has more than \(limits.memoEntries) entries")
@@ -122,15 +122,15 @@ extension PickleReader {
     private var truncated: WireError { malformed("it ends too early") }
 
     mutating func byte() throws(WireError) -> UInt8 {
-        guard at < bytes.count else { throw truncated }
-        defer { at += 1 }
-        return bytes[at]
+        guard position < bytes.count else { throw truncated }
+        defer { position += 1 }
+        return bytes[position]
     }
 
     mutating func take(_ count: Int) throws(WireError) -> ArraySlice<UInt8> {
-        guard count <= bytes.count - at else { throw truncated }
-        defer { at += count }
-        return bytes[at..<at + count]
+        guard count <= bytes.count - position else { throw truncated }
+        defer { position += count }
+        return bytes[position..<position + count]
     }
 
     /// - Parameter byteCount: at most 8.
@@ -236,24 +236,24 @@ extension PickleReader {
     /// Executes an opcode that creates or fills a container; false for any other opcode.
     mutating func container(_ opcode: UInt8) throws(WireError) -> Bool {
         switch opcode {
-        case PickleOpcode.emptyList: try make(.list([]))
-        case PickleOpcode.emptyDictionary: try make(.dictionary([]))
-        case PickleOpcode.emptyTuple: try make(.tuple([]))
+        case PickleOpcode.emptyList: try pushNew(.list([]))
+        case PickleOpcode.emptyDictionary: try pushNew(.dictionary([]))
+        case PickleOpcode.emptyTuple: try pushNew(.tuple([]))
         case PickleOpcode.append:
-            let item = try popped()
+            let item = try pop()
             try append([item])
-        case PickleOpcode.appends: try append(try poppedToMark())
+        case PickleOpcode.appends: try append(try popToMark())
         case PickleOpcode.setItem:
-            let value = try popped()
-            let key = try popped()
+            let value = try pop()
+            let key = try pop()
             try set([key, value])
-        case PickleOpcode.setItems: try set(try poppedToMark())
+        case PickleOpcode.setItems: try set(try popToMark())
         case PickleOpcode.tuple1: try tuple(1)
         case PickleOpcode.tuple2: try tuple(2)
         case PickleOpcode.tuple3: try tuple(3)
         case PickleOpcode.tuple:
-            let items = try poppedToMark()
-            try make(.tuple(items))
+            let items = try popToMark()
+            try pushNew(.tuple(items))
         default: return false
         }
         return true
@@ -270,8 +270,8 @@ extension PickleReader {
 
     private mutating func tuple(_ count: Int) throws(WireError) {
         var items: [PickleHeap.Reference] = []
-        for _ in 0..<count { items.append(try popped()) }
-        try make(.tuple(items.reversed()))
+        for _ in 0..<count { items.append(try pop()) }
+        try pushNew(.tuple(items.reversed()))
     }
 
     /// The error for a rejected opcode: its name, and the class it refers to if that can be read.
@@ -279,7 +279,7 @@ extension PickleReader {
         guard let name = PickleOpcode.refused[opcode] else {
             return malformed("no opcode has the number \(opcode)")
         }
-        let place = "the opcode \(name) at byte \(at - 1)"
+        let place = "the opcode \(name) at byte \(position - 1)"
         guard let className = className(opcode) else {
             return .unsupported("a pickle with more than plain data: \(place)")
         }
@@ -290,7 +290,7 @@ extension PickleReader {
         switch opcode {
         case PickleOpcode.global, PickleOpcode.instance:
             // Two lines of text follow: the module and the name in it.
-            let lines = bytes[at...].prefix(512).split(separator: 0x0A, maxSplits: 2, omittingEmptySubsequences: false)
+            let lines = bytes[position...].prefix(512).split(separator: 0x0A, maxSplits: 2, omittingEmptySubsequences: false)
             guard lines.count == 3 else { return nil }
             return printable(lines[0], limit: 80) + "." + printable(lines[1], limit: 80)
         case PickleOpcode.stackGlobal:

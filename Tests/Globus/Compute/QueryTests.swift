@@ -4,10 +4,10 @@ import Transport
 @testable import Globus
 
 /// Endpoint status, descriptions and registrations over loopback.
-struct QuestionTests {
+struct QueryTests {
     private let endpoint = ComputeService.endpointID
 
-    @Test func aStatusIsAskedForOnceAMinute() async throws {
+    @Test func statusIsCached() async throws {
         let stub = try await StubCompute { _, _ in .ok(#"{"status": "online", "details": {"heartbeat_period": 5.0}}"#) }
         defer { stub.stop() }
         let service = ComputeService.test(stub)
@@ -24,7 +24,7 @@ struct QuestionTests {
         #expect(stub.requests[0].path == "/v2/endpoints/\(endpoint)/status")
     }
 
-    @Test func aStatusThatFailedIsKeptForAMomentOnly() async throws {
+    @Test func statusFailureIsCachedBriefly() async throws {
         let stub = try await StubCompute { index, _ in
             index == 0 ? .json(503, "busy") : .ok(#"{"status": "offline", "details": {}}"#)
         }
@@ -32,9 +32,9 @@ struct QuestionTests {
         let service = ComputeService.test(stub) { $0.statusFailureSeconds = 0 }
         await #expect(throws: ComputeFailure.self) { try await service.status(of: endpoint) }
         #expect(try await service.status(of: endpoint).isOnline == false)
-        let patient = ComputeService.test(stub) { $0.statusSeconds = 0 }
-        _ = try await patient.status(of: endpoint)
-        _ = try await patient.status(of: endpoint)
+        let uncached = ComputeService.test(stub) { $0.statusSeconds = 0 }
+        _ = try await uncached.status(of: endpoint)
+        _ = try await uncached.status(of: endpoint)
         #expect(stub.requests.count == 4)
     }
 
@@ -120,7 +120,7 @@ struct JobStartTests {
     }
 }
 
-/// What the service's bodies say.
+/// Parsing of the service's responses.
 struct ReplyTests {
     @Test(arguments: [
         (#"{"code":"FUNCTION_NOT_FOUND","message":"no"}"#, "FUNCTION_NOT_FOUND", "no"),
@@ -161,8 +161,8 @@ struct ReplyTests {
         #expect(report(#"{"status":"\#(status)","result":"11\nnull"}"#)?.state == .pending)
     }
 
-    /// For people alone.
-    @Test func whatTheServiceCallsRunningIsToldApart() {
+    /// This state is for display only.
+    @Test func runningIsDistinctFromPending() {
         #expect(report(#"{"status":"running","result":"11\nnull"}"#)?.state == .running)
     }
 
@@ -180,12 +180,12 @@ struct ReplyTests {
     }
 
     @Test(arguments: ["", "[]", "{}", #"{"results":[]}"#, #"{"results":null}"#, "{\"results\":"])
-    func whatIsNoPollsAnswer(_ body: String) {
+    func invalidPollResponseIsRejected(_ body: String) {
         #expect(TaskReport.reports(Array(body.utf8), settings: ComputeSettings()) == nil)
     }
 
     @Test(arguments: ["", "{}", #"{"tasks":[]}"#, #"{"tasks":{"f":"t"}}"#])
-    func whatIsNoSubmitsAnswer(_ body: String) { #expect(SubmitReply(Array(body.utf8)) == nil) }
+    func invalidSubmitResponseIsRejected(_ body: String) { #expect(SubmitReply(Array(body.utf8)) == nil) }
 
     /// The body of golden/submit.json, `json_args_two_tasks`, in our order of preference.
     @Test func aBatchIsWrittenAsTheSDKWritesIt() throws {
@@ -204,14 +204,14 @@ struct ReplyTests {
         #expect(throws: CallFailure.self) { try batch.body() }
     }
 
-    /// The size that the machine reckons with is never less than the body's.
+    /// The machine's size estimate is never below the real size.
     @Test(arguments: ["plain", "é😀\u{1}\"\\\n", String(repeating: "\u{7f}\t/", count: 300)])
-    func theReckonedSizeIsEnough(_ text: String) throws {
-        let order = ComputeTaskRequest(
+    func estimatedSizeIsAnUpperBound(_ text: String) throws {
+        let request = ComputeTaskRequest(
             endpoint: "e", function: "f", arguments: text, endpointConfig: #"{"é": "é"}"#, deadlineSeconds: 1)
         let batch = SubmitBatch(
-            queue: QueueKey(endpoint: "e", endpointConfig: order.endpointConfig),
+            queue: QueueKey(endpoint: "e", endpointConfig: request.endpointConfig),
             functions: [.init(function: "f", arguments: [text])])
-        #expect(try batch.body().utf8.count <= ComputeMachine.sentBytes(text) + ComputeMachine.bodyBytes(order))
+        #expect(try batch.body().utf8.count <= ComputeMachine.encodedBytes(text) + ComputeMachine.envelopeBytes(request))
     }
 }

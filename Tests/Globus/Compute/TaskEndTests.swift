@@ -3,11 +3,11 @@ import Testing
 @testable import Globus
 
 /// Deadlines, tasks that are settled by a callback or given up; nothing of a task remains.
-struct EndTests {
+struct TaskEndTests {
     @Test func aTaskThatNeverEndsHasADeadline() {
         var service = VirtualService()
         service.report = { _, _ in .pending }
-        service.at(0, .order(.test(deadlineSeconds: 30)))
+        service.at(0, .task(.test(deadlineSeconds: 30)))
         service.run(seconds: 29.9)
         #expect(service.outcomes.isEmpty)
         service.run(seconds: 0.2)
@@ -21,8 +21,8 @@ struct EndTests {
         var service = VirtualService()
         service.submitSeconds = 10
         service.report = { _, _ in .succeeded("11\n1") }
-        service.at(0, .order(.test(deadlineSeconds: 5)))
-        service.at(0, .order(.test(deadlineSeconds: 60)))
+        service.at(0, .task(.test(deadlineSeconds: 5)))
+        service.at(0, .task(.test(deadlineSeconds: 60)))
         service.run(seconds: 6)
         #expect(service.outcomes == [1: [.deadline]])
         service.run(seconds: 20)
@@ -35,16 +35,16 @@ struct EndTests {
         var service = VirtualService()
         service.pollSeconds = 3
         service.report = { _, _ in .succeeded("11\n1") }
-        service.at(0, .order(.test(deadlineSeconds: 2)))
+        service.at(0, .task(.test(deadlineSeconds: 2)))
         service.run(seconds: 20)
         #expect(service.outcomes == [1: [.deadline]])
         #expect(service.isEmpty)
     }
 
-    @Test func aSettledTaskHurriesNobody() {
+    @Test func settledTaskIsPolledRarely() {
         var service = VirtualService()
         service.report = { _, _ in .pending }
-        service.at(0, .order(.test()))
+        service.at(0, .task(.test()))
         service.at(0.4, .started(1))
         service.at(0.6, .settled(1))
         service.run(seconds: 14)
@@ -58,7 +58,7 @@ struct EndTests {
     @Test func theResultOfASettledTaskIsFetchedOnce() {
         var service = VirtualService()
         service.report = { _, _ in .succeeded("11\n1") }
-        service.at(0, .order(.test()))
+        service.at(0, .task(.test()))
         service.at(0.5, .settled(1))
         service.run(seconds: 60)
         #expect(service.polls.count == 1)
@@ -66,11 +66,11 @@ struct EndTests {
         #expect(service.isEmpty)
     }
 
-    @Test func aTaskGivenUpIsLookedForLazilyUntilItsDeadline() {
+    @Test func abandonedTaskIsPolledRarelyUntilItsDeadline() {
         var service = VirtualService()
         service.report = { _, _ in .pending }
-        service.at(0, .order(.test(deadlineSeconds: 200)))
-        service.at(2, .givenUp(1))
+        service.at(0, .task(.test(deadlineSeconds: 200)))
+        service.at(2, .abandoned(1))
         service.run(seconds: 300)
         #expect(service.outcomes == [1: [.released]])
         #expect((8...18).contains(service.polls.count))
@@ -80,21 +80,21 @@ struct EndTests {
     @Test func argumentsAreKeptOnlyWhileTheyMayBeNeeded() {
         var service = VirtualService()
         service.report = { _, _ in .pending }
-        for _ in 0..<2 { service.at(0, .order(.test(arguments: String(repeating: "a", count: 1000)))) }
+        for _ in 0..<2 { service.at(0, .task(.test(arguments: String(repeating: "a", count: 1000)))) }
         service.run(seconds: 1)
-        #expect(service.machine.heldBytes > 2000)
+        #expect(service.machine.retainedBytes > 2000)
         service.at(0, .started(1))
-        service.at(0, .givenUp(2))
+        service.at(0, .abandoned(2))
         service.run(seconds: 1)
-        #expect(service.machine.heldBytes == 0)
+        #expect(service.machine.retainedBytes == 0)
     }
 
-    @Test func idleQueuesAreForgotten() {
+    @Test func idleQueuesAreRemoved() {
         var service = VirtualService()
-        for index in 0..<10 { service.at(0, .order(.test(endpoint: "e\(index)", config: "{\"a\": \(index)}"))) }
+        for index in 0..<10 { service.at(0, .task(.test(endpoint: "e\(index)", config: "{\"a\": \(index)}"))) }
         service.run(seconds: 100)
         #expect(service.machine.queues.count == 10 && service.machine.endpoints.count == 10)
-        service.at(700, .order(.test(deadlineSeconds: 100)))
+        service.at(700, .task(.test(deadlineSeconds: 100)))
         service.run(seconds: 1000)
         #expect(service.machine.queues.count <= 1 && service.machine.endpoints.count <= 1)
     }
@@ -104,20 +104,20 @@ struct EndTests {
         var settings = ComputeSettings()
         settings.requestsPerWindow = requests
         settings.pollReserve = requests
-        settings.tasksPerSubmit = 0
-        settings.tasksPerPoll = 0
+        settings.maxTasksPerSubmit = 0
+        settings.maxTasksPerPoll = 0
         var service = VirtualService(settings)
-        for _ in 0..<3 { service.at(0, .order(.test(deadlineSeconds: 1000))) }
-        service.at(0, .question)
+        for _ in 0..<3 { service.at(0, .task(.test(deadlineSeconds: 1000))) }
+        service.at(0, .query)
         service.run(seconds: 1000)
         #expect(service.outcomes.values.map { $0 } == Array(repeating: [.result("11\n1", ComputeDetails())], count: 3))
-        #expect(service.asked.count == 1)
-        #expect(service.mostRequests() <= max(requests, 2))
+        #expect(service.grants.count == 1)
+        #expect(service.peakRequests() <= max(requests, 2))
     }
 
     @Test func unknownNumbersDoNothing() {
         var service = VirtualService()
-        for event in [VirtualService.Event.started(9), .settled(9), .givenUp(9)] { service.at(0, event) }
+        for event in [VirtualService.Event.started(9), .settled(9), .abandoned(9)] { service.at(0, event) }
         service.at(0, .submitted(7, .success(SubmitReply(tasks: ["f1": ["t9"]]))))
         service.at(0, .polled(7, .success([TaskReport(id: "t9", state: .succeeded("x"))])))
         service.run(seconds: 5)
@@ -158,7 +158,7 @@ struct EndTests {
             let number = UInt64(index + 1)
             service.at(
                 time,
-                .order(
+                .task(
                     .test(
                         endpoint: "e\(source.pick(3))", function: "f\(1 + source.pick(2))",
                         deadlineSeconds: 20 + Double(source.pick(100)))))
@@ -167,7 +167,7 @@ struct EndTests {
             case 1:
                 service.at(time + 2, .started(number))
                 service.at(time + 4, .settled(number))
-            case 2: service.at(time + Double(source.pick(20)), .givenUp(number))
+            case 2: service.at(time + Double(source.pick(20)), .abandoned(number))
             default: break
             }
         }
@@ -175,7 +175,7 @@ struct EndTests {
         #expect(service.outcomes.count + service.refusals.count == times.count)
         #expect(service.outcomes.values.allSatisfy { $0.count == 1 })
         #expect(service.accepted.values.allSatisfy { $0.count <= 2 })
-        #expect(service.mostRequests() <= 20)
+        #expect(service.peakRequests() <= 20)
         #expect(service.isEmpty)
         #expect(service.machine.nextTick == nil)
     }

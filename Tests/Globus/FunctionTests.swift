@@ -1,4 +1,0 @@
-import Globus
-import Testing
-
-@Test func theFunctionsAreEmbedded() { #expect(!GlobusFunctions.inferenceSource.isEmpty) }
