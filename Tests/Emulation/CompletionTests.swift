@@ -8,11 +8,11 @@ struct CompletionTests {
     static let chat = #"{"model":"test/model","messages":[{"role":"user","content":"Hello there"}],"max_tokens":7}"#
 
     @Test("a whole answer says what it is and counts what it used")
-    func whole() async throws {
+    func nonStreamed() async throws {
         let harness = try Harness(Harness.settings())
-        let answer = try await harness.post("/v1/chat/completions", Self.chat)
-        #expect(answer.status == 200)
-        let completion = try Completion.read(answer.body)
+        let response = try await harness.post("/v1/chat/completions", Self.chat)
+        #expect(response.status == 200)
+        let completion = try Completion.read(response.body)
         #expect(completion.system_fingerprint == "simulated by meshnode")
         #expect(completion.object == "chat.completion")
         let choice = try #require(completion.choices.first)
@@ -55,32 +55,32 @@ struct CompletionTests {
     func streamed(_ path: String, _ prompt: String, _ choices: Int, _ usage: Bool) async throws {
         let harness = try Harness(Harness.settings { $0.tokensPerSecond = 2000 })
         let common = #"{"model":"test/model",\#(prompt),"max_tokens":100,"n":\#(choices)"#
-        let whole = try Completion.read(try await harness.post(path, common + "}").body)
+        let complete = try Completion.read(try await harness.post(path, common + "}").body)
         let options = usage ? #","stream_options":{"include_usage":true}"# : ""
-        let answer = try await harness.post(path, common + #","stream":true\#(options)}"#)
-        #expect(answer.status == 200)
-        var events = try Completion.events(answer.body)
+        let response = try await harness.post(path, common + #","stream":true\#(options)}"#)
+        #expect(response.status == 200)
+        var events = try Completion.events(response.body)
         #expect(Set(events.map(\.id)).count == 1)
         #expect(events.allSatisfy { $0.system_fingerprint == "simulated by meshnode" })
         if usage {
             let last = events.removeLast()
             #expect(last.choices.isEmpty)
-            #expect(last.usage == whole.usage)
+            #expect(last.usage == complete.usage)
         }
         #expect(events.allSatisfy { $0.usage == nil && $0.choices.count == 1 })
-        for choice in whole.choices {
-            var own = events.flatMap(\.choices).filter { $0.index == choice.index }
-            #expect(own.removeLast().finish_reason == "length")
-            if path.contains("chat") { #expect(own.removeFirst().delta?.role == "assistant") }
-            #expect(own.count == 100)
-            #expect(own.allSatisfy { $0.finish_reason == nil })
-            #expect(own.map { $0.delta?.content ?? $0.text ?? "" }.joined() == choice.message?.content ?? choice.text)
+        for choice in complete.choices {
+            var chunks = events.flatMap(\.choices).filter { $0.index == choice.index }
+            #expect(chunks.removeLast().finish_reason == "length")
+            if path.contains("chat") { #expect(chunks.removeFirst().delta?.role == "assistant") }
+            #expect(chunks.count == 100)
+            #expect(chunks.allSatisfy { $0.finish_reason == nil })
+            #expect(chunks.map { $0.delta?.content ?? $0.text ?? "" }.joined() == choice.message?.content ?? choice.text)
         }
         await harness.stop()
     }
 
     @Test("without a limit the text ends by itself, and sooner where the context is nearly full")
-    func natural() async throws {
+    func defaultLength() async throws {
         let harness = try Harness(Harness.settings { $0.contextTokens = 20 })
         let full = try Completion.read(try await harness.post("/v1/completions", Self.prompt(bytes: 40)).body)
         #expect(full.choices[0].finish_reason == "length")
@@ -96,8 +96,8 @@ struct CompletionTests {
     @Test("a model's name may be written with escapes")
     func escapedName() async throws {
         let harness = try Harness(Harness.settings())
-        let answer = try await harness.post("/v1/completions", #"{"model":"test\/\u006dodel","prompt":"x"}"#)
-        #expect(try Completion.read(answer.body).model == "test/model")
+        let response = try await harness.post("/v1/completions", #"{"model":"test\/\u006dodel","prompt":"x"}"#)
+        #expect(try Completion.read(response.body).model == "test/model")
         await harness.stop()
     }
 

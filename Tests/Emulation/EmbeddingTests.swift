@@ -27,8 +27,8 @@ struct EmbeddingTests {
         ])
     func vectors(_ input: String, _ count: Int) async throws {
         let harness = try Harness(Harness.settings())
-        let answer = try await harness.post("/v1/embeddings", #"{"model":"test/model","input":\#(input)}"#)
-        let list = try JSONDecoder().decode(List.self, from: Data(answer.body))
+        let response = try await harness.post("/v1/embeddings", #"{"model":"test/model","input":\#(input)}"#)
+        let list = try JSONDecoder().decode(List.self, from: Data(response.body))
         #expect(list.data.map(\.index) == Array(0..<count))
         #expect(list.system_fingerprint == "simulated by meshnode")
         for item in list.data {
@@ -63,8 +63,8 @@ struct EmbeddingTests {
     func packed(_ dimensions: Int) async throws {
         let harness = try Harness(Harness.settings())
         let body = #"{"model":"test/model","input":"x","dimensions":\#(dimensions),"encoding_format":"base64"}"#
-        let answer = try await harness.post("/v1/embeddings", body)
-        let text = try JSONDecoder().decode(List.Packed.self, from: Data(answer.body)).data[0].embedding
+        let response = try await harness.post("/v1/embeddings", body)
+        let text = try JSONDecoder().decode(List.Packed.self, from: Data(response.body)).data[0].embedding
         let bytes = try #require(Data(base64Encoded: text))
         let numbers = stride(from: 0, to: bytes.count, by: 4).map { start in
             Float(bitPattern: (0..<4).reduce(UInt32(0)) { $0 | UInt32(bytes[start + $1]) << ($1 * 8) })

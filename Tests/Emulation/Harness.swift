@@ -21,7 +21,7 @@ struct Harness {
         client.stop()
     }
 
-    /// Quick answers, unless a test is about time.
+    /// Settings that respond without delay.
     static func settings(_ change: (inout SimulatedServerSettings) -> Void = { _ in }) -> SimulatedServerSettings {
         var settings = SimulatedServerSettings(model: "test/model")
         settings.timeToFirstTokenSeconds = 0
@@ -30,7 +30,7 @@ struct Harness {
         return settings
     }
 
-    func ask(_ method: StaticString, _ target: String, _ body: String = "") async -> Result<
+    func send(_ method: StaticString, _ target: String, _ body: String = "") async -> Result<
         BufferedHTTPResponse, TransportError
     > {
         let upstream = upstream
@@ -43,12 +43,12 @@ struct Harness {
         }
     }
 
-    func get(_ target: String) async throws -> BufferedHTTPResponse { try await ask("GET", target).get() }
+    func get(_ target: String) async throws -> BufferedHTTPResponse { try await send("GET", target).get() }
     func post(_ target: String, _ body: String) async throws -> BufferedHTTPResponse {
-        try await ask("POST", target, body).get()
+        try await send("POST", target, body).get()
     }
 
-    /// Sends a request and hands back the open connection without waiting for the answer.
+    /// Sends a request and hands back the open connection without waiting for the response.
     func begin(_ target: String, _ body: String, announcing length: Int? = nil) async throws -> OpenRequest {
         let upstream = upstream
         let result: Result<OpenRequest, TransportError> = await client.run { context in
@@ -73,14 +73,14 @@ struct Harness {
         return try #require(line.split(separator: " ").last.flatMap { Int($0) })
     }
 
-    /// Asks until the server counts these.
+    /// Polls the metrics until they show these counts.
     func waitUntil(running: Int, waiting: Int) async throws {
         while try await metric("num_requests_running") != running { await Task.yield() }
         while try await metric("num_requests_waiting") != waiting { await Task.yield() }
     }
 }
 
-/// A connection that stays on its worker; only its number travels.
+/// A handle to a connection that stays confined to its worker.
 struct OpenRequest: Sendable {
     final class Table { var connections: [Int: HTTPClientConnection] = [:] }
     let number: Int
@@ -91,12 +91,12 @@ struct OpenRequest: Sendable {
         table.connections[number] = connection
     }
 
-    func leave(_ harness: Harness) async {
+    func disconnect(_ harness: Harness) async {
         let number = number
         await harness.client.run { $0.attachment(Table.self) { Table() }.connections[number]?.stream.close() }
     }
 
-    /// The answer's status.
+    /// The response's status.
     func status(_ harness: Harness) async throws -> Int {
         let number = number
         let result: Result<Int, TransportError> = await harness.client.run { context in
@@ -111,7 +111,7 @@ struct OpenRequest: Sendable {
     }
 }
 
-/// An answer or an event, as OpenAI's clients read it, with the protocol's own names.
+/// A response or a stream event, as OpenAI's clients read it, with the protocol's own names.
 // swift-format-ignore: AlwaysUseLowerCamelCase
 struct Completion: Decodable {
     struct Choice: Decodable {

@@ -34,9 +34,9 @@ struct RefusalTests {
         ] as [(String, Int, String, String?)])
     func refused(_ body: String, _ status: Int, _ type: String, _ message: String?) async throws {
         let harness = try Harness(Harness.settings { $0.contextTokens = 128 })
-        let answer = try await harness.post("/v1/completions", body)
-        #expect(answer.status == status)
-        let error = try ServerError.read(answer.body)
+        let response = try await harness.post("/v1/completions", body)
+        #expect(response.status == status)
+        let error = try ServerError.read(response.body)
         #expect(error.type == type)
         #expect(error.code == status)
         if let message { #expect(error.message == message) }
@@ -77,7 +77,7 @@ struct RefusalTests {
         ] as [(StaticString, String, Int)])
     func routes(_ method: StaticString, _ path: String, _ status: Int) async throws {
         let harness = try Harness(Harness.settings())
-        #expect(try await harness.ask(method, path).get().status == status)
+        #expect(try await harness.send(method, path).get().status == status)
         await harness.stop()
     }
 

@@ -8,7 +8,7 @@ struct SlotTests {
     static let endless = CompletionTests.prompt(bytes: 4, #","max_tokens":8000,"stream":true"#)
 
     @Test("no more run than there are slots, the others wait, and whoever leaves makes room at once")
-    func line() async throws {
+    func queueing() async throws {
         let harness = try Harness(
             Harness.settings {
                 $0.slots = 2
@@ -17,15 +17,15 @@ struct SlotTests {
         var open: [OpenRequest] = []
         for _ in 0..<5 { open.append(try await harness.begin("/v1/completions", Self.endless)) }
         try await harness.waitUntil(running: 2, waiting: 3)
-        // In line.
-        await open[3].leave(harness)
+        // A queued client disconnects.
+        await open[3].disconnect(harness)
         try await harness.waitUntil(running: 2, waiting: 2)
         // Running, before the first token: the next two move up.
-        await open[0].leave(harness)
-        await open[1].leave(harness)
+        await open[0].disconnect(harness)
+        await open[1].disconnect(harness)
         try await harness.waitUntil(running: 2, waiting: 0)
-        await open[2].leave(harness)
-        await open[4].leave(harness)
+        await open[2].disconnect(harness)
+        await open[4].disconnect(harness)
         try await harness.waitUntil(running: 0, waiting: 0)
         #expect(try await harness.metric("generation_tokens_total") == 0)
         await harness.stop()
@@ -41,7 +41,7 @@ struct SlotTests {
         let request = try await harness.begin("/v1/completions", Self.endless)
         #expect(try await request.status(harness) == 200)
         #expect(try await harness.metric("num_requests_running") == 1)
-        await request.leave(harness)
+        await request.disconnect(harness)
         try await harness.waitUntil(running: 0, waiting: 0)
         #expect(try await harness.metric("generation_tokens_total") < 8000)
         await harness.stop()
@@ -54,7 +54,7 @@ struct SlotTests {
         let request = try await harness.begin("/v1/completions", body)
         #expect(try await request.status(harness) == 200)
         try await harness.waitUntil(running: 1, waiting: 0)
-        await request.leave(harness)
+        await request.disconnect(harness)
         try await harness.waitUntil(running: 0, waiting: 0)
         #expect(try await harness.metric("generation_tokens_total") < 800_000)
         await harness.stop()
@@ -82,10 +82,10 @@ struct SlotTests {
     @Test("a stopped server cuts off what it was doing")
     func stop() async throws {
         let harness = try Harness(Harness.settings { $0.tokensPerSecond = 1 })
-        let answer = Task { await harness.ask("POST", "/v1/completions", Self.endless) }
+        let response = Task { await harness.send("POST", "/v1/completions", Self.endless) }
         try await harness.waitUntil(running: 1, waiting: 0)
         await harness.server.stop()
-        await #expect(throws: TransportError.self) { try await answer.value.get() }
+        await #expect(throws: TransportError.self) { try await response.value.get() }
         harness.client.stop()
     }
 }

@@ -39,9 +39,9 @@ struct StateTests {
                     $0.id == "test/model" && $0.owned_by == "meshnode-simulation" && $0.max_model_len == 8192
                 })
         }
-        let answer = try await harness.post("/v1/completions", CompletionTests.prompt(bytes: 4))
-        #expect(answer.status == completion)
-        if state == .stopped { #expect(try ServerError.read(answer.body).message == "model not running") }
+        let response = try await harness.post("/v1/completions", CompletionTests.prompt(bytes: 4))
+        #expect(response.status == completion)
+        if state == .stopped { #expect(try ServerError.read(response.body).message == "model not running") }
         await harness.stop()
     }
 
@@ -68,7 +68,7 @@ struct StateTests {
         await harness.stop()
     }
 
-    enum Outcome { case answered, refused, cut }
+    enum Outcome { case succeeded, refused, aborted }
 
     private func outcomes(_ rate: Double, seed: UInt64, streams: Bool) async throws -> [Outcome] {
         let harness = try Harness(
@@ -78,12 +78,12 @@ struct StateTests {
             })
         var outcomes: [Outcome] = []
         for _ in 0..<40 {
-            switch await harness.ask("POST", "/v1/completions", CompletionTests.prompt(bytes: 4, #","stream":\#(streams)"#))
+            switch await harness.send("POST", "/v1/completions", CompletionTests.prompt(bytes: 4, #","stream":\#(streams)"#))
             {
-            case .success(let answer):
-                #expect(answer.status == 200 || answer.status == 500)
-                outcomes.append(answer.status == 200 ? .answered : .refused)
-            case .failure: outcomes.append(.cut)
+            case .success(let response):
+                #expect(response.status == 200 || response.status == 500)
+                outcomes.append(response.status == 200 ? .succeeded : .refused)
+            case .failure: outcomes.append(.aborted)
             }
         }
         #expect(try await harness.metric("num_requests_running") == 0)
@@ -93,12 +93,12 @@ struct StateTests {
 
     @Test("the share of failures is kept, streams also break off in the middle, and the seed decides which")
     func failures() async throws {
-        #expect(try await outcomes(0, seed: 1, streams: true).allSatisfy { $0 == .answered })
+        #expect(try await outcomes(0, seed: 1, streams: true).allSatisfy { $0 == .succeeded })
         #expect(try await outcomes(1, seed: 1, streams: false).allSatisfy { $0 == .refused })
         let all = try await outcomes(1, seed: 1, streams: true)
-        #expect(Set(all) == [.refused, .cut])
+        #expect(Set(all) == [.refused, .aborted])
         let some = try await outcomes(0.5, seed: 3, streams: true)
-        #expect(Set(some) == [.answered, .refused, .cut])
+        #expect(Set(some) == [.succeeded, .refused, .aborted])
         #expect(try await outcomes(0.5, seed: 3, streams: true) == some)
         #expect(try await outcomes(0.5, seed: 4, streams: true) != some)
     }

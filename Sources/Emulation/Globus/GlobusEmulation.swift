@@ -23,37 +23,34 @@ public enum GlobusEmulation {
         }
         let worker = try Worker(index: 0)
         let socket = try ListeningSocket.bind(address, count: 1)
-        let start = GlobusContext(settings: settings, worker: worker, startedAt: mesh_monotonic_ns(), output: output)
-        let service = HTTPService(handler: GlobusHandler(start))
+        let emulation = EmulationContext(settings: settings, worker: worker, startedAt: mesh_monotonic_ns(), output: output)
+        let service = HTTPService(handler: GlobusHandler(emulation))
         worker.start()
         Task(executorPreference: worker.loop) { await worker.serve(socket, service) }
-        return GlobusEmulationHandle(start: start, address: socket.address)
+        return GlobusEmulationHandle(emulation: emulation, address: socket.address)
     }
 }
 
 /// An emulation started by `GlobusEmulation.start`. It runs until `stop`.
 public struct GlobusEmulationHandle: Sendable {
-    private let start: GlobusContext
+    fileprivate let emulation: EmulationContext
     public let address: SocketAddress
-
-    init(start: GlobusContext, address: SocketAddress) {
-        self.start = start
-        self.address = address
-    }
 
     /// Stops the emulation. On return, connections are closed and all Python processes and their children have exited.
     public func stop() async {
-        let start = start
-        await start.worker.drain()
-        await start.worker.run { context in
-            GlobusServer.of(context, start).compute.end()
+        let emulation = emulation
+        await emulation.worker.drain()
+        await emulation.worker.run { context in
+            GlobusServer.of(context, emulation).compute.end()
             context.attachment(InFlightStreams.self) { InFlightStreams() }.closeAll()
         }
-        while await start.worker.run({ GlobusServer.of($0, start).compute.endpoints.values.contains { $0.running > 0 } }) {
+        while await emulation.worker.run({
+            GlobusServer.of($0, emulation).compute.endpoints.values.contains { $0.running > 0 }
+        }) {
             await Task.yield()
         }
-        start.worker.stop()
-        if start.output > 2 { close(start.output) }
+        emulation.worker.stop()
+        if emulation.output > 2 { close(emulation.output) }
     }
 
     /// A blocking `stop`, for callers outside a task.

@@ -4,7 +4,7 @@ import Glibc
 import Transport
 
 /// The worker and settings of a running emulation, shared by all requests.
-struct GlobusContext: Sendable {
+struct EmulationContext: Sendable {
     var settings: GlobusEmulationSettings
     var worker: Worker
     /// Monotonic nanoseconds.
@@ -18,16 +18,16 @@ final class GlobusHandler: HTTPHandler {
     /// The value of the `Server` header in every response.
     static let name = "meshnode-globus-emulation"
     /// Maximum body size in bytes. It is generous so that an oversized submission gets Compute's own error.
-    private static let bodyBytesAllowed = 96 << 20
+    private static let maxBodyBytes = 96 << 20
 
-    private let start: GlobusContext
+    private let emulation: EmulationContext
 
-    init(_ start: GlobusContext) { self.start = start }
+    init(_ emulation: EmulationContext) { self.emulation = emulation }
 
     func refused(_ error: TransportError, from address: SocketAddress?) {}
 
     func handle(_ exchange: HTTPExchange) async {
-        let server = GlobusServer.of(exchange.worker, start)
+        let server = GlobusServer.of(exchange.worker, emulation)
         let streams = exchange.worker.attachment(InFlightStreams.self) { InFlightStreams() }
         let stream = exchange.stream
         streams.add(stream)
@@ -44,10 +44,10 @@ final class GlobusHandler: HTTPHandler {
                     ? .compute(405, "METHOD_NOT_ALLOWED", "The method is not allowed for the requested URL.")
                     : .compute(404, "NOT_FOUND", "The requested URL was not found."), exchange)
         }
-        await answer(route, request, exchange, server)
+        await serve(route, request, exchange, server)
     }
 
-    private func answer(
+    private func serve(
         _ route: GlobusRoute, _ request: GlobusRequest, _ exchange: HTTPExchange, _ server: GlobusServer
     ) async {
         let (client, token) = server.client(request, route)
@@ -66,33 +66,33 @@ final class GlobusHandler: HTTPHandler {
             (request.time, request.now) = server.compute.clock()
         }
         entry.isFault = fault != nil
-        if fault?.cut == .before {
+        if fault?.disconnect == .before {
             server.log.add(entry)
             return exchange.stream.close()
         }
-        var answer: GlobusResponse
+        var response: GlobusResponse
         if let fault, let status = fault.status {
-            answer = .compute(status, "EMULATED_FAULT", "injected fault")
-            if let body = fault.body { answer = GlobusResponse(status, body) }
-            answer.retryAfter = fault.retryAfterSeconds
+            response = .compute(status, "EMULATED_FAULT", "injected fault")
+            if let body = fault.body { response = GlobusResponse(status, body) }
+            response.retryAfter = fault.retryAfterSeconds
         } else {
-            answer = server.answer(route, request, count: &entry.tasks)
+            response = server.respond(to: route, request, count: &entry.tasks)
         }
-        if fault?.cut == .after {
+        if fault?.disconnect == .after {
             server.log.add(entry)
             return exchange.stream.close()
         }
-        entry.status = answer.status
+        entry.status = response.status
         server.log.add(entry)
-        await send(answer, exchange)
+        await send(response, exchange)
     }
 
-    private func send(_ answer: GlobusResponse, _ exchange: HTTPExchange) async {
-        await exchange.respond(status: answer.status, contentType: answer.contentType, body: answer.body) {
+    private func send(_ response: GlobusResponse, _ exchange: HTTPExchange) async {
+        await exchange.respond(status: response.status, contentType: response.contentType, body: response.body) {
             $0.field("Server", Self.name)
-            if let seconds = answer.retryAfter { $0.field("Retry-After", seconds) }
-            if let location = answer.location { $0.field("Location", location) }
-            if answer.status == 401 { $0.field("WWW-Authenticate", "Bearer") }
+            if let seconds = response.retryAfter { $0.field("Retry-After", seconds) }
+            if let location = response.location { $0.field("Location", location) }
+            if response.status == 401 { $0.field("WWW-Authenticate", "Bearer") }
         }
     }
 
@@ -100,7 +100,7 @@ final class GlobusHandler: HTTPHandler {
     private func read(_ exchange: HTTPExchange) async -> GlobusRequest? {
         var body: [UInt8] = []
         do throws(HTTPSyntaxError) {
-            let range = try await exchange.readBody(limit: Self.bodyBytesAllowed)
+            let range = try await exchange.readBody(limit: Self.maxBodyBytes)
             body = Array(exchange.headBytes[range])
         } catch { return nil }
         let (method, query) = exchange.withHead { head, bytes in
@@ -113,7 +113,7 @@ final class GlobusHandler: HTTPHandler {
             method: method, path: path,
             segments: path.split(separator: "/", omittingEmptySubsequences: false).dropFirst().map(String.init),
             query: query, authorization: exchange.text(.authorization), accept: exchange.text(.accept), body: body,
-            now: Double(mesh_realtime_ns()) / 1e9, time: Double(mesh_monotonic_ns() &- start.startedAt) / 1e9)
+            now: Double(mesh_realtime_ns()) / 1e9, time: Double(mesh_monotonic_ns() &- emulation.startedAt) / 1e9)
     }
 }
 
@@ -220,9 +220,9 @@ struct GlobusResponse: Sendable {
     }
 
     static func redirect(to location: String) -> GlobusResponse {
-        var answer = GlobusResponse(302, text: "", contentType: "text/plain; charset=utf-8")
-        answer.location = location
-        return answer
+        var response = GlobusResponse(302, text: "", contentType: "text/plain; charset=utf-8")
+        response.location = location
+        return response
     }
 }
 
@@ -251,11 +251,11 @@ struct GlobusRequest {
 
 /// `application/x-www-form-urlencoded`, in bodies and queries.
 enum Form {
-    static let fieldsAllowed = 64
+    static let maxFields = 64
 
     static func read(_ bytes: some Collection<UInt8>) -> [(String, String)] {
         var fields: [(String, String)] = []
-        for pair in bytes.split(separator: UInt8(ascii: "&")).prefix(fieldsAllowed) {
+        for pair in bytes.split(separator: UInt8(ascii: "&")).prefix(maxFields) {
             let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
             guard let name = decodePercent(parts[0], plusIsSpace: true) else { continue }
             fields.append((name, parts.count == 2 ? decodePercent(parts[1], plusIsSpace: true) ?? "" : ""))

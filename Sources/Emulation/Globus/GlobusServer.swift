@@ -13,22 +13,22 @@ final class GlobusServer {
     let startedAt: UInt64
     var log = RequestLog()
 
-    init(_ start: GlobusContext, context: WorkerContext) {
-        settings = start.settings
-        startedAt = start.startedAt
-        let names = IdentifierGenerator(seed: settings.seed)
-        let beginning = start.startedAt
+    init(_ emulation: EmulationContext, context: WorkerContext) {
+        settings = emulation.settings
+        startedAt = emulation.startedAt
+        let identifiers = IdentifierGenerator(seed: settings.seed)
+        let startTime = emulation.startedAt
         let clock = {
             (
-                time: Double(mesh_monotonic_ns() &- beginning) / 1e9,
+                time: Double(mesh_monotonic_ns() &- startTime) / 1e9,
                 now: Double(mesh_realtime_ns()) / 1e9
             )
         }
-        auth = GlobusAuth(settings: settings, names: names, now: clock().now)
-        let worker = start.worker
+        auth = GlobusAuth(settings: settings, identifiers: identifiers, now: clock().now)
+        let worker = emulation.worker
         compute = GlobusCompute(
-            settings: settings, names: names, auth: auth, faults: faults, output: start.output, clock: clock,
-            later: { seconds, body in
+            settings: settings, identifiers: identifiers, auth: auth, faults: faults, output: emulation.output, clock: clock,
+            schedule: { seconds, body in
                 let due = mesh_monotonic_ns() &+ UInt64(seconds * 1e9)
                 worker.spawn { context in
                     let alarm = Alarm(loop: context.loop)
@@ -38,20 +38,20 @@ final class GlobusServer {
                         guard now < due else { break }
                         await alarm.sleep(nanoseconds: due - now)
                     }
-                    body(GlobusServer.of(context, start).compute)
+                    body(GlobusServer.of(context, emulation).compute)
                 }
             },
-            soon: { body in worker.spawn { context in body(GlobusServer.of(context, start).compute) } })
+            dispatch: { body in worker.spawn { context in body(GlobusServer.of(context, emulation).compute) } })
     }
 
-    static func of(_ context: WorkerContext, _ start: GlobusContext) -> GlobusServer {
-        context.attachment(GlobusServer.self) { GlobusServer(start, context: context) }
+    static func of(_ context: WorkerContext, _ emulation: EmulationContext) -> GlobusServer {
+        context.attachment(GlobusServer.self) { GlobusServer(emulation, context: context) }
     }
 
     /// Handles a request for a known route.
     ///
     /// - Parameter count: set to the number of tasks that the request involved.
-    func answer(_ route: GlobusRoute, _ request: GlobusRequest, count: inout Int) -> GlobusResponse {
+    func respond(to route: GlobusRoute, _ request: GlobusRequest, count: inout Int) -> GlobusResponse {
         switch route {
         case .introspect: return auth.introspect(request)
         case .token: return auth.token(request)
@@ -157,7 +157,7 @@ extension GlobusServer {
         for task in compute.tasks.values {
             switch task.phase {
             case .waiting: counts["waiting", default: 0] += 1
-            case .vanished: counts["lost", default: 0] += 1
+            case .lost: counts["lost", default: 0] += 1
             case .running(let process):
                 counts["running", default: 0] += 1
                 if let pid = process.pid {

@@ -42,8 +42,6 @@ private struct Fields: JSONFieldVisitor {
     var addsGenerationPrompt = true
     var messages: Range<Int>?
 
-    init(body: UnsafeRawBufferPointer) { self.body = body }
-
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         let name = JSONText.withoutQuotes(UnsafeRawBufferPointer(rebasing: body[key]))
         if name.elementsEqual("continue_final_message".utf8), kind == .bool {
@@ -60,8 +58,6 @@ private struct Message: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var isAssistant = false
     var content: String?
-
-    init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard kind == .string else { return }
@@ -88,15 +84,15 @@ extension InferenceRequest {
             } catch { return .failure(error) }
         }
         var request = try result.get()
-        guard let written = SyntheticText(promptHash: request.promptHash).written(continued.prefix) else {
+        guard let position = SyntheticText(promptHash: request.promptHash).position(after: continued.prefix) else {
             // Not text that this server generates: treat it as an ordinary prompt, with a space before the next word.
             request = try InferenceRequest(kind, body, settings: settings)
-            request.written = SyntheticText.Written(tokens: 1)
+            request.position = SyntheticText.Position(tokens: 1)
             return request
         }
-        request.written = written
-        request.promptTokens += written.tokens
-        if request.stops { request.tokens = max(0, request.tokens - written.tokens) }
+        request.position = position
+        request.promptTokens += position.tokens
+        if request.stops { request.tokens = max(0, request.tokens - position.tokens) }
         return request
     }
 }

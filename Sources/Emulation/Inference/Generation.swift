@@ -6,7 +6,7 @@ import Transport
 /// Timers fire at most every 16 ms, so above about 60 tokens per second several tokens are sent together, each in its own event.
 final class Generation {
     /// Maximum tokens per choice in one write. Bounds memory at any token rate.
-    static let maximumTokensPerWrite = 64
+    static let maxTokensPerWrite = 64
     /// A token due within this many nanoseconds counts as due now. It is far below the timer resolution.
     private static let tolerance: UInt64 = 1_000_000
     static let fingerprint = "simulated by meshnode"
@@ -55,12 +55,12 @@ final class Generation {
             Double(exchange.stream.now &+ Self.tolerance &- startedAt &- timeToFirstToken) / 1e9
             * server.settings.tokensPerSecond
         let due = Int(min(since, Double(count))) + 1
-        return min(max(due, sent + 1), count, sent + Self.maximumTokensPerWrite)
+        return min(max(due, sent + 1), count, sent + Self.maxTokensPerWrite)
     }
 
-    func noteFirstToken() { server.metrics.timeToFirstToken.add(nanoseconds: exchange.stream.now &- exchange.startedAt) }
+    func recordFirstToken() { server.metrics.timeToFirstToken.add(nanoseconds: exchange.stream.now &- exchange.startedAt) }
 
-    func noteEnd(_ reason: String) {
+    func recordEnd(_ reason: String) {
         server.metrics.end(reason)
         server.metrics.latency.add(nanoseconds: exchange.stream.now &- exchange.startedAt)
     }
@@ -92,86 +92,86 @@ extension Generation {
         let opening =
             "data: " + opening(id: id, object: isChat ? "chat.completion.chunk" : "text_completion") + "\"choices\":["
         let closing = request.includesUsage ? "],\"usage\":null}\n\n" : "]}\n\n"
-        let breakAt = abortsMidStream ? request.tokens / 2 : Int.max
+        let abortAt = abortsMidStream ? request.tokens / 2 : Int.max
 
         func event(_ choice: Int, _ content: String, _ finish: String = "null") -> String {
             opening + "{\"index\":\(choice),\(content),\"logprobs\":null,\"finish_reason\":\(finish)}" + closing
         }
 
         try await waitForToken(0)
-        noteFirstToken()
+        recordFirstToken()
         exchange.startResponse(200)
         exchange.field("Content-Type", "text/event-stream; charset=utf-8")
         exchange.field("Cache-Control", "no-cache")
         exchange.endFields(.streamed)
-        var piece = ""
+        var chunk = ""
         if isChat {
             for choice in 0..<request.choices {
-                piece += event(choice, "\"delta\":{\"role\":\"assistant\",\"content\":\"\"}")
+                chunk += event(choice, "\"delta\":{\"role\":\"assistant\",\"content\":\"\"}")
             }
         }
         var sent = 0
         while sent < request.tokens {
             try await waitForToken(sent)
             let due = tokensDue(sent: sent, of: request.tokens)
-            for index in sent..<due where index < breakAt {
+            for index in sent..<due where index < abortAt {
                 for choice in 0..<request.choices {
-                    let word = text.token(index, choice: choice, after: request.written)
-                    piece += event(choice, isChat ? "\"delta\":{\"content\":\"\(word)\"}" : "\"text\":\"\(word)\"")
+                    let word = text.token(index, choice: choice, after: request.position)
+                    chunk += event(choice, isChat ? "\"delta\":{\"content\":\"\(word)\"}" : "\"text\":\"\(word)\"")
                 }
             }
-            server.metrics.generationTokens += (min(due, breakAt) - sent) * request.choices
+            server.metrics.generationTokens += (min(due, abortAt) - sent) * request.choices
             sent = due
-            try await exchange.write(piece)
-            piece = ""
-            if sent >= breakAt {
+            try await exchange.write(chunk)
+            chunk = ""
+            if sent >= abortAt {
                 server.metrics.end("error")
                 return exchange.stream.close()
             }
         }
         for choice in 0..<request.choices {
-            piece += event(choice, isChat ? "\"delta\":{}" : "\"text\":\"\"", "\"\(finishReason)\"")
+            chunk += event(choice, isChat ? "\"delta\":{}" : "\"text\":\"\"", "\"\(finishReason)\"")
         }
-        if request.includesUsage { piece += opening + "],\"usage\":\(usage)}\n\n" }
-        try await exchange.write(piece + "data: [DONE]\n\n")
+        if request.includesUsage { chunk += opening + "],\"usage\":\(usage)}\n\n" }
+        try await exchange.write(chunk + "data: [DONE]\n\n")
         try await exchange.finishResponse()
-        noteEnd(finishReason)
+        recordEnd(finishReason)
     }
 
     /// Sends a non-streamed response, after the time it takes to generate all tokens.
-    func whole() async throws(TransportError) {
+    func respond() async throws(TransportError) {
         try await waitForToken(0)
-        noteFirstToken()
+        recordFirstToken()
         try await waitForToken(max(request.tokens - 1, 0))
         server.metrics.generationTokens += request.tokens * request.choices
         let isChat = request.kind == .chat
-        var answer = opening(
+        var response = opening(
             id: server.nextIdentifier(isChat ? "chatcmpl" : "cmpl"), object: isChat ? "chat.completion" : "text_completion")
-        answer += "\"choices\":["
+        response += "\"choices\":["
         for choice in 0..<request.choices {
-            if choice > 0 { answer += "," }
-            let words = "\"\(text.text(tokens: request.tokens, choice: choice, after: request.written))\""
+            if choice > 0 { response += "," }
+            let words = "\"\(text.text(tokens: request.tokens, choice: choice, after: request.position))\""
             let content = isChat ? "\"message\":{\"role\":\"assistant\",\"content\":\(words)}" : "\"text\":\(words)"
-            answer += "{\"index\":\(choice),\(content),\"logprobs\":null,\"finish_reason\":\"\(finishReason)\"}"
+            response += "{\"index\":\(choice),\(content),\"logprobs\":null,\"finish_reason\":\"\(finishReason)\"}"
         }
-        answer += "],\"usage\":\(usage)}"
-        await exchange.respond(status: 200, contentType: "application/json", body: answer)
-        noteEnd(finishReason)
+        response += "],\"usage\":\(usage)}"
+        await exchange.respond(status: 200, contentType: "application/json", body: response)
+        recordEnd(finishReason)
     }
 
     /// Sends the embedding vectors, after the time to first token.
     func embed() async throws(TransportError) {
         try await waitForToken(0)
-        noteFirstToken()
-        var answer = opening(id: server.nextIdentifier("embd"), object: "list") + "\"data\":["
+        recordFirstToken()
+        var response = opening(id: server.nextIdentifier("embd"), object: "list") + "\"data\":["
         for (index, hash) in request.inputHashes.enumerated() {
-            if index > 0 { answer += "," }
+            if index > 0 { response += "," }
             let vector = Embedding.vector(inputHash: hash, dimensions: request.dimensions)
             let numbers = request.wantsBase64 ? Embedding.base64(vector) : Embedding.array(vector)
-            answer += "{\"object\":\"embedding\",\"index\":\(index),\"embedding\":\(numbers)}"
+            response += "{\"object\":\"embedding\",\"index\":\(index),\"embedding\":\(numbers)}"
         }
-        answer += "],\"usage\":\(usage)}"
-        await exchange.respond(status: 200, contentType: "application/json", body: answer)
-        noteEnd("stop")
+        response += "],\"usage\":\(usage)}"
+        await exchange.respond(status: 200, contentType: "application/json", body: response)
+        recordEnd("stop")
     }
 }

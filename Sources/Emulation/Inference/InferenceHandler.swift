@@ -3,7 +3,7 @@ import Transport
 
 /// The routes of a simulated server.
 final class InferenceHandler: HTTPHandler {
-    static let bodyBytesAllowed = 32 << 20
+    static let maxBodyBytes = 32 << 20
     static let version = "0.0.0+simulated"
 
     private let settings: SimulatedServerSettings
@@ -56,9 +56,7 @@ final class InferenceHandler: HTTPHandler {
         default: await json(exchange, 200, "{\"version\":\"\(Self.version)\"}")
         }
     }
-}
 
-extension InferenceHandler {
     func json(_ exchange: HTTPExchange, _ status: Int, _ text: String) async {
         await exchange.respond(status: status, contentType: "application/json", body: text)
     }
@@ -102,7 +100,7 @@ extension InferenceHandler {
         }
         let request: InferenceRequest
         do throws(HTTPSyntaxError) {
-            let body = try await exchange.readBody(limit: Self.bodyBytesAllowed)
+            let body = try await exchange.readBody(limit: Self.maxBodyBytes)
             let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[body])
             do throws(Refusal) {
                 request = try InferenceRequest.read(kind, bytes, settings: server.settings)
@@ -120,7 +118,7 @@ extension InferenceHandler {
         }
         defer { server.slots.release() }
         let failure = server.drawFailure(streams: request.streams)
-        guard failure != .atOnce else {
+        guard failure != .immediate else {
             server.metrics.end("error")
             return await refuse(exchange, Refusal(500, "InternalServerError", "simulated failure"))
         }
@@ -130,7 +128,7 @@ extension InferenceHandler {
             switch (kind, request.streams) {
             case (.embedding, _): try await generation.embed()
             case (_, true): try await generation.stream(abortsMidStream: failure == .midStream)
-            case (_, false): try await generation.whole()
+            case (_, false): try await generation.respond()
             }
         } catch {
             server.metrics.end("abort")

@@ -5,9 +5,9 @@ struct InferenceRequest {
     enum Kind { case chat, completion, embedding }
 
     /// Maximum tokens in one response, summed over all choices.
-    static let tokensAllowed = 1_000_000
-    static let choicesAllowed = 128
-    static let inputsAllowed = 2048
+    static let maxTokens = 1_000_000
+    static let maxChoices = 128
+    static let maxInputs = 2048
     static let defaultTokens = 32
 
     let kind: Kind
@@ -23,7 +23,7 @@ struct InferenceRequest {
     /// Whether the text ends naturally rather than at the client's token limit.
     var stops = false
     /// The part of the response that was already generated, for a continuation.
-    var written = SyntheticText.Written()
+    var position = SyntheticText.Position()
     var inputHashes: [UInt64] = []
     var dimensions = Embedding.defaultDimensions
     var wantsBase64 = false
@@ -65,22 +65,22 @@ struct InferenceRequest {
 
     private mutating func readLengths(_ scan: InferenceBody, _ settings: SimulatedServerSettings) throws(Refusal) {
         choices = scan.choices
-        guard (1...Self.choicesAllowed).contains(choices) else {
-            throw .badRequest("n must be between 1 and \(Self.choicesAllowed), got \(choices).", parameter: "n")
+        guard (1...Self.maxChoices).contains(choices) else {
+            throw .badRequest("n must be between 1 and \(Self.maxChoices), got \(choices).", parameter: "n")
         }
         if let requested = scan.maxTokens, requested < 1 {
             throw .badRequest("max_tokens must be at least 1, got \(requested).", parameter: "max_tokens")
         }
-        let left = settings.contextTokens - promptTokens
-        guard left >= scan.maxTokens ?? 1 else {
+        let remaining = settings.contextTokens - promptTokens
+        guard remaining >= scan.maxTokens ?? 1 else {
             throw .tooLong(
                 context: settings.contextTokens, prompt: promptTokens, completion: scan.maxTokens,
                 field: "\(kind.promptField)")
         }
-        tokens = scan.maxTokens ?? min(Self.defaultTokens, left)
+        tokens = scan.maxTokens ?? min(Self.defaultTokens, remaining)
         stops = scan.maxTokens == nil && tokens == Self.defaultTokens
-        guard tokens <= Self.tokensAllowed / choices else {
-            throw .badRequest("This simulated server writes at most \(Self.tokensAllowed) tokens in one answer.")
+        guard tokens <= Self.maxTokens / choices else {
+            throw .badRequest("This simulated server writes at most \(Self.maxTokens) tokens in one answer.")
         }
     }
 
@@ -89,21 +89,21 @@ struct InferenceRequest {
     ) throws(Refusal) {
         wantsBase64 = fields.wantsBase64
         dimensions = fields.dimensions ?? Embedding.defaultDimensions
-        guard Embedding.dimensionsAllowed.contains(dimensions) else {
-            let allowed = Embedding.dimensionsAllowed
+        guard Embedding.dimensionRange.contains(dimensions) else {
+            let allowed = Embedding.dimensionRange
             throw .badRequest(
                 "dimensions must be between \(allowed.lowerBound) and \(allowed.upperBound), got \(dimensions).",
                 parameter: "dimensions")
         }
-        let elements = isArray ? JSONText.elements(bytes, limit: Self.inputsAllowed + 1) : [0..<bytes.count]
+        let elements = isArray ? JSONText.elements(bytes, limit: Self.maxInputs + 1) : [0..<bytes.count]
         guard !elements.isEmpty else { throw .badRequest("input must not be empty", parameter: "input") }
         // A list of numbers is a single, already tokenized input.
         let isTokens =
             isArray && bytes[elements[0].lowerBound] != UInt8(ascii: "\"")
             && bytes[elements[0].lowerBound] != UInt8(ascii: "[")
         let inputs = isTokens ? [0..<bytes.count] : elements
-        guard inputs.count <= Self.inputsAllowed else {
-            throw .badRequest("input has more than \(Self.inputsAllowed) elements", parameter: "input")
+        guard inputs.count <= Self.maxInputs else {
+            throw .badRequest("input has more than \(Self.maxInputs) elements", parameter: "input")
         }
         promptTokens = 0
         for input in inputs {
@@ -137,11 +137,6 @@ private struct PromptFields: JSONFieldVisitor {
     var promptIsArray = false
     var dimensions: Int?
     var wantsBase64 = false
-
-    init(body: UnsafeRawBufferPointer, prompt: StaticString) {
-        self.body = body
-        self.prompt = prompt
-    }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         let name = JSONText.withoutQuotes(UnsafeRawBufferPointer(rebasing: body[key]))

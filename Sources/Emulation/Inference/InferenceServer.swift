@@ -11,14 +11,14 @@ final class InferenceServer {
     let created = time(nil)
     let slots: SlotQueue
     var metrics = ServerMetrics()
-    private var numbers: SeededNumbers
-    private var answers: UInt64 = 0
+    private var generator: SplitMix64
+    private var responseCount: UInt64 = 0
 
     init(settings: SimulatedServerSettings, startedAt: UInt64) {
         self.settings = settings
         self.startedAt = startedAt
         slots = SlotQueue(slots: settings.slots)
-        numbers = SeededNumbers(seed: settings.seed)
+        generator = SplitMix64(seed: settings.seed)
     }
 
     /// What the model is doing now.
@@ -31,19 +31,19 @@ final class InferenceServer {
         }
     }
 
-    enum Failure { case none, atOnce, midStream }
+    enum Failure { case none, immediate, midStream }
 
     /// Decides whether the next request fails. Always draws two random numbers, so that the sequence depends only on the seed.
     func drawFailure(streams: Bool) -> Failure {
-        let fails = numbers.unit() < settings.failureRate
-        let late = numbers.unit() < 0.5
-        return !fails ? .none : late && streams ? .midStream : .atOnce
+        let fails = generator.unit() < settings.failureRate
+        let late = generator.unit() < 0.5
+        return !fails ? .none : late && streams ? .midStream : .immediate
     }
 
     /// Returns a response id that is unique within this server.
     func nextIdentifier(_ prefix: StaticString) -> String {
-        answers += 1
-        return "\(prefix)-simulated-" + String(Hash.mix(settings.seed &+ UInt64(created) << 20 &+ answers), radix: 16)
+        responseCount += 1
+        return "\(prefix)-simulated-" + String(Hash.mix(settings.seed &+ UInt64(created) << 20 &+ responseCount), radix: 16)
     }
 }
 
@@ -101,13 +101,13 @@ struct ServerMetrics {
     func text(model: String, running: Int, waiting: Int) -> String {
         let label = "model_name=\"\(prometheusEscaped(model))\""
         var text = ""
-        func one(_ name: String, _ kind: String, _ help: String, _ value: Int) {
+        func add(_ name: String, _ kind: String, _ help: String, _ value: Int) {
             text += "# HELP vllm:\(name) \(help)\n# TYPE vllm:\(name) \(kind)\nvllm:\(name){\(label)} \(value)\n"
         }
-        one("num_requests_running", "gauge", "Requests that have a slot (simulated).", running)
-        one("num_requests_waiting", "gauge", "Requests queued for a slot (simulated).", waiting)
-        one("prompt_tokens_total", "counter", "Prompt tokens processed.", promptTokens)
-        one("generation_tokens_total", "counter", "Tokens sent or ready to be sent.", generationTokens)
+        add("num_requests_running", "gauge", "Requests that have a slot (simulated).", running)
+        add("num_requests_waiting", "gauge", "Requests queued for a slot (simulated).", waiting)
+        add("prompt_tokens_total", "counter", "Prompt tokens processed.", promptTokens)
+        add("generation_tokens_total", "counter", "Tokens sent or ready to be sent.", generationTokens)
         text += "# HELP vllm:request_success_total Requests ended.\n# TYPE vllm:request_success_total counter\n"
         for (reason, count) in ended {
             text += "vllm:request_success_total{finished_reason=\"\(reason)\",\(label)} \(count)\n"

@@ -39,13 +39,8 @@ public enum SimulatedServer {
 
 /// A server started by `SimulatedServer.start`. It runs until `stop`.
 public struct SimulatedServerHandle: Sendable {
-    private let worker: Worker
+    fileprivate let worker: Worker
     public let address: SocketAddress
-
-    init(worker: Worker, address: SocketAddress) {
-        self.worker = worker
-        self.address = address
-    }
 
     /// Stops the server as a crash would: it stops listening and aborts in-flight requests.
     public func stop() async {
@@ -112,7 +107,7 @@ public struct SimulatedServerSettings: Sendable, Equatable {
         guard let address = SocketAddress(literal: address, port: port) else {
             throw TransportError(.system, "address: found \"\(address)\"; allowed: an IPv4 or IPv6 address")
         }
-        let lines: [(Bool, String)] = [
+        let checks: [(Bool, String)] = [
             ((1...1024).contains(model.utf8.count), "model: allowed: 1 to 1024 bytes"),
             ((0...3600).contains(timeToFirstTokenSeconds), "timeToFirstTokenSeconds: allowed: 0 to 3600"),
             ((0.1...1_000_000).contains(tokensPerSecond), "tokensPerSecond: allowed: 0.1 to 1000000"),
@@ -121,7 +116,7 @@ public struct SimulatedServerSettings: Sendable, Equatable {
             ((0...1).contains(failureRate), "failureRate: allowed: 0 to 1"),
             ((1...1_000_000_000).contains(contextTokens), "contextTokens: allowed: 1 to 1000000000"),
         ]
-        for (holds, line) in lines where !holds { throw TransportError(.system, line) }
+        for (isValid, message) in checks where !isValid { throw TransportError(.system, message) }
         return address
     }
 }

@@ -1,4 +1,6 @@
-/// The little JSON (RFC 8259) that is taken apart here. What is read was validated before.
+import Base
+
+/// Helpers for slicing JSON (RFC 8259) that has already been validated.
 enum JSONText {
     /// Strips the quotes from a string. Other values are returned unchanged.
     static func withoutQuotes(_ bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
@@ -53,5 +55,42 @@ enum JSONText {
             end = position + 1
         }
         return found
+    }
+}
+
+/// Lets the emulation write its responses as Swift literals.
+extension WireValue: ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, ExpressibleByBooleanLiteral,
+    ExpressibleByArrayLiteral, ExpressibleByDictionaryLiteral
+{
+    public init(stringLiteral value: String) { self = .string(value) }
+    public init(integerLiteral value: Int64) { self = .integer(value) }
+    public init(booleanLiteral value: Bool) { self = .bool(value) }
+    public init(arrayLiteral elements: WireValue...) { self = .list(elements) }
+    public init(dictionaryLiteral elements: (String, WireValue)...) {
+        self = .dictionary(elements.map { WirePair($0.0, $0.1) })
+    }
+    init(_ number: Int) { self = .integer(Int64(number)) }
+    init(_ number: Double) { self = .double(number) }
+
+    static func optional(_ text: String?) -> WireValue { text.map { .string($0) } ?? .null }
+}
+
+extension WireValue {
+    /// The value formatted like Python's `json.dumps`: ASCII only, with a space after each comma and colon.
+    var pythonJSON: String { WireJSON.write(self, style: .python) }
+
+    /// An integer that was written as one. `integer` also accepts `4.0` and `"4"`.
+    var exactInteger: Int? { if case .integer(let value) = self { Int(value) } else { nil } }
+
+    /// The value's type, for error messages.
+    var kind: String {
+        switch self {
+        case .null: "null"
+        case .bool: "true or false"
+        case .integer, .largeInteger, .double: "a number"
+        case .string, .bytes: "a text"
+        case .list, .tuple: "a list"
+        case .dictionary, .literal: "an object"
+        }
     }
 }

@@ -2,19 +2,17 @@ import Base
 
 /// Pseudo-random words derived from the prompt: the same prompt gives the same text on every server and machine.
 struct SyntheticText {
-    private let hash: UInt64
-
-    init(promptHash: UInt64) { hash = promptHash }
+    let promptHash: UInt64
 
     /// One token of one choice, with the space before it.
     func token(_ index: Int, choice: Int) -> String {
-        let drawn = Hash.mix(hash &+ UInt64(choice) &* 0xd1b5_4a32_d192_ed03 &+ UInt64(index) &* 0x9e37_79b9_7f4a_7c15)
+        let drawn = Hash.mix(promptHash &+ UInt64(choice) &* 0xd1b5_4a32_d192_ed03 &+ UInt64(index) &* 0x9e37_79b9_7f4a_7c15)
         let word = Self.words[Int(drawn % UInt64(Self.words.count))]
         return index == 0 ? word : " " + word
     }
 
     /// A position in the generated text.
-    struct Written {
+    struct Position {
         /// Number of tokens written, including a final partial one.
         var tokens = 0
         /// The unwritten remainder of the partial token.
@@ -22,31 +20,31 @@ struct SyntheticText {
     }
 
     /// The position after `prefix` in the first choice's text; nil if the text does not start with it.
-    func written(_ prefix: String) -> Written? {
-        var left = prefix.utf8[...]
-        var written = Written()
-        while !left.isEmpty {
-            let token = token(written.tokens, choice: 0).utf8
-            written.tokens += 1
-            guard left.starts(with: token) else {
-                guard token.starts(with: left) else { return nil }
-                written.rest = String(token.dropFirst(left.count))
-                return written
+    func position(after prefix: String) -> Position? {
+        var remaining = prefix.utf8[...]
+        var position = Position()
+        while !remaining.isEmpty {
+            let token = token(position.tokens, choice: 0).utf8
+            position.tokens += 1
+            guard remaining.starts(with: token) else {
+                guard token.starts(with: remaining) else { return nil }
+                position.rest = String(token.dropFirst(remaining.count))
+                return position
             }
-            left = left.dropFirst(token.count)
+            remaining = remaining.dropFirst(token.count)
         }
-        return written
+        return position
     }
 
-    /// One token of one choice, counted from the position `written`.
-    func token(_ index: Int, choice: Int, after written: Written) -> String {
-        guard let rest = written.rest else { return token(written.tokens + index, choice: choice) }
-        return index == 0 ? rest : token(written.tokens + index - 1, choice: choice)
+    /// One token of one choice, counted from the position `position`.
+    func token(_ index: Int, choice: Int, after position: Position) -> String {
+        guard let rest = position.rest else { return token(position.tokens + index, choice: choice) }
+        return index == 0 ? rest : token(position.tokens + index - 1, choice: choice)
     }
 
-    func text(tokens: Int, choice: Int, after written: Written = Written()) -> String {
+    func text(tokens: Int, choice: Int, after position: Position = Position()) -> String {
         var text = ""
-        for index in 0..<tokens { text += token(index, choice: choice, after: written) }
+        for index in 0..<tokens { text += token(index, choice: choice, after: position) }
         return text
     }
 
@@ -72,13 +70,13 @@ struct SyntheticText {
 
 /// Synthetic unit vectors, derived deterministically from the input.
 enum Embedding {
-    static let dimensionsAllowed = 8...64
+    static let dimensionRange = 8...64
     static let defaultDimensions = 32
 
     static func vector(inputHash: UInt64, dimensions: Int) -> [Float] {
-        precondition(dimensionsAllowed.contains(dimensions), "a synthetic vector has 8 to 64 dimensions")
-        var numbers = SeededNumbers(seed: inputHash)
-        let raw = (0..<dimensions).map { _ in numbers.unit() * 2 - 1 }
+        precondition(dimensionRange.contains(dimensions), "a synthetic vector has 8 to 64 dimensions")
+        var generator = SplitMix64(seed: inputHash)
+        let raw = (0..<dimensions).map { _ in generator.unit() * 2 - 1 }
         let length = raw.reduce(0) { $0 + $1 * $1 }.squareRoot()
         guard length > 0 else { return [1] + Array(repeating: 0, count: dimensions - 1) }
         return raw.map { Float($0 / length) }
@@ -113,7 +111,7 @@ enum Hash {
 }
 
 /// The splitmix64 seeded random number generator.
-struct SeededNumbers: RandomNumberGenerator {
+struct SplitMix64: RandomNumberGenerator {
     private var state: UInt64
 
     init(seed: UInt64) { state = seed }

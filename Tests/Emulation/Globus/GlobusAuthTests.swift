@@ -50,9 +50,9 @@ struct GlobusAuthTests {
     @Test("tokens that are not active", arguments: ["Ag-expired", "Ag-nobody", ""])
     func inactive(_ token: String) async throws {
         try await Harness.run { harness in
-            let answer = try await harness.form("/v2/oauth2/token/introspect", [("token", token)])
-            #expect(answer.status == 200 && answer.text == "{\"active\": false}")
-            #expect(answer.server == "meshnode-globus-emulation")
+            let response = try await harness.form("/v2/oauth2/token/introspect", [("token", token)])
+            #expect(response.status == 200 && response.text == "{\"active\": false}")
+            #expect(response.server == "meshnode-globus-emulation")
         }
     }
 
@@ -80,8 +80,8 @@ struct GlobusAuthTests {
         try await Harness.run { harness in
             for path in ["/v2/oauth2/token/introspect", "/v2/oauth2/token", "/v2/oauth2/token/revoke"] {
                 let fields = [("grant_type", "client_credentials"), ("scope", "openid"), ("token", "Ag-alice")]
-                let answer = try await harness.form(path, fields, as: authorization)
-                #expect(answer.status == 401 && answer.text == "{\"error\": \"invalid_client\"}", "\(path)")
+                let response = try await harness.form(path, fields, as: authorization)
+                #expect(response.status == 401 && response.text == "{\"error\": \"invalid_client\"}", "\(path)")
             }
         }
     }
@@ -132,9 +132,9 @@ struct GlobusAuthTests {
             #expect(active.items?.first?["my_memberships"]?.items?.first?["status"] == "active")
             #expect(try await harness.get("/v2/groups/my_groups", "Ag-alice").status == 401)
             for refused in ["Ag-expired", "Ag-nobody"] {
-                let answer = try await harness.form("/v2/oauth2/token", [grant, ("token", refused)])
-                #expect(answer.status == 400)
-                #expect(try answer.json["error"] == "invalid_grant")
+                let response = try await harness.form("/v2/oauth2/token", [grant, ("token", refused)])
+                #expect(response.status == 400)
+                #expect(try response.json["error"] == "invalid_grant")
             }
         }
     }

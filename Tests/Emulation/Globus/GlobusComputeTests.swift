@@ -90,7 +90,7 @@ struct GlobusComputeTests {
             ([2, 28, 0], false, "Invalid header: st"), ([2, 28, 0], true, "00\n"), ([3, 3, 0], false, "00\n"),
             ([3, 6, 0], false, "11\n"), ([4, 19, 0], true, "11\n"),
         ])
-    func releases(_ agent: [Int], _ pickled: Bool, _ begins: String) async throws {
+    func releases(_ agent: [Int], _ pickled: Bool, _ expected: String) async throws {
         try await Harness.run({ $0.endpoints[0].agent = agent }) { harness in
             let token = try await harness.computeToken()
             let code = pickled ? Self.pickledSource("f", Self.source) : "st\nf:\(Self.source)"
@@ -98,7 +98,7 @@ struct GlobusComputeTests {
                 "/v3/functions", Harness.registration("f", code: GlobusCompute.packed(code)), token)
             let function = try #require(try registered.json["function_uuid"]?.text)
             let reply = try await harness.outcome(try await harness.submit(function, "[1]", token), token)
-            #expect((reply["result"] ?? reply["exception"])?.text?.contains(begins) == true, "\(reply)")
+            #expect((reply["result"] ?? reply["exception"])?.text?.contains(expected) == true, "\(reply)")
         }
     }
 
@@ -130,9 +130,9 @@ struct GlobusComputeTests {
             let token = try await harness.computeToken()
             try await harness.fault(["revokeToken": .string(token)])
             for authorization in [nil, Harness.asNode, "Bearer Ag-alice", "Bearer Ag-expired", "Bearer \(token)"] {
-                let answer = try await harness.send(method, path, authorization: authorization)
-                #expect(answer.status == 401 && answer.server == "meshnode-globus-emulation")
-                #expect(try answer.json["code"] == "USER_UNAUTHENTICATED")
+                let response = try await harness.send(method, path, authorization: authorization)
+                #expect(response.status == 401 && response.server == "meshnode-globus-emulation")
+                #expect(try response.json["code"] == "USER_UNAUTHENTICATED")
             }
         }
     }
@@ -154,9 +154,9 @@ struct GlobusComputeTests {
         ])
     func missing(_ path: String, _ code: String) async throws {
         try await Harness.run { harness in
-            let answer = try await harness.get(path, try await harness.computeToken())
-            #expect(answer.status == 404)
-            let reply = try answer.json
+            let response = try await harness.get(path, try await harness.computeToken())
+            #expect(response.status == 404)
+            let reply = try response.json
             #expect(reply["code"] == .string(code) && reply["message"] == reply["reason"])
         }
     }
@@ -174,8 +174,10 @@ struct GlobusComputeTests {
             $0.endpoints += [core, silent]
         }) { harness in
             let token = try await harness.computeToken()
-            let own = try await harness.get("/v2/endpoints/\(Harness.endpoint)/status", token).json
-            #expect(own["status"] == "online" && own["details"]?["managers"] == 1 && own["details"]?["idle_workers"] == 2)
+            let single = try await harness.get("/v2/endpoints/\(Harness.endpoint)/status", token).json
+            #expect(
+                single["status"] == "online" && single["details"]?["managers"] == 1
+                    && single["details"]?["idle_workers"] == 2)
             let core = try await harness.get("/v2/endpoints/e0000000-0000-4000-8000-000000000002/status", token).text
             #expect(core == "{\"status\": \"online\", \"details\": {\"heartbeat_period\": 30.0}}")
             let silent = try await harness.get("/v2/endpoints/e0000000-0000-4000-8000-000000000003/status", token).json

@@ -20,22 +20,22 @@ struct GlobusFaultTests {
             #expect(try await harness.get("/v2/version", foreign).status == 200)
             #expect(try await harness.get("/v2/endpoints/x", token).status == 404)
             for _ in 0..<2 {
-                let answer = try await harness.get("/v2/version", token)
-                #expect(answer.status == 503 && answer.retryAfter == "7" && answer.text == "{\"code\": \"X\"}")
+                let response = try await harness.get("/v2/version", token)
+                #expect(response.status == 503 && response.retryAfter == "7" && response.text == "{\"code\": \"X\"}")
             }
             #expect(try await harness.get("/v2/version", token).status == 200)
         }
     }
 
     @Test("connections cut before and after the request is handled", arguments: [("closeBefore", 0), ("closeAfter", 1)])
-    func cut(_ word: String, _ submitted: Int) async throws {
+    func cut(_ fault: String, _ submitted: Int) async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
             let function = try await harness.register(source: GlobusComputeTests.source, token)
             try await harness.fault(
                 .dictionary([
                     WirePair("match", ["route": "submit", "endpoint": .string(Harness.endpoint)]),
-                    WirePair(word, true),
+                    WirePair(fault, true),
                 ]))
             await #expect(throws: TransportError.self) { try await harness.submit(function, "[1]", token) }
             #expect(try await harness.state()["endpoints"]?.items?.first?["total"]?.exactInteger == submitted)
@@ -55,8 +55,8 @@ struct GlobusFaultTests {
             ])
             let lost = try await harness.submit(function, "[0]", token)
             let killed = try await harness.submit(function, "[100000]", token)
-            let kept = try await harness.submit(function, "[0]", token)
-            #expect(try await harness.outcome(kept, token)["status"] == "success")
+            let healthy = try await harness.submit(function, "[0]", token)
+            #expect(try await harness.outcome(healthy, token)["status"] == "success")
             let failure = try await harness.outcome(killed, token)
             #expect(failure["exception"]?.text?.hasPrefix(String(repeating: "+", count: 68)) == true)
             #expect(failure["details"] == nil)
@@ -105,13 +105,13 @@ struct GlobusFaultTests {
             let function = try await harness.register(source: GlobusComputeTests.source, token)
             _ = try await harness.submit(function, "[1]", token)
             _ = try await harness.introspect("Ag-alice")
-            let answer = try await harness.send("GET", "/emulation/log")
-            for secret in [token, "Ag-alice", "node-secret", Harness.asNode] { #expect(!answer.text.contains(secret)) }
-            let items = try #require(try answer.json.items)
+            let response = try await harness.send("GET", "/emulation/log")
+            for secret in [token, "Ag-alice", "node-secret", Harness.asNode] { #expect(!response.text.contains(secret)) }
+            let items = try #require(try response.json.items)
             #expect(items.map { $0["route"] } == ["token", "register", "submit", "introspect"])
             #expect(items[2]["client"] == .string(Harness.node) && items[2]["tasks"] == 1)
             #expect(items[2]["token"]?.text?.count == 8 && items[3]["client"] == .string(Harness.gateway))
-            // Times are told in milliseconds, in which two requests may come.
+            // Times are rounded to milliseconds, so two requests may have the same one.
             let since = try #require(items[1]["time"]?.number)
             let reply = try await harness.send("GET", "/emulation/log?since=\(since + 0.0005)")
             let later = try #require(try reply.json.items)
@@ -127,8 +127,8 @@ struct GlobusFaultTests {
         ])
     func badFaults(_ text: String) async throws {
         try await Harness.run { harness in
-            let answer = try await harness.send("POST", "/emulation/faults", body: Array(text.utf8))
-            #expect(answer.status == 400 && answer.server == "meshnode-globus-emulation")
+            let response = try await harness.send("POST", "/emulation/faults", body: Array(text.utf8))
+            #expect(response.status == 400 && response.server == "meshnode-globus-emulation")
             #expect(try await harness.state()["faults"] == 0)
         }
     }

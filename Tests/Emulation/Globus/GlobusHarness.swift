@@ -14,7 +14,7 @@ struct GlobusHarness {
     static let policy = "99999999-9999-4999-8999-999999999999"
     static let group = "90000000-0000-4000-8000-000000000001"
     static let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk"
-    /// Of `verifier` (RFC 7636, appendix B).
+    /// The PKCE challenge of `verifier` (RFC 7636, appendix B).
     static let challenge = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM"
 
     let emulation: GlobusEmulationHandle
@@ -70,7 +70,7 @@ struct GlobusHarness {
         return try GlobusEmulationSettings(configuration: Array(text.utf8), path: "test.json")
     }
 
-    struct Answer: Sendable {
+    struct Response: Sendable {
         var status: Int
         var server: String?
         var retryAfter: String?
@@ -83,9 +83,9 @@ struct GlobusHarness {
     func send(
         _ method: StaticString, _ target: String, authorization: String? = nil, body: [UInt8] = [],
         accept: String = "application/json"
-    ) async throws(TransportError) -> Answer {
+    ) async throws(TransportError) -> Response {
         let upstream = upstream
-        let result: Result<Answer, TransportError> = await client.run { context in
+        let result: Result<Response, TransportError> = await client.run { context in
             do throws(TransportError) {
                 let connection = try await context.pool.acquire(upstream, fresh: true)
                 defer { connection.stream.close() }
@@ -100,11 +100,11 @@ struct GlobusHarness {
                 func field(_ name: HTTPFieldName) -> String? {
                     connection.head.first(name).map { String(decoding: connection.headBytes[$0], as: UTF8.self) }
                 }
-                var answer = Answer(
+                var response = Response(
                     status: status, server: field(.server), retryAfter: field(.retryAfter), location: field(.location),
                     body: [])
-                while let part = try await connection.nextBodyPart(deadline: .max) { answer.body.append(contentsOf: part) }
-                return .success(answer)
+                while let part = try await connection.nextBodyPart(deadline: .max) { response.body.append(contentsOf: part) }
+                return .success(response)
             } catch { return .failure(error) }
         }
         return try result.get()
@@ -114,7 +114,7 @@ struct GlobusHarness {
     static let asGateway = basic(gateway, "gateway-secret")
     static let asNode = basic(node, "node-secret")
 
-    func form(_ path: String, _ fields: [(String, String)], as authorization: String? = asGateway) async throws -> Answer {
+    func form(_ path: String, _ fields: [(String, String)], as authorization: String? = asGateway) async throws -> Response {
         let body = fields.map { "\(percentEncoded($0.0))=\(percentEncoded($0.1))" }.joined(separator: "&")
         return try await send("POST", path, authorization: authorization, body: Array(body.utf8))
     }
@@ -125,19 +125,19 @@ struct GlobusHarness {
         try await form("/v2/oauth2/token/introspect", [("token", token)] + more, as: client).json
     }
 
-    /// A token for Compute of a client.
+    /// Fetches a client's token for Compute.
     func computeToken(as client: String = asNode) async throws -> String {
         let scope = "https://auth.globus.org/scopes/facd7ccc-c5f4-42aa-916b-a0e270e2c2a9/all"
-        let answer = try await form(
+        let response = try await form(
             "/v2/oauth2/token", [("grant_type", "client_credentials"), ("scope", scope)], as: client)
-        return try #require(try answer.json["access_token"]?.text)
+        return try #require(try response.json["access_token"]?.text)
     }
 
-    func get(_ path: String, _ token: String) async throws -> Answer {
+    func get(_ path: String, _ token: String) async throws -> Response {
         try await send("GET", path, authorization: "Bearer \(token)")
     }
 
-    func post(_ path: String, _ value: WireValue, _ token: String) async throws -> Answer {
+    func post(_ path: String, _ value: WireValue, _ token: String) async throws -> Response {
         try await send("POST", path, authorization: "Bearer \(token)", body: Array(value.pythonJSON.utf8))
     }
 
@@ -148,11 +148,11 @@ struct GlobusHarness {
         ]
     }
 
-    /// Registers source text; gives its id.
+    /// Registers source text and returns its id.
     func register(_ name: String = "f", source: String, _ token: String) async throws -> String {
         let code = GlobusCompute.packed("st\n\(name):\(source)")
-        let answer = try await post("/v3/functions", Self.registration(name, code: code), token)
-        return try #require(try answer.json["function_uuid"]?.text)
+        let response = try await post("/v3/functions", Self.registration(name, code: code), token)
+        return try #require(try response.json["function_uuid"]?.text)
     }
 
     /// The arguments of a task, packed, both as JSON.
@@ -162,27 +162,23 @@ struct GlobusHarness {
 
     static let json: WireValue = ["globus_compute_sdk.serialize.JSONData"]
 
-    /// Submits one task; gives its id.
+    /// Submits one task and returns its id.
     func submit(
         _ function: String, _ arguments: String = "[]", serializers: WireValue? = json, _ token: String
     ) async throws -> String {
         let tasks = WireValue.dictionary([WirePair(function, [Self.arguments(arguments)])])
-        var body = WirePair("tasks", tasks)
-        var members = [WirePair("create_queue", false), body]
-        if let serializers {
-            body = WirePair("result_serializers", serializers)
-            members.append(body)
-        }
-        let answer = try await post("/v3/endpoints/\(Self.endpoint)/submit", .dictionary(members), token)
-        #expect(answer.status == 200, "\(answer.text)")
-        return try #require(try answer.json["tasks"]?[function]?.items?.first?.text)
+        var members = [WirePair("create_queue", false), WirePair("tasks", tasks)]
+        if let serializers { members.append(WirePair("result_serializers", serializers)) }
+        let response = try await post("/v3/endpoints/\(Self.endpoint)/submit", .dictionary(members), token)
+        #expect(response.status == 200, "\(response.text)")
+        return try #require(try response.json["tasks"]?[function]?.items?.first?.text)
     }
 
-    /// Asks for a task until it is done; gives what is told of it.
+    /// Polls a task until it is done and returns its final state.
     func outcome(_ task: String, _ token: String) async throws -> WireValue {
         while true {
-            let answer = try await post("/v2/batch_status", ["task_ids": [.string(task)]], token).json
-            let reply = try #require(answer["results"]?[task], "the task is not known")
+            let response = try await post("/v2/batch_status", ["task_ids": [.string(task)]], token).json
+            let reply = try #require(response["results"]?[task], "the task is not known")
             if reply["status"] == "success" || reply["status"] == "failed" { return reply }
         }
     }
@@ -195,8 +191,8 @@ struct GlobusHarness {
     }
 
     func fault(_ value: WireValue) async throws {
-        let answer = try await send("POST", "/emulation/faults", body: Array(value.pythonJSON.utf8))
-        #expect(answer.status == 200, "\(answer.text)")
+        let response = try await send("POST", "/emulation/faults", body: Array(value.pythonJSON.utf8))
+        #expect(response.status == 200, "\(response.text)")
     }
 
     /// Seconds since the emulation's start.

@@ -21,11 +21,11 @@ struct GlobusLoginTests {
         return "/v2/oauth2/authorize?" + fields.map { "\($0.0)=\(percentEncoded($0.1))" }.joined(separator: "&")
     }
 
-    static let proof = [("code_challenge", Harness.challenge), ("code_challenge_method", "S256")]
+    static let challengeFields = [("code_challenge", Harness.challenge), ("code_challenge_method", "S256")]
 
     /// The fields of a redirect.
-    static func fields(_ answer: Harness.Answer) throws -> [String: String] {
-        let location = try #require(answer.location)
+    static func fields(_ response: Harness.Response) throws -> [String: String] {
+        let location = try #require(response.location)
         let query = location.split(separator: "?", maxSplits: 1)
         return Dictionary(Form.read(Array(query[1].utf8)), uniquingKeysWith: { first, _ in first })
     }
@@ -38,13 +38,13 @@ struct GlobusLoginTests {
     func native() async throws {
         try await Harness.run { harness in
             let login = try await harness.send(
-                "GET", Self.authorize(Harness.native, more: Self.proof + [("login_hint", "bob@uchicago.edu")]))
+                "GET", Self.authorize(Harness.native, more: Self.challengeFields + [("login_hint", "bob@uchicago.edu")]))
             #expect(login.status == 302)
             let back = try Self.fields(login)
             #expect(back["state"] == "a b&c")
             let code = try #require(back["code"])
-            let own = [("client_id", Harness.native)]
-            let exchange = Self.exchange(code) + [("code_verifier", Harness.verifier)] + own
+            let clientField = [("client_id", Harness.native)]
+            let exchange = Self.exchange(code) + [("code_verifier", Harness.verifier)] + clientField
             let tokens = try await harness.form("/v2/oauth2/token", exchange, as: nil).json
             #expect(tokens["resource_server"] == "auth.globus.org")
             let other = try #require(tokens["other_tokens"]?.items?.first)
@@ -57,27 +57,27 @@ struct GlobusLoginTests {
 
             let refresh = try #require(other["refresh_token"]?.text)
             let renewal = [("grant_type", "refresh_token"), ("refresh_token", refresh)]
-            let renewed = try await harness.form("/v2/oauth2/token", renewal + own, as: nil).json
+            let renewed = try await harness.form("/v2/oauth2/token", renewal + clientField, as: nil).json
             let second = try #require(renewed["access_token"]?.text)
             #expect(second != access && renewed["refresh_token"] == .string(refresh))
             #expect(try await harness.introspect(second)["active"] == true)
             #expect(try await harness.form("/v2/oauth2/token", renewal).status == 400, "another client's")
-            _ = try await harness.form("/v2/oauth2/token/revoke", [("token", refresh)] + own, as: nil)
-            #expect(try await harness.form("/v2/oauth2/token", renewal + own, as: nil).status == 400)
+            _ = try await harness.form("/v2/oauth2/token/revoke", [("token", refresh)] + clientField, as: nil)
+            #expect(try await harness.form("/v2/oauth2/token", renewal + clientField, as: nil).status == 400)
             // A code is good once.
             #expect(try await harness.form("/v2/oauth2/token", exchange, as: nil).status == 400)
         }
     }
 
     @Test("a code that is shown")
-    func shown() async throws {
+    func displayedCode() async throws {
         try await Harness.run { harness in
             let redirect = "https://auth.globus.org/v2/web/auth-code"
-            let path = Self.authorize(Harness.native, redirect: redirect, more: Self.proof)
+            let path = Self.authorize(Harness.native, redirect: redirect, more: Self.challengeFields)
             let page = try await harness.send("GET", path, accept: "text/html")
             #expect(page.status == 200 && page.text.contains("emulation"))
-            let shown = try await harness.send("GET", path).json
-            let code = try #require(shown["code"]?.text)
+            let displayed = try await harness.send("GET", path).json
+            let code = try #require(displayed["code"]?.text)
             let exchange =
                 Self.exchange(code, redirect: redirect)
                 + [("code_verifier", Harness.verifier), ("client_id", Harness.native)]
@@ -108,13 +108,13 @@ struct GlobusLoginTests {
         ])
     func badProof(_ change: [(String, String)]) async throws {
         try await Harness.run { harness in
-            let login = try await harness.send("GET", Self.authorize(Harness.native, more: Self.proof))
+            let login = try await harness.send("GET", Self.authorize(Harness.native, more: Self.challengeFields))
             let code = try #require(try Self.fields(login)["code"])
             let names = change.map(\.0)
             let fields = Self.exchange(code).filter { !names.contains($0.0) } + change + [("client_id", Harness.native)]
-            let answer = try await harness.form("/v2/oauth2/token", fields, as: nil)
-            #expect(answer.status == 400)
-            #expect(try answer.json["error"] == "invalid_grant")
+            let response = try await harness.form("/v2/oauth2/token", fields, as: nil)
+            #expect(response.status == 400)
+            #expect(try response.json["error"] == "invalid_grant")
         }
     }
 
@@ -123,13 +123,13 @@ struct GlobusLoginTests {
         arguments: [
             ([], "invalid_request"), ([("code_challenge", Harness.challenge)], "invalid_request"),
             ([("code_challenge", Harness.challenge), ("code_challenge_method", "plain")], "invalid_request"),
-            (proof + [("login_hint", "nobody@nowhere")], "access_denied"),
+            (challengeFields + [("login_hint", "nobody@nowhere")], "access_denied"),
         ])
     func badLogin(_ more: [(String, String)], _ error: String) async throws {
         try await Harness.run { harness in
-            let answer = try await harness.send("GET", Self.authorize(Harness.native, more: more))
-            #expect(answer.status == 302)
-            #expect(try Self.fields(answer)["error"] == error)
+            let response = try await harness.send("GET", Self.authorize(Harness.native, more: more))
+            #expect(response.status == 302)
+            #expect(try Self.fields(response)["error"] == error)
         }
     }
 
@@ -140,8 +140,9 @@ struct GlobusLoginTests {
                 (Harness.native, "http://evil/"), ("nobody", "http://127.0.0.1/back"),
                 (Harness.gateway, "https://auth.globus.org/v2/web/auth-code"),
             ] {
-                let answer = try await harness.send("GET", Self.authorize(client, redirect: redirect, more: Self.proof))
-                #expect(answer.status == 400 && answer.location == nil)
+                let response = try await harness.send(
+                    "GET", Self.authorize(client, redirect: redirect, more: Self.challengeFields))
+                #expect(response.status == 400 && response.location == nil)
             }
         }
     }

@@ -6,7 +6,7 @@ import Transport
 @Suite("Configuration of the emulation of Globus")
 struct GlobusSettingsTests {
     @Test("everything that can be said")
-    func whole() throws {
+    func allSettings() throws {
         let text = """
             {"endpoints": [{"id": "e", "name": "n", "multiUser": true, "workers": 7, "state": "offline", "managers": null,
               "startSeconds": 2.5, "python": "/usr/bin/python3", "allowedFunctions": ["f"], "environment": {"A": "b"},

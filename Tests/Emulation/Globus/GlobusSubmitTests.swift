@@ -23,12 +23,12 @@ struct GlobusSubmitTests {
             let token = try await harness.computeToken()
             let foreign = try await harness.computeToken(as: Harness.asGateway)
             let function = try await harness.register(source: Self.source, token)
-            let answer = try await harness.post(
+            let response = try await harness.post(
                 Self.path, Self.submission(function, [("result_serializers", Harness.json)], count: 3), token
             ).json
-            let ids = (answer["tasks"]?[function]?.items ?? []).compactMap(\.text)
-            #expect(Set(ids).count == 3 && answer["request_id"]?.text != nil)
-            let group = try #require(answer["task_group_id"]?.text)
+            let ids = (response["tasks"]?[function]?.items ?? []).compactMap(\.text)
+            #expect(Set(ids).count == 3 && response["request_id"]?.text != nil)
+            let group = try #require(response["task_group_id"]?.text)
             #expect(try await harness.get("/v2/taskgroup/\(group)", foreign).status == 403)
             #expect(try await harness.get("/v2/tasks/\(ids[0])", foreign).status == 404)
             let none = try await harness.post("/v2/batch_status", ["task_ids": [.string(ids[0])]], foreign)
@@ -53,9 +53,9 @@ struct GlobusSubmitTests {
             // It is pending until it is gone.
             var status = 200
             while status == 200 {
-                let answer = try await harness.get("/v2/tasks/\(task)", token)
-                status = answer.status
-                if status == 200 { #expect(try answer.json["result"] == nil) }
+                let response = try await harness.get("/v2/tasks/\(task)", token)
+                status = response.status
+                if status == 200 { #expect(try response.json["result"] == nil) }
             }
             #expect(status == 404)
         }
@@ -69,7 +69,7 @@ struct GlobusSubmitTests {
             _ = try await harness.outcome(try await harness.submit(function, "[1]", token), token)
             let reply = try await harness.send("GET", "/emulation/log").json
             let log = try #require(reply.items)
-            // The answer that told the result is the last; it came after a multiple of 0.5 s, which the one before had not reached.
+            // The last poll returned the result; it came after a multiple of 0.5 s, which the one before had not reached.
             let polls = log.filter { $0["route"] == "batch_status" }.compactMap { $0["time"]?.number }
             let last = try #require(polls.last)
             let wake = (last / 0.5).rounded(.down) * 0.5
@@ -87,9 +87,10 @@ struct GlobusSubmitTests {
     func refused(_ body: String, _ status: Int, _ code: String) async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
-            let answer = try await harness.send("POST", Self.path, authorization: "Bearer \(token)", body: Array(body.utf8))
-            #expect(answer.status == status)
-            #expect(try answer.json["code"] == .string(code))
+            let response = try await harness.send(
+                "POST", Self.path, authorization: "Bearer \(token)", body: Array(body.utf8))
+            #expect(response.status == status)
+            #expect(try response.json["code"] == .string(code))
         }
     }
 
@@ -98,9 +99,9 @@ struct GlobusSubmitTests {
         try await Harness.run({ $0.endpoints[0].allowedFunctions = ["f0000000-0000-4000-8000-000000000000"] }) { harness in
             let token = try await harness.computeToken()
             let function = try await harness.register(source: Self.source, token)
-            let answer = try await harness.post(Self.path, Self.submission(function), token)
-            #expect(answer.status == 403)
-            #expect(try answer.json["code"] == "FUNCTION_NOT_PERMITTED")
+            let response = try await harness.post(Self.path, Self.submission(function), token)
+            #expect(response.status == 403)
+            #expect(try response.json["code"] == "FUNCTION_NOT_PERMITTED")
             let foreign = try await harness.computeToken(as: Harness.asGateway)
             let other = try await harness.post(Self.path, Self.submission(function), foreign)
             #expect(try other.json["code"] == "FUNCTION_ACCESS_FORBIDDEN")
@@ -117,10 +118,10 @@ struct GlobusSubmitTests {
             let text = Self.submission(function).pythonJSON
             for (length, status) in [(1000, 200), (1001, 413)] {
                 let body = text + String(repeating: " ", count: length - text.utf8.count)
-                let answer = try await harness.send(
+                let response = try await harness.send(
                     "POST", Self.path, authorization: "Bearer \(token)", body: Array(body.utf8))
-                #expect(answer.status == status)
-                if status == 413 { #expect(try answer.json["code"] == "TASK_PAYLOAD_TOO_LARGE") }
+                #expect(response.status == status)
+                if status == 413 { #expect(try response.json["code"] == "TASK_PAYLOAD_TOO_LARGE") }
             }
         }
     }
@@ -155,10 +156,10 @@ struct GlobusSubmitTests {
             let token = try await harness.computeToken()
             let foreign = try await harness.computeToken(as: Harness.asGateway)
             for _ in 0..<5 { #expect(try await harness.get("/v2/version", token).status == 200) }
-            let answer = try await harness.get("/v2/version", token)
-            #expect(answer.status == 429)
-            #expect(try answer.json["code"] == "TOO_MANY_REQUESTS")
-            let wait = try #require(answer.retryAfter.flatMap { Int($0) })
+            let response = try await harness.get("/v2/version", token)
+            #expect(response.status == 429)
+            #expect(try response.json["code"] == "TOO_MANY_REQUESTS")
+            let wait = try #require(response.retryAfter.flatMap { Int($0) })
             #expect((1...10).contains(wait))
             #expect(try await harness.get("/v2/version", foreign).status == 200, "each client has its own")
             let reply = try await harness.state()["clients"]?[Harness.node]
@@ -169,7 +170,7 @@ struct GlobusSubmitTests {
     @Test("a window of requests slides")
     func window() {
         var window = RateWindow()
-        let waits = [0.0, 1, 2, 10, 10.5, 11].map { window.note(at: $0, allowed: 2, in: 10) }
+        let waits = [0.0, 1, 2, 10, 10.5, 11].map { window.record(at: $0, allowed: 2, in: 10) }
         #expect(waits == [nil, nil, 8, nil, 0.5, nil])
         #expect(window.peakCount == 4 && window.refused == 2 && window.total == 6)
     }

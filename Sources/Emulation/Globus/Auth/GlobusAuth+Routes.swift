@@ -13,13 +13,14 @@ extension GlobusAuth {
             return .oauth(400, "invalid_request", "redirect_uri is not registered for this client")
         }
         let state = request.parameter("state")
-        func back(_ fields: [(String, String)]) -> GlobusResponse {
+        func redirectBack(_ fields: [(String, String)]) -> GlobusResponse {
             let all = fields + (state.map { [("state", $0)] } ?? [])
             let query = all.map { "\($0.0)=\(percentEncoded($0.1))" }.joined(separator: "&")
             return .redirect(to: "\(redirect)\(redirect.contains("?") ? "&" : "?")\(query)")
         }
         func refuse(_ error: String, _ description: String) -> GlobusResponse {
-            showsCode ? .oauth(400, error, description) : back([("error", error), ("error_description", description)])
+            showsCode
+                ? .oauth(400, error, description) : redirectBack([("error", error), ("error_description", description)])
         }
         guard request.parameter("response_type") == "code" else {
             return refuse("unsupported_response_type", "response_type must be code")
@@ -42,7 +43,7 @@ extension GlobusAuth {
                 user: user, client: client.id, redirect: redirect, scopes: grants.flatMap(\.scopes), challenge: challenge,
                 isOffline: request.parameter("access_type") == "offline", expiresAt: request.now + AuthorizationCode.seconds)
         )
-        guard showsCode else { return back([("code", code)]) }
+        guard showsCode else { return redirectBack([("code", code)]) }
         if request.accept?.contains("application/json") == true {
             return .ok(["code": .string(code), "emulated": true])
         }
@@ -73,9 +74,8 @@ extension GlobusAuth {
 
     /// Builds a token response: the first token is the top-level object, the rest go in `other_tokens`.
     private func tokenResponse(_ tokens: [WireValue]) -> GlobusResponse {
-        guard case .dictionary(var members)? = tokens.first else { return .oauth(400, "invalid_scope") }
-        members.append(WirePair("other_tokens", .list(Array(tokens.dropFirst()))))
-        return .ok(.dictionary(members))
+        guard let first = tokens.first else { return .oauth(400, "invalid_scope") }
+        return .ok(first.with("other_tokens", .list(Array(tokens.dropFirst()))))
     }
 
     private func clientCredentials(
@@ -133,13 +133,9 @@ extension GlobusAuth {
         guard let text = fields["refresh_token"], let grant = refreshTokens[text], grant.client == client.id else {
             return .oauth(400, "invalid_grant")
         }
-        var tokens = issue(
+        let tokens = issue(
             [(grant.resourceServer, grant.scopes)], holder: grant.holder, client: client.id, withRefresh: false, now: now)
-        if case .dictionary(var members)? = tokens.first {
-            members.append(WirePair("refresh_token", .string(text)))
-            tokens = [.dictionary(members)]
-        }
-        return tokenResponse(tokens)
+        return tokenResponse(tokens.map { $0.with("refresh_token", .string(text)) })
     }
 
     /// `POST /v2/oauth2/token/revoke` (RFC 7009). Also succeeds for an unknown token.
@@ -166,26 +162,23 @@ extension GlobusAuth {
         }
         let included = Set((fields["include"] ?? "").split(separator: ",").map(String.init))
         let policies = (fields["authentication_policies"] ?? "").split(separator: ",").map(String.init)
-        let person = Person(token.holder, in: self)
+        let holder = HolderIdentity(token.holder, in: self)
         var members: [(String, WireValue)] = [
             ("active", true), ("token_type", "Bearer"), ("scope", .string(token.scopes.joined(separator: " "))),
-            ("client_id", .string(token.client)), ("sub", .string(person.sub)), ("username", .string(person.username)),
-            ("name", .optional(person.name)), ("email", .optional(person.email)), ("exp", WireValue(Int(token.expiresAt))),
+            ("client_id", .string(token.client)), ("sub", .string(holder.sub)), ("username", .string(holder.username)),
+            ("name", .optional(holder.name)), ("email", .optional(holder.email)), ("exp", WireValue(Int(token.expiresAt))),
             ("iat", WireValue(Int(token.issuedAt))), ("nbf", WireValue(Int(token.issuedAt))),
             ("iss", "https://auth.globus.org"),
             ("aud", .list([.string(client.id), .string(token.client)])),
-            ("dependent_tokens_cache_id", .string("\(person.sub)-\(client.id)")),
+            ("dependent_tokens_cache_id", .string("\(holder.sub)-\(client.id)")),
         ]
-        if included.contains("identity_set") { members.append(("identity_set", [.string(person.sub)])) }
-        if included.contains("identity_set_detail") { members.append(("identity_set_detail", [person.identity])) }
-        if included.contains("session_info") { members.append(("session_info", person.session)) }
+        if included.contains("identity_set") { members.append(("identity_set", [.string(holder.sub)])) }
+        if included.contains("identity_set_detail") { members.append(("identity_set_detail", [holder.identity])) }
+        if included.contains("session_info") { members.append(("session_info", holder.session)) }
         if !policies.isEmpty {
-            let held = person.policies.filter { policies.contains($0.0) }
+            let evaluated = holder.policies.filter { policies.contains($0.0) }
             members.append(
-                (
-                    "policy_evaluations",
-                    .dictionary(held.map { WirePair($0.0, ["evaluation": .bool($0.1)]) })
-                ))
+                ("policy_evaluations", .dictionary(evaluated.map { WirePair($0.0, ["evaluation": .bool($0.1)]) })))
         }
         return .ok(.dictionary(members.map { WirePair($0.0, $0.1) }))
     }
@@ -196,19 +189,19 @@ extension GlobusAuth {
             return .oauth(401, "invalid_token")
         }
         guard token.scopes.contains("openid") else { return .oauth(403, "insufficient_scope") }
-        let person = Person(token.holder, in: self)
+        let holder = HolderIdentity(token.holder, in: self)
         return .ok([
-            "sub": .string(person.sub), "preferred_username": .string(person.username), "name": .optional(person.name),
-            "email": .optional(person.email), "identity_provider": .string(person.identityProvider),
-            "identity_provider_display_name": .string(person.identityProviderName),
-            "last_authentication": person.authenticatedAt.map { WireValue($0) } ?? .null,
-            "identity_set": [["sub": .string(person.sub), "username": .string(person.username)]],
+            "sub": .string(holder.sub), "preferred_username": .string(holder.username), "name": .optional(holder.name),
+            "email": .optional(holder.email), "identity_provider": .string(holder.identityProvider),
+            "identity_provider_display_name": .string(holder.identityProviderName),
+            "last_authentication": holder.authenticatedAt.map { WireValue($0) } ?? .null,
+            "identity_set": [["sub": .string(holder.sub), "username": .string(holder.username)]],
         ])
     }
 }
 
 /// A token's holder, in the form that Globus Auth reports.
-struct Person {
+struct HolderIdentity {
     var sub: String
     var username: String
     var name: String?
@@ -300,7 +293,7 @@ extension GlobusAuth {
             else { return .oauth(400, "INVALID_PARAMETERS") }
             let name = "https://auth.globus.org/scopes/\(client)/\(suffix)"
             guard !createdScopes.contains(where: { $0.name == name }) else { return .oauth(409, "CONFLICT") }
-            let created = CreatedScope(id: names.uuid(), client: client, name: name, dependencies: dependencies)
+            let created = CreatedScope(id: identifiers.uuid(), client: client, name: name, dependencies: dependencies)
             createdScopes.append(created)
             return .ok(["scopes": [created.json]])
         case .updateScope:
@@ -311,7 +304,7 @@ extension GlobusAuth {
             return .ok(["scope": createdScopes[index].json])
         case .createClient:
             guard body?["client"]?["name"] != nil else { return .oauth(400, "INVALID_PARAMETERS") }
-            return .ok(["client": ["id": .string(names.uuid()), "parent_client": .string(client)]])
+            return .ok(["client": ["id": .string(identifiers.uuid()), "parent_client": .string(client)]])
         default:
             return .ok(["scopes": .list(createdScopes.filter { $0.name == request.parameter("scope_strings") }.map(\.json))]
             )

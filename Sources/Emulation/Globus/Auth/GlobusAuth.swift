@@ -11,12 +11,12 @@ final class GlobusAuth {
     var createdScopes: [CreatedScope] = []
     /// Number of stored tokens above which the expired ones are purged.
     static let tokenPurgeThreshold = 100_000
-    let names: IdentifierGenerator
+    let identifiers: IdentifierGenerator
     private let startedAt: Double
 
-    init(settings: GlobusEmulationSettings, names: IdentifierGenerator, now: Double) {
+    init(settings: GlobusEmulationSettings, identifiers: IdentifierGenerator, now: Double) {
         self.settings = settings
-        self.names = names
+        self.identifiers = identifiers
         startedAt = now
         let first = settings.clients.first { $0.secret != nil }?.id
         for (index, user) in settings.users.enumerated() {
@@ -32,7 +32,7 @@ final class GlobusAuth {
 
     /// Returns the token if it is valid for the resource server, otherwise nil.
     func token(_ text: String?, of server: String, now: Double) -> IssuedToken? {
-        guard let text, let token = tokens[text], token.isGood(at: now), token.resourceServer == server else { return nil }
+        guard let text, let token = tokens[text], token.isValid(at: now), token.resourceServer == server else { return nil }
         return token
     }
 
@@ -48,13 +48,13 @@ final class GlobusAuth {
     func issue(
         _ grants: [(server: String, scopes: [String])], holder: TokenHolder, client: String, withRefresh: Bool, now: Double
     ) -> [WireValue] {
-        if tokens.count + grants.count > Self.tokenPurgeThreshold { tokens = tokens.filter { $0.value.isGood(at: now) } }
+        if tokens.count + grants.count > Self.tokenPurgeThreshold { tokens = tokens.filter { $0.value.isValid(at: now) } }
         return grants.map { grant in
-            let text = names.token()
+            let text = identifiers.token()
             tokens[text] = IssuedToken(
                 holder: holder, client: client, resourceServer: grant.server, scopes: grant.scopes, issuedAt: now,
                 expiresAt: now + settings.tokenSeconds)
-            var answer: [WirePair] = [
+            var response: [WirePair] = [
                 WirePair("access_token", .string(text)),
                 WirePair("scope", .string(grant.scopes.joined(separator: " "))),
                 WirePair("expires_in", WireValue(Int(settings.tokenSeconds))),
@@ -63,18 +63,18 @@ final class GlobusAuth {
                 WirePair("state", "_default"),
             ]
             if withRefresh {
-                let refresh = names.token()
+                let refresh = identifiers.token()
                 refreshTokens[refresh] = IssuedRefreshToken(
                     holder: holder, client: client, resourceServer: grant.server, scopes: grant.scopes)
-                answer.append(WirePair("refresh_token", .string(refresh)))
+                response.append(WirePair("refresh_token", .string(refresh)))
             }
-            return .dictionary(answer)
+            return .dictionary(response)
         }
     }
 
     func newCode(_ code: AuthorizationCode) -> String {
         codes = codes.filter { $0.value.expiresAt > code.expiresAt - AuthorizationCode.seconds }
-        let text = names.token()
+        let text = identifiers.token()
         codes[text] = code
         return text
     }
@@ -84,8 +84,8 @@ final class GlobusAuth {
     /// - Returns: nil if the client is unknown or its secret is wrong.
     func client(_ request: GlobusRequest, _ form: [(String, String)]) -> GlobusEmulationSettings.Client? {
         if let (id, secret) = Self.basic(request.authorization) {
-            guard let client = settings.clients.first(where: { $0.id == id }), let own = client.secret,
-                constantTimeEqual(Array(own.utf8), Array(secret.utf8))
+            guard let client = settings.clients.first(where: { $0.id == id }), let expected = client.secret,
+                constantTimeEqual(Array(expected.utf8), Array(secret.utf8))
             else { return nil }
             return client
         }
@@ -105,11 +105,13 @@ final class GlobusAuth {
 
 /// Generates ids and tokens deterministically from a seed.
 final class IdentifierGenerator {
-    private var numbers: SeededNumbers
+    private var generator: SplitMix64
 
-    init(seed: UInt64) { numbers = SeededNumbers(seed: seed) }
+    init(seed: UInt64) { generator = SplitMix64(seed: seed) }
 
-    private func bytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8(truncatingIfNeeded: numbers.next() >> 24) } }
+    private func bytes(_ count: Int) -> [UInt8] {
+        (0..<count).map { _ in UInt8(truncatingIfNeeded: generator.next() >> 24) }
+    }
 
     func token() -> String { "Ag" + Digest.hex(bytes(24)) }
 
@@ -141,7 +143,7 @@ struct IssuedToken: Sendable {
     var issuedAt: Double
     var expiresAt: Double
 
-    func isGood(at now: Double) -> Bool { now < expiresAt }
+    func isValid(at now: Double) -> Bool { now < expiresAt }
 }
 
 /// A refresh token and the grant that it renews.

@@ -2,7 +2,7 @@ import Base
 import Transport
 
 extension GlobusCompute {
-    private static let configurationNames = ["parent_config", "user_runtime", "mapped_identity", "_GC"]
+    private static let reservedConfigurationNames = ["parent_config", "user_runtime", "mapped_identity", "_GC"]
 
     /// `POST /v3/endpoints/{id}/submit`.
     ///
@@ -29,12 +29,12 @@ extension GlobusCompute {
         count = requested.reduce(0) { $0 + ($1.value.items?.count ?? 0) }
         if let refusal = refusal(of: requested, endpoint, owner) { return refusal }
         if let refusal = Self.refusal(of: body, endpoint) { return refusal }
-        if tasks.count + count > Self.maximumStoredTasks { dropOldResults(time: request.time) }
-        if groups.count >= Self.maximumStoredTasks, let any = groups.keys.first { groups[any] = nil }
-        guard tasks.count + count <= Self.maximumStoredTasks else {
+        if tasks.count + count > Self.maxStoredTasks { dropOldResults(time: request.time) }
+        if groups.count >= Self.maxStoredTasks, let any = groups.keys.first { groups[any] = nil }
+        guard tasks.count + count <= Self.maxStoredTasks else {
             return .compute(503, "SERVICE_UNAVAILABLE", "too many tasks")
         }
-        let group = body["task_group_id"]?.text ?? names.uuid()
+        let group = body["task_group_id"]?.text ?? identifiers.uuid()
         if body["task_group_id"]?.text != nil {
             guard let known = groups[group] else {
                 return .compute(404, "TASK_GROUP_NOT_FOUND", "Task group \(group) could not be resolved")
@@ -45,7 +45,8 @@ extension GlobusCompute {
         }
         let ids = accept(requested, endpoint, owner, group, body, request)
         return .ok([
-            "request_id": .string(names.uuid()), "task_group_id": .string(group), "endpoint_id": .string(id), "tasks": ids,
+            "request_id": .string(identifiers.uuid()), "task_group_id": .string(group), "endpoint_id": .string(id),
+            "tasks": ids,
         ])
     }
 
@@ -77,7 +78,7 @@ extension GlobusCompute {
         guard let members = configuration.pairs else {
             return .compute(422, "SEMANTICALLY_INVALID", failed + "user_endpoint_config: an object")
         }
-        if let reserved = members.first(where: { configurationNames.contains($0.name) }) {
+        if let reserved = members.first(where: { reservedConfigurationNames.contains($0.name) }) {
             return .compute(422, "SEMANTICALLY_INVALID", failed + "'\(reserved.name)' is a reserved word")
         }
         if let schema = endpoint.settings.schema, let violation = SchemaCheck.violation(about: configuration, schema: schema)
@@ -96,24 +97,24 @@ extension GlobusCompute {
         var ids: [WirePair] = []
         for member in requested {
             guard let function = functions[member.name] else { continue }
-            let own: [WireValue] = (member.value.items ?? []).map { payload in
+            let taskIDs: [WireValue] = (member.value.items ?? []).map { payload in
                 let task = EmulatedTask(
-                    id: names.uuid(), group: group, owner: owner, endpoint: endpoint, function: function,
+                    id: identifiers.uuid(), group: group, owner: owner, endpoint: endpoint, function: function,
                     arguments: payload.text ?? "", serializers: serializers, readyAt: readyAt)
                 tasks[task.id] = task
                 groups[group, default: (owner, [])].tasks.append((task.id, request.now))
                 endpoint.total += 1
                 let taskFault = faults.taskFault(endpoint: endpoint.settings.id, owner: owner)
                 task.workerDiesAfter = taskFault.workerDiesAfter
-                if taskFault.isLost { task.phase = .vanished } else { endpoint.waiting.append(task) }
+                if taskFault.isLost { task.phase = .lost } else { endpoint.waiting.append(task) }
                 return .string(task.id)
             }
-            ids.append(WirePair(member.name, .list(own)))
+            ids.append(WirePair(member.name, .list(taskIDs)))
         }
         startTasks(endpoint)
         let id = endpoint.settings.id
         if readyAt > request.time {
-            later(readyAt - request.time) { compute in compute.endpoints[id].map { compute.startTasks($0) } }
+            schedule(readyAt - request.time) { compute in compute.endpoints[id].map { compute.startTasks($0) } }
         }
         return .dictionary(ids)
     }
@@ -138,12 +139,12 @@ extension GlobusCompute {
     /// Starts the queued tasks that can run now.
     func startTasks(_ endpoint: EmulatedEndpoint) {
         let time = clock().time
-        var left: [EmulatedTask] = []
+        var stillWaiting: [EmulatedTask] = []
         for task in endpoint.waiting {
-            let mayRun = endpoint.isOnline && !isEnding && endpoint.running < endpoint.settings.workers
-            if mayRun, task.readyAt <= time { start(task) } else { left.append(task) }
+            let mayRun = endpoint.isOnline && !isStopping && endpoint.running < endpoint.settings.workers
+            if mayRun, task.readyAt <= time { start(task) } else { stillWaiting.append(task) }
         }
-        endpoint.waiting = left
+        endpoint.waiting = stillWaiting
     }
 
     private func start(_ task: EmulatedTask) {
@@ -159,12 +160,12 @@ extension GlobusCompute {
         ]
         task.arguments = ""
         let bytes = Array(message.pythonJSON.utf8)
-        let order = PythonTask.Launch(
+        let launch = PythonTask.Launch(
             python: endpoint.settings.python, environment: endpoint.settings.environment, output: output, message: bytes)
         let id = task.id
-        let soon = soon
-        process.start(order) { outcome in soon { $0.ended(id, outcome) } }
-        if let seconds = task.workerDiesAfter { later(seconds) { _ in process.kill() } }
+        let dispatch = dispatch
+        process.start(launch) { outcome in dispatch { $0.ended(id, outcome) } }
+        if let seconds = task.workerDiesAfter { schedule(seconds) { _ in process.kill() } }
     }
 
     private func ended(_ id: String, _ outcome: PythonOutcome) {
@@ -203,12 +204,12 @@ extension GlobusCompute {
         + String(repeating: "-", count: 68) + "\n"
 
     /// Maximum number of tasks in one `batch_status` request.
-    static let maximumBatchSize = 10_000
+    static let maxBatchSize = 10_000
 
     /// `POST /v2/batch_status`.
     func batchStatus(_ request: GlobusRequest, _ token: IssuedToken, count: inout Int) -> GlobusResponse {
         guard let body = try? WireJSON.parseStrictly(request.body), let items = body["task_ids"]?.items,
-            items.count <= Self.maximumBatchSize
+            items.count <= Self.maxBatchSize
         else { return .compute(400, "REQUEST_KEY_ERROR", "task_ids: a list of task ids") }
         count = items.count
         var results: [WirePair] = []
@@ -257,7 +258,7 @@ extension GlobusCompute {
             .dictionary(members + [WirePair("status", .string(status))])
         }
         switch task.phase {
-        case .vanished: return pending("waiting-for-nodes")
+        case .lost: return pending("waiting-for-nodes")
         case .waiting: return pending(task.endpoint.isOnline ? "waiting-for-nodes" : "waiting-for-ep")
         case .running: return pending("running")
         case .done(let outcome, let visibleAt):
@@ -291,7 +292,7 @@ enum SchemaCheck {
                 }
                 continue
             }
-            if let type = property["type"]?.text, !fits(member.value, type) {
+            if let type = property["type"]?.text, !hasType(member.value, type) {
                 return "\(member.value.pythonJSON) is not of type '\(type)'"
             }
             if let allowed = property["enum"]?.items, !allowed.contains(member.value) {
@@ -306,7 +307,7 @@ enum SchemaCheck {
         return nil
     }
 
-    private static func fits(_ value: WireValue, _ type: String) -> Bool {
+    private static func hasType(_ value: WireValue, _ type: String) -> Bool {
         switch type {
         case "string": value.text != nil
         case "integer": value.exactInteger != nil

@@ -5,11 +5,11 @@ import Transport
 /// The state of the emulated Globus Compute: functions, endpoints and tasks. Confined to one worker.
 final class GlobusCompute {
     /// Maximum number of stored tasks.
-    static let maximumStoredTasks = 100_000
-    static let maximumStoredFunctions = 10_000
+    static let maxStoredTasks = 100_000
+    static let maxStoredFunctions = 10_000
 
     let settings: GlobusEmulationSettings
-    let names: IdentifierGenerator
+    let identifiers: IdentifierGenerator
     let auth: GlobusAuth
     let faults: FaultRules
     var endpoints: [String: EmulatedEndpoint] = [:]
@@ -21,27 +21,28 @@ final class GlobusCompute {
     /// The file descriptor that receives the functions' output.
     let output: Int32
     /// Schedules a closure on this worker after a delay in seconds.
-    let later: (Double, @escaping @Sendable (GlobusCompute) -> Void) -> Void
+    let schedule: (Double, @escaping @Sendable (GlobusCompute) -> Void) -> Void
     /// Schedules a closure on this worker. Callable from any thread.
-    let soon: @Sendable (@escaping @Sendable (GlobusCompute) -> Void) -> Void
+    let dispatch: @Sendable (@escaping @Sendable (GlobusCompute) -> Void) -> Void
     /// Returns the seconds since the emulation started and since 1970.
     let clock: () -> (time: Double, now: Double)
-    var isEnding = false
+    var isStopping = false
 
     init(
-        settings: GlobusEmulationSettings, names: IdentifierGenerator, auth: GlobusAuth, faults: FaultRules, output: Int32,
+        settings: GlobusEmulationSettings, identifiers: IdentifierGenerator, auth: GlobusAuth, faults: FaultRules,
+        output: Int32,
         clock: @escaping () -> (time: Double, now: Double),
-        later: @escaping (Double, @escaping @Sendable (GlobusCompute) -> Void) -> Void,
-        soon: @escaping @Sendable (@escaping @Sendable (GlobusCompute) -> Void) -> Void
+        schedule: @escaping (Double, @escaping @Sendable (GlobusCompute) -> Void) -> Void,
+        dispatch: @escaping @Sendable (@escaping @Sendable (GlobusCompute) -> Void) -> Void
     ) {
         self.settings = settings
-        self.names = names
+        self.identifiers = identifiers
         self.auth = auth
         self.faults = faults
         self.output = output
         self.clock = clock
-        self.later = later
-        self.soon = soon
+        self.schedule = schedule
+        self.dispatch = dispatch
         for endpoint in settings.endpoints { endpoints[endpoint.id] = EmulatedEndpoint(endpoint) }
         for function in settings.functions {
             functions[function.id] = EmulatedFunction(
@@ -63,14 +64,14 @@ final class GlobusCompute {
 
     /// Counts a request and returns a 429 response if the client exceeds its rate limit.
     func throttle(_ token: IssuedToken, time: Double) -> GlobusResponse? {
-        let wait = rates[token.client, default: RateWindow()].note(
+        let wait = rates[token.client, default: RateWindow()].record(
             at: time, allowed: settings.rateRequests, in: settings.rateSeconds)
         guard let wait else { return nil }
-        var answer = GlobusResponse.compute(
+        var response = GlobusResponse.compute(
             429, "TOO_MANY_REQUESTS",
             "Rate limit of \(settings.rateRequests) requests in \(settings.rateSeconds) seconds exceeded")
-        answer.retryAfter = max(1, Int(wait.rounded(.up)))
-        return answer
+        response.retryAfter = max(1, Int(wait.rounded(.up)))
+        return response
     }
 
     /// Deletes results that were not fetched in time.
@@ -87,7 +88,7 @@ final class GlobusCompute {
 
     /// Kills all processes and prevents new ones from starting.
     func end() {
-        isEnding = true
+        isStopping = true
         for task in tasks.values {
             if case .running(let process) = task.phase { process.kill() }
         }
@@ -112,7 +113,7 @@ final class EmulatedTask {
     enum Phase {
         case waiting
         /// The task is lost: the agent never reports on it again.
-        case vanished
+        case lost
         case running(PythonTask)
         /// - Parameter visibleAt: when the agent publishes the result, in seconds since the emulation started.
         case done(TaskOutcome, visibleAt: Double)
@@ -180,7 +181,7 @@ struct RateWindow {
     /// The window over which `peakCount` is counted, in seconds.
     static let span = 10.0
 
-    private var seen: [Double] = []
+    private var received: [Double] = []
     private var admitted: [Double] = []
     /// The peak number of requests in any ten seconds.
     private(set) var peakCount = 0
@@ -190,11 +191,11 @@ struct RateWindow {
     /// Counts a request.
     ///
     /// - Returns: nil if it is allowed, otherwise the seconds until the next one would be.
-    mutating func note(at time: Double, allowed: Int, in seconds: Double) -> Double? {
+    mutating func record(at time: Double, allowed: Int, in seconds: Double) -> Double? {
         total += 1
-        seen.append(time)
-        seen.removeFirst(seen.firstIndex { $0 > time - Self.span } ?? 0)
-        peakCount = max(peakCount, seen.count)
+        received.append(time)
+        received.removeFirst(received.firstIndex { $0 > time - Self.span } ?? 0)
+        peakCount = max(peakCount, received.count)
         admitted.removeFirst(admitted.firstIndex { $0 > time - seconds } ?? admitted.count)
         if admitted.count < allowed {
             admitted.append(time)
@@ -240,12 +241,12 @@ extension GlobusCompute {
                 ]
             }
             let workers = endpoint.settings.workers
-            let figures = [
+            let counts = [
                 ("total_workers", workers), ("idle_workers", workers - endpoint.running),
                 ("pending_tasks", endpoint.waiting.count), ("outstanding_tasks", endpoint.waiting.count + endpoint.running),
                 ("total_tasks", endpoint.total), ("max_workers_per_node", workers),
             ]
-            members += figures.map { WirePair($0.0, WireValue($0.1)) }
+            members += counts.map { WirePair($0.0, WireValue($0.1)) }
             members.append(WirePair("engine_type", "GlobusComputeEngine"))
             details = .dictionary(members + (details.pairs ?? []))
         }
@@ -275,10 +276,10 @@ extension GlobusCompute {
         guard let isSerialized = body["serialized"]?.truth else {
             return .compute(422, "SEMANTICALLY_INVALID", failed + "serialized: true or false")
         }
-        guard functions.count < Self.maximumStoredFunctions else {
+        guard functions.count < Self.maxStoredFunctions else {
             return .compute(503, "SERVICE_UNAVAILABLE", "too many functions")
         }
-        let id = names.uuid()
+        let id = identifiers.uuid()
         functions[id] = EmulatedFunction(
             id: id, name: name, code: isSerialized ? code : Self.packed("st\n\(name):\(code)"),
             description: body["description"]?.text, metadata: metadata, owner: Self.owner(token),

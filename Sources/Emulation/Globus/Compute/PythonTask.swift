@@ -28,8 +28,8 @@ final class PythonTask: Sendable {
         var message: [UInt8]
     }
 
-    private enum Phase { case fresh, running(pid_t), over }
-    private let phase = Locked(Phase.fresh)
+    private enum Phase { case notStarted, running(pid_t), finished }
+    private let phase = Locked(Phase.notStarted)
 
     /// The process id while it runs.
     var pid: pid_t? {
@@ -39,18 +39,18 @@ final class PythonTask: Sendable {
     /// Starts the process.
     ///
     /// - Parameter ended: called once, on a separate thread, after the process and its group have exited.
-    func start(_ order: Launch, ended: @escaping @Sendable (PythonOutcome) -> Void) {
-        if !startThread(name: "python", { ended(self.run(order)) }) { ended(.notStarted("cannot start a thread")) }
+    func start(_ launch: Launch, ended: @escaping @Sendable (PythonOutcome) -> Void) {
+        if !startThread(name: "python", { ended(self.run(launch)) }) { ended(.notStarted("cannot start a thread")) }
     }
 
     /// Kills the process and its children, or prevents it from starting.
     func kill() {
         phase.withLock {
-            if case .running(let pid) = $0 { Glibc.kill(-pid, SIGKILL) } else { $0 = .over }
+            if case .running(let pid) = $0 { Glibc.kill(-pid, SIGKILL) } else { $0 = .finished }
         }
     }
 
-    private func run(_ order: Launch) -> PythonOutcome {
+    private func run(_ launch: Launch) -> PythonOutcome {
         var pair: [Int32] = [-1, -1]
         guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0, &pair) == 0 else {
             return .notStarted("no descriptors left")
@@ -59,19 +59,19 @@ final class PythonTask: Sendable {
         var pid: pid_t = 0
         // Spawn under the lock, so that `kill` sees either no process or one that it can kill.
         let result: Int32 = phase.withLock {
-            guard case .fresh = $0 else { return ECANCELED }
+            guard case .notStarted = $0 else { return ECANCELED }
             let result: Int32
-            (result, pid) = Self.launch(order, socket: pair[1]).start()
+            (result, pid) = Self.program(launch, socket: pair[1]).start()
             if result == 0 { $0 = .running(pid) }
             return result
         }
         close(pair[1])
         guard result == 0 else { return result == ECANCELED ? .lost : .notStarted(String(cString: strerror(result))) }
-        let reply = Self.send(order.message, to: pair[0]) ? Self.receive(from: pair[0]) : []
+        let reply = Self.send(launch.message, to: pair[0]) ? Self.receive(from: pair[0]) : []
         // Kill the group before reaping, while the pid cannot be reused.
         phase.withLock {
             Glibc.kill(-pid, SIGKILL)
-            $0 = .over
+            $0 = .finished
         }
         var status: Int32 = 0
         while waitpid(pid, &status, 0) < 0, errno == EINTR {}
@@ -81,11 +81,13 @@ final class PythonTask: Sendable {
     /// Compiles the worker script under its own file name, to distinguish its stack frames from a function's.
     private static let bootstrap = "import sys; exec(compile(sys.argv.pop(1), '<worker>', 'exec'))"
 
-    private static func launch(_ order: Launch, socket: Int32) -> ProgramLaunch {
+    private static func program(_ launch: Launch, socket: Int32) -> ProgramLaunch {
         ProgramLaunch(
-            [order.python, "-c", bootstrap, String(decoding: PackageResources.worker_py, as: UTF8.self)],
-            environment: ProgramEnvironment.variables().merging(order.environment) { $1 },
-            descriptors: [.duplicate(0, from: socket), .duplicate(1, from: order.output), .duplicate(2, from: order.output)])
+            [launch.python, "-c", bootstrap, String(decoding: PackageResources.worker_py, as: UTF8.self)],
+            environment: ProgramEnvironment.variables().merging(launch.environment) { $1 },
+            descriptors: [
+                .duplicate(0, from: socket), .duplicate(1, from: launch.output), .duplicate(2, from: launch.output),
+            ])
     }
 
     private static func send(_ message: [UInt8], to descriptor: Int32) -> Bool {
@@ -104,12 +106,12 @@ final class PythonTask: Sendable {
     }
 
     /// Maximum reply size in bytes: enough for the largest result with every character escaped as two `\uXXXX`.
-    private static let replyLimit = 512 << 20
+    private static let maxReplyBytes = 512 << 20
 
     private static func receive(from descriptor: Int32) -> [UInt8] {
         var reply: [UInt8] = []
         var part = [UInt8](repeating: 0, count: 65_536)
-        while reply.count < replyLimit {
+        while reply.count < maxReplyBytes {
             let count = recv(descriptor, &part, part.count, 0)
             if count < 0, errno == EINTR { continue }
             guard count > 0 else { break }

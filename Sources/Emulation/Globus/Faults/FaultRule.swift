@@ -2,7 +2,7 @@ import Base
 
 /// A fault to inject, and the requests that it applies to.
 struct FaultRule {
-    enum Cut { case before, after }
+    enum Disconnect { case before, after }
 
     var route: String?
     var client: String?
@@ -16,7 +16,7 @@ struct FaultRule {
     /// Delay before the request is handled or the worker is killed.
     var delaySeconds = 0.0
     /// Closes the connection instead of responding, before or after the request is handled.
-    var cut: Cut?
+    var disconnect: Disconnect?
     /// The task is accepted and never runs.
     var losesTask = false
     /// The process that runs the task is killed.
@@ -38,13 +38,13 @@ struct FaultRule {
         retryAfterSeconds = try cursor.integer("retryAfter", 0...86_400)
         delaySeconds = try cursor.number("delaySeconds", 0...3600) ?? 0
         switch cursor.value("close") {
-        case .bool(true), .string("before"): cut = .before
-        case .string("after"): cut = .after
+        case .bool(true), .string("before"): disconnect = .before
+        case .string("after"): disconnect = .after
         case nil, .bool(false): break
         default: throw cursor.failure("close", "allowed: true, \"before\", \"after\"")
         }
-        if try cursor.truth("closeBefore") == true { cut = .before }
-        if try cursor.truth("closeAfter") == true { cut = .after }
+        if try cursor.truth("closeBefore") == true { disconnect = .before }
+        if try cursor.truth("closeAfter") == true { disconnect = .after }
         losesTask = try cursor.truth("lostTask") ?? false
         losesWorker = try cursor.truth("workerLost") ?? false
     }
@@ -57,7 +57,7 @@ struct FaultRule {
 
 /// The active injected faults. Confined to one worker.
 final class FaultRules {
-    static let rulesAllowed = 1000
+    static let maxRules = 1000
 
     private(set) var rules: [FaultRule] = []
     /// Services that do not answer: `auth`, `groups`, `compute`.
@@ -65,7 +65,7 @@ final class FaultRules {
 
     /// - Returns: false if the rule limit is reached.
     func add(_ rule: FaultRule) -> Bool {
-        guard rules.count < Self.rulesAllowed else { return false }
+        guard rules.count < Self.maxRules else { return false }
         rules.append(rule)
         return true
     }

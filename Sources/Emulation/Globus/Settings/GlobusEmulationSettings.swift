@@ -150,12 +150,12 @@ extension GlobusEmulationSettings {
         tokenSeconds = try cursor.number("tokenSeconds", 0...31_536_000) ?? tokenSeconds
         pollLatencySeconds = try cursor.number("pollLatencySeconds", 0...60) ?? pollLatencySeconds
         resultSeconds = try cursor.number("resultSeconds", 0...1_209_600) ?? resultSeconds
-        submitBytes = try cursor.integer("submitBytes", 1...Self.submitBytesAllowed) ?? submitBytes
+        submitBytes = try cursor.integer("submitBytes", 1...Self.maxSubmitBytes) ?? submitBytes
         resultCharacters = try cursor.integer("resultCharacters", 1...67_108_864) ?? resultCharacters
         functionOutput = try cursor.text("functionOutput")
     }
 
-    static let submitBytesAllowed = 64 << 20
+    static let maxSubmitBytes = 64 << 20
 }
 
 extension GlobusEmulationSettings.Client {
@@ -187,10 +187,10 @@ extension GlobusEmulationSettings.User {
                     "status", ["active", "invited", "pending", "rejected", "removed", "left", "declined"]) ?? "active")
         }
         for member in cursor.value("policies")?.pairs ?? [] {
-            guard let holds = member.value.truth else {
+            guard let isSatisfied = member.value.truth else {
                 throw cursor.failure("policies", "allowed: policy ids with true or false")
             }
-            policies.append((member.name, holds))
+            policies.append((member.name, isSatisfied))
         }
         authenticatedSecondsAgo = try cursor.number("authTime", 0...1_000_000_000) ?? authenticatedSecondsAgo
         for item in cursor.value("tokens")?.items ?? [] {
@@ -243,7 +243,7 @@ struct SettingsCursor {
     let path: String
     private let line: Int
     private let members: [WirePair]
-    private var taken: Set<String> = []
+    private var readMembers: Set<String> = []
 
     init(_ value: WireValue, path: String = "", line: Int = 1) throws(JSONError) {
         guard let members = value.pairs else {
@@ -263,7 +263,7 @@ struct SettingsCursor {
 
     /// A member's value; nil if it is missing or null.
     mutating func value(_ member: String) -> WireValue? {
-        taken.insert(member)
+        readMembers.insert(member)
         guard let value = members.first(where: { $0.name == member })?.value, value != .null else { return nil }
         return value
     }
@@ -339,10 +339,10 @@ struct SettingsCursor {
 
     /// - Throws: if the object has a member that was never read.
     func finish() throws(JSONError) {
-        for member in members where !taken.contains(member.name) {
+        for member in members where !readMembers.contains(member.name) {
             throw JSONError(
                 line: member.line,
-                reason: "\(name(member.name)): unknown; allowed: \(taken.sorted().joined(separator: ", "))")
+                reason: "\(name(member.name)): unknown; allowed: \(readMembers.sorted().joined(separator: ", "))")
         }
     }
 }
