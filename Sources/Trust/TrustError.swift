@@ -43,9 +43,9 @@ public struct TrustError: Error, Equatable, Sendable, CustomStringConvertible {
 
     public var description: String { message }
 
-    /// An unexpected failure of the library while doing `what`, with the library's reason.
-    static func library(_ what: String) -> TrustError {
-        TrustError(.library, "OpenSSL could not \(what): \(openSSLReason())")
+    /// An unexpected failure of the library while doing `operation`, with the library's reason.
+    static func library(_ operation: String) -> TrustError {
+        TrustError(.library, "OpenSSL could not \(operation): \(openSSLReason())")
     }
 }
 

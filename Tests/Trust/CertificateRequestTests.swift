@@ -13,13 +13,13 @@ import Testing
         request = try CertificateRequest(key: key, id: id, dnsNames: ["a1.example.org"], addresses: ["127.0.0.1"])
     }
 
-    @Test func saysWhatIsAskedAndReadsBack() throws {
+    @Test func roundTrip() throws {
         #expect(request.subject == "CN=alpha/a1")
         #expect(request.uris == [id.uri])
         let fromDER = try CertificateRequest(der: request.der)
         let fromPEM = try CertificateRequest(pem: request.pem)
         #expect(fromDER.der == request.der && fromPEM.der == request.der)
-        let certificate = try Workshop.shared.get().leaf(key: key)
+        let certificate = try TestPKI.shared.get().leaf(key: key)
         #expect(certificate.belongs(to: key))
         #expect(request.publicKey.subjectPublicKeyInfo == (try key.publicKey().subjectPublicKeyInfo))
     }
@@ -36,7 +36,7 @@ import Testing
         #expect(throws: TrustError.self) { try CertificateRequest(der: []) }
     }
 
-    @Test func tooLargeIsNotLookedAt() {
+    @Test func oversizedRequestIsRejected() {
         let error = #expect(throws: TrustError.self) {
             try CertificateRequest(der: [UInt8](repeating: 0x30, count: CertificateRequest.maximumBytes + 1))
         }

@@ -21,9 +21,9 @@ import Testing
     @Test(arguments: [0, 2_524_607_999, 2_524_608_000, 4_102_444_800] as [Int64])
     func dates(seconds: Int64) throws {
         let key = try PrivateKey.generate()
-        let made = try CertificateBuilder.authority("test", from: seconds, until: seconds + 1).sign(
+        let created = try CertificateBuilder.authority("test", from: seconds, until: seconds + 1).sign(
             key: key, issuer: nil, signer: key)
-        #expect((made.notBefore, made.notAfter) == (seconds, seconds + 1))
+        #expect((created.notBefore, created.notAfter) == (seconds, seconds + 1))
     }
 
     @Test func damagedEncodingsAreRefused() throws {
@@ -57,12 +57,12 @@ import Testing
     }
 
     @Test func filesAreNamedWhenRefused() throws {
-        let scratch = try Scratch()
+        let scratch = try ScratchDirectory()
         let pem = try Self.certificate().pem
         let bad: [(String, [UInt8])] = [
             ("empty", []), ("text", Array("hello\n".utf8)), ("cut", Array(pem.dropLast(40))),
             ("second", pem + Array("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n".utf8)),
-            ("many", Array((0...Certificate.maximumInFile).map { _ in pem }.joined())),
+            ("many", Array((0...Certificate.maxPerFile).map { _ in pem }.joined())),
         ]
         for (name, bytes) in bad {
             let path = try scratch.write(name, bytes, mode: 0o644)
@@ -77,8 +77,8 @@ import Testing
     /// A name cannot write control characters into a log.
     @Test func namesArePrintable() throws {
         let key = try PrivateKey.generate()
-        let made = try CertificateBuilder.authority("a\n\u{1b}[2Jb", from: 0, until: 1).sign(
+        let created = try CertificateBuilder.authority("a\n\u{1b}[2Jb", from: 0, until: 1).sign(
             key: key, issuer: nil, signer: key)
-        #expect(made.subject.utf8.allSatisfy { (0x20...0x7e).contains($0) })
+        #expect(created.subject.utf8.allSatisfy { (0x20...0x7e).contains($0) })
     }
 }

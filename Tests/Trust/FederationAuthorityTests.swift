@@ -3,30 +3,30 @@ import Testing
 @testable import Trust
 
 @Suite struct FederationAuthorityTests {
-    let scratch: Scratch
+    let scratch: ScratchDirectory
     let now: Int64 = 1_800_000_000
 
-    init() throws { scratch = try Scratch() }
+    init() throws { scratch = try ScratchDirectory() }
 
     @Test func createLoadIssueVerify() throws {
         let directory = scratch.path + "/federation"
-        let made = try FederationAuthority.create(federation: "demo", directory: directory, validDays: 10, now: now)
+        let created = try FederationAuthority.create(federation: "demo", directory: directory, validDays: 10, now: now)
         #expect(
-            Scratch.names(in: directory) == [
+            ScratchDirectory.names(in: directory) == [
                 "bundle.jws", "federation.json", "issuer.key", "issuer.pem", "root.key", "root.pem",
             ])
-        #expect(Scratch.mode(of: directory) == 0o700)
-        for name in ["root.key", "issuer.key"] { #expect(Scratch.mode(of: "\(directory)/\(name)") == 0o600) }
-        #expect(Scratch.mode(of: directory + "/root.pem") == 0o644)
-        #expect(made.root.isAuthority && made.issuer.certificate.isAuthority)
-        #expect(made.root.subject == "CN=demo mesh root" && made.root.issuer == made.root.subject)
-        #expect(made.issuer.certificate.issuer == made.root.subject)
-        #expect(try Issuer.federation(of: made.issuer.certificate) == "demo")
+        #expect(ScratchDirectory.mode(of: directory) == 0o700)
+        for name in ["root.key", "issuer.key"] { #expect(ScratchDirectory.mode(of: "\(directory)/\(name)") == 0o600) }
+        #expect(ScratchDirectory.mode(of: directory + "/root.pem") == 0o644)
+        #expect(created.root.isAuthority && created.issuer.certificate.isAuthority)
+        #expect(created.root.subject == "CN=demo mesh root" && created.root.issuer == created.root.subject)
+        #expect(created.issuer.certificate.issuer == created.root.subject)
+        #expect(try Issuer.federation(of: created.issuer.certificate) == "demo")
 
         let authority = try FederationAuthority.load(directory: directory)
         #expect(authority.federation == "demo")
-        #expect(authority.root.der == made.root.der && authority.issuer.certificate.der == made.issuer.certificate.der)
-        #expect(authority.bundle == made.bundle)
+        #expect(authority.root.der == created.root.der && authority.issuer.certificate.der == created.issuer.certificate.der)
+        #expect(authority.bundle == created.bundle)
 
         let key = try PrivateKey.generate()
         let id = try SPIFFEID(federation: "demo", site: "alpha", node: "a1")
@@ -38,7 +38,7 @@ import Testing
         let stranger = try PrivateKey.generate()
         #expect(leaf.belongs(to: key) && !leaf.belongs(to: stranger))
         #expect(leaf.subject == "CN=alpha/a1" && leaf.issuer == "CN=demo mesh issuer")
-        #expect(leaf.wrongUsage == nil && !leaf.isAuthority)
+        #expect(leaf.usageViolation == nil && !leaf.isAuthority)
         let verifier = PeerVerifier(federation: "demo", roots: try Certificate.load(pemFile: directory + "/root.pem"))
         #expect(try verifier.verify(leaf: leaf, intermediates: authority.issuer.chain, now: now) == id)
         #expect(throws: PeerRefusal.self) { try verifier.verify(leaf: leaf, intermediates: [], now: now) }
@@ -89,10 +89,10 @@ import Testing
         #expect(throws: TrustError.self) {
             try FederationAuthority.create(federation: federation, directory: scratch.path, validDays: 1)
         }
-        #expect(Scratch.names(in: scratch.path).isEmpty)
+        #expect(ScratchDirectory.names(in: scratch.path).isEmpty)
     }
 
-    @Test(arguments: [-1, 0, FederationAuthority.maximumValidDays + 1])
+    @Test(arguments: [-1, 0, FederationAuthority.maxValidDays + 1])
     func badDays(days: Int) {
         #expect(throws: TrustError.self) {
             try FederationAuthority.create(federation: "demo", directory: scratch.path, validDays: days)
@@ -115,7 +115,7 @@ import Testing
         }
     }
 
-    @Test func otherFederationsNodesAreNotNamed() throws {
+    @Test func nodesOfOtherFederationsAreNotCertified() throws {
         let authority = try FederationAuthority.create(federation: "demo", directory: scratch.path, validDays: 1, now: now)
         let id = try SPIFFEID(federation: "other", site: "a", node: "b")
         let key = try PrivateKey.generate()
@@ -134,7 +134,7 @@ import Testing
         #expect(throws: TrustError.self) { try FederationAuthority.load(directory: scratch.path) }
     }
 
-    @Test func aNodesFilesAreNoIssuer() throws {
+    @Test func nodeCertificateCannotBeAnIssuer() throws {
         let authority = try FederationAuthority.create(federation: "demo", directory: scratch.path + "/ca", validDays: 1)
         let key = try PrivateKey.generate()
         let id = try SPIFFEID(federation: "demo", site: "a", node: "b")
@@ -146,18 +146,18 @@ import Testing
         #expect(error?.code == .unusableCertificate)
     }
 
-    /// What the root and the issuer say is taken by the ledger of a node that knows the root alone.
-    @Test func statementsAreTakenByLedgers() throws {
-        let made = try FederationAuthority.create(federation: "demo", directory: scratch.path + "/f", now: now)
-        let ledger = TrustLedger(federation: "demo", roots: [made.root])
-        #expect(try ledger.take(try #require(made.bundle), now: now) != nil)
+    /// A ledger that knows only the root accepts statements from the root and from the issuer.
+    @Test func ledgersAcceptItsStatements() throws {
+        let created = try FederationAuthority.create(federation: "demo", directory: scratch.path + "/f", now: now)
+        let ledger = TrustLedger(federation: "demo", roots: [created.root])
+        #expect(try ledger.take(try #require(created.bundle), now: now) != nil)
         #expect(ledger.bundle.serial > 0)
         let admission = Statement.Body.admission(Admission(site: "alpha", domains: ["anl.gov"], nodes: 2))
-        let first = try made.issuer.sign(admission, now: now)
+        let first = try created.issuer.sign(admission, now: now)
         #expect(try ledger.take(first, now: now)?.body == admission)
         let serial = try #require(ledger.held.first { $0.statement.subject == "admission/alpha" }).statement.serial
         // In the same second, and after the clock was set back, a statement still replaces the one before.
-        let later = try made.issuer.sign(
+        let later = try created.issuer.sign(
             .admission(Admission(site: "alpha", domains: [], nodes: 1)), now: now - 100, previous: serial)
         #expect(try ledger.take(later, now: now) != nil)
         #expect(ledger.admission(of: "alpha")?.domains == [])
@@ -190,34 +190,34 @@ import Testing
         #expect(error?.code == .limitExceeded)
     }
 
-    @Test func anAuthorityThatIsThereCanBeTheRoot() throws {
-        let known = try Workshop.shared.get().root
-        let made = try FederationAuthority.create(
-            federation: "demo", directory: scratch.path + "/f", root: .existing(known.certificate, known.key),
-            now: Workshop.now)
-        #expect(made.root.der == known.certificate.der)
-        #expect(!Scratch.names(in: scratch.path + "/f").contains("root.key"))
+    @Test func existingAuthorityCanBeTheRoot() throws {
+        let existing = try TestPKI.shared.get().root
+        let created = try FederationAuthority.create(
+            federation: "demo", directory: scratch.path + "/f", root: .existing(existing.certificate, existing.key),
+            now: TestPKI.now)
+        #expect(created.root.der == existing.certificate.der)
+        #expect(!ScratchDirectory.names(in: scratch.path + "/f").contains("root.key"))
         let key = try PrivateKey.generate()
         let id = try SPIFFEID(federation: "demo", site: "a", node: "b")
-        let leaf = try made.issuer.issue(id: id, publicKey: key.publicKey(), now: Workshop.now)
-        let verifier = PeerVerifier(federation: "demo", roots: [known.certificate])
-        #expect(try verifier.verify(leaf: leaf, intermediates: made.issuer.chain, now: Workshop.now) == id)
+        let leaf = try created.issuer.issue(id: id, publicKey: key.publicKey(), now: TestPKI.now)
+        let verifier = PeerVerifier(federation: "demo", roots: [existing.certificate])
+        #expect(try verifier.verify(leaf: leaf, intermediates: created.issuer.chain, now: TestPKI.now) == id)
     }
 
     @Test(arguments: ["leaf", "path length", "intermediate", "key", "expired"])
     func authoritiesThatCannotBeTheRoot(fault: String) throws {
-        let workshop = try Workshop.shared.get()
-        var (certificate, key, now) = (workshop.root.certificate, workshop.root.key, Workshop.now)
+        let pki = try TestPKI.shared.get()
+        var (certificate, key, now) = (pki.root.certificate, pki.root.key, TestPKI.now)
         switch fault {
-        case "leaf": (certificate, key) = (try workshop.leaf(), workshop.nodeKey)
+        case "leaf": (certificate, key) = (try pki.leaf(), pki.nodeKey)
         case "path length":
-            let short = try Workshop.authority("short") { $0.set(87, "critical,CA:TRUE,pathlen:0") }
+            let short = try TestPKI.authority("short") { $0.set(87, "critical,CA:TRUE,pathlen:0") }
             (certificate, key) = (short.certificate, short.key)
         case "intermediate":
-            let below = try Workshop.authority("below", below: workshop.root)
+            let below = try TestPKI.authority("below", below: pki.root)
             (certificate, key) = (below.certificate, below.key)
-        case "key": key = workshop.stranger.key
-        default: now += 1000 * Workshop.day
+        case "key": key = pki.stranger.key
+        default: now += 1000 * TestPKI.day
         }
         let root = FederationAuthority.Root.existing(certificate, key)
         #expect(throws: TrustError.self) {
@@ -228,30 +228,30 @@ import Testing
     /// The authority signs the issuer's request by hand, as step-ca or openssl would.
     @Test func anIssuerSignedByHand() throws {
         let directory = scratch.path + "/f"
-        let workshop = try Workshop.shared.get()
+        let pki = try TestPKI.shared.get()
         let request = try FederationAuthority.request(federation: "demo", directory: directory)
         #expect(
             try FederationAuthority.request(federation: "demo", directory: directory).publicKey.subjectPublicKeyInfo
                 == request.publicKey.subjectPublicKeyInfo)
         #expect(request.uris == ["spiffe://demo"])
         let signed = try FederationAuthority.sign(
-            request.publicKey, "demo", by: workshop.root.certificate, workshop.root.key, now: Workshop.now,
-            until: Workshop.now + Workshop.day)
-        // Another federation's name, and another root, are told at once.
+            request.publicKey, "demo", by: pki.root.certificate, pki.root.key, now: TestPKI.now,
+            until: TestPKI.now + TestPKI.day)
+        // Another federation's name, and another root, are rejected at once.
         #expect(throws: TrustError.self) {
             try FederationAuthority.complete(
-                federation: "other", directory: directory, chain: [signed], root: workshop.root.certificate,
-                now: Workshop.now)
+                federation: "other", directory: directory, chain: [signed], root: pki.root.certificate,
+                now: TestPKI.now)
         }
         #expect(throws: TrustError.self) {
             try FederationAuthority.complete(
-                federation: "demo", directory: directory, chain: [signed], root: workshop.stranger.certificate,
-                now: Workshop.now)
+                federation: "demo", directory: directory, chain: [signed], root: pki.stranger.certificate,
+                now: TestPKI.now)
         }
-        let made = try FederationAuthority.complete(
-            federation: "demo", directory: directory, chain: [signed, workshop.root.certificate],
-            root: workshop.root.certificate, now: Workshop.now)
-        #expect(made.issuer.chain.count == 1 && made.bundle == nil)
+        let created = try FederationAuthority.complete(
+            federation: "demo", directory: directory, chain: [signed, pki.root.certificate],
+            root: pki.root.certificate, now: TestPKI.now)
+        #expect(created.issuer.chain.count == 1 && created.bundle == nil)
         #expect(try FederationAuthority.load(directory: directory).federation == "demo")
     }
 
@@ -261,8 +261,8 @@ import Testing
         let path = scratch.path + "/held.key"
         try PrivateKey.generate().write(pemFile: path, passphrase: passphrase)
         let key = try PrivateKey.open(storeURI: "file:" + path, pin: passphrase)
-        let made = try FederationAuthority.create(federation: "demo", directory: scratch.path + "/f", root: .held(key))
-        #expect(made.root.belongs(to: key) && made.bundle != nil)
+        let created = try FederationAuthority.create(federation: "demo", directory: scratch.path + "/f", root: .held(key))
+        #expect(created.root.belongs(to: key) && created.bundle != nil)
         for (uri, pin) in [
             ("file:" + path, nil), ("file:" + path, Array("wrong horse".utf8)), ("file:/nowhere", passphrase),
         ] {

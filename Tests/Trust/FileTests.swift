@@ -3,9 +3,9 @@ import Testing
 import Trust
 
 @Suite struct FileTests {
-    let scratch: Scratch
+    let scratch: ScratchDirectory
 
-    init() throws { scratch = try Scratch() }
+    init() throws { scratch = try ScratchDirectory() }
 
     @Test(arguments: [0, 1, 16 << 10, SecretFile.maximumBytes])
     func roundTrip(count: Int) throws {
@@ -13,16 +13,16 @@ import Trust
         let bytes = [UInt8](repeating: 7, count: count)
         try SecretFile.write(path, bytes)
         #expect(try SecretFile.read(path) == bytes)
-        #expect(Scratch.mode(of: path) == 0o600)
+        #expect(ScratchDirectory.mode(of: path) == 0o600)
         try SecretFile.write(path, [1])
         #expect(try SecretFile.read(path) == [1])
-        #expect(Scratch.names(in: scratch.path) == ["secret"], "nothing is left beside")
+        #expect(ScratchDirectory.names(in: scratch.path) == ["secret"], "nothing is left beside")
     }
 
     @Test func publicFilesAreReadable() throws {
         let path = scratch.path + "/public"
         try PublicFile.write(path, [1, 2])
-        #expect(Scratch.mode(of: path) == 0o644)
+        #expect(ScratchDirectory.mode(of: path) == 0o644)
         #expect(try PublicFile.read(path) == [1, 2])
         #expect(throws: TrustError.self) { try SecretFile.read(path) }
     }
@@ -31,7 +31,7 @@ import Trust
     @Test func modeIsNarrowedWhenReplaced() throws {
         let path = try scratch.write("secret", [1], mode: 0o666)
         try SecretFile.write(path, [2])
-        #expect(Scratch.mode(of: path) == 0o600)
+        #expect(ScratchDirectory.mode(of: path) == 0o600)
     }
 
     @Test(arguments: [0o644, 0o640, 0o604, 0o610, 0o660, 0o601, 0o777] as [mode_t])
@@ -82,17 +82,17 @@ import Trust
         let inTheWay = scratch.path + "/folder"
         try SecretFile.makeDirectory(inTheWay + "/full")
         #expect(throws: TrustError.self) { try SecretFile.write(inTheWay, [1]) }
-        #expect(Scratch.names(in: scratch.path) == ["folder"])
+        #expect(ScratchDirectory.names(in: scratch.path) == ["folder"])
     }
 
     @Test func directories() throws {
         let path = scratch.path + "/a/b/c"
         try SecretFile.makeDirectory(path)
         try SecretFile.makeDirectory(path + "/")
-        for made in ["/a", "/a/b", "/a/b/c"] { #expect(Scratch.mode(of: scratch.path + made) == 0o700) }
+        for created in ["/a", "/a/b", "/a/b/c"] { #expect(ScratchDirectory.mode(of: scratch.path + created) == 0o700) }
         chmod(path, 0o755)
         try SecretFile.makeDirectory(path)
-        #expect(Scratch.mode(of: path) == 0o755, "somebody's directory is left as it is")
+        #expect(ScratchDirectory.mode(of: path) == 0o755, "somebody's directory is left as it is")
         chmod(path, 0o770)
         let error = #expect(throws: TrustError.self) { try SecretFile.makeDirectory(path) }
         #expect(error?.code == .exposedFile)

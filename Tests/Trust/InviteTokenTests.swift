@@ -7,7 +7,7 @@ import Testing
     let token: InviteToken
 
     init() throws {
-        root = try Workshop.shared.get().root.certificate
+        root = try TestPKI.shared.get().root.certificate
         token = try InviteToken(
             root: root, federation: "demo", site: "argonne", authority: ("alpha", "a1"), address: "mesh.anl.gov:8201")
     }
@@ -24,8 +24,8 @@ import Testing
         #expect(other.secret != token.secret)
     }
 
-    /// Each single character changed, and each cut, is told at once.
-    @Test func alteredOrCutIsTold() throws {
+    /// Every single-character change and every truncation is detected.
+    @Test func alteredOrTruncatedTokenIsRejected() throws {
         let characters = Array(token.text.utf8)
         for index in characters.indices {
             var altered = characters

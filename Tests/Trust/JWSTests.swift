@@ -21,11 +21,11 @@ import Testing
     }
 
     @Test func checkedWithACertificate() throws {
-        let workshop = try Workshop.shared.get()
-        let token = try JWS.sign(payload: Self.payload, type: "t", key: workshop.nodeKey, keyID: "k")
-        try JWS.verify(try JWS.parse(token, maxBytes: 4096), certificate: try workshop.leaf())
+        let pki = try TestPKI.shared.get()
+        let token = try JWS.sign(payload: Self.payload, type: "t", key: pki.nodeKey, keyID: "k")
+        try JWS.verify(try JWS.parse(token, maxBytes: 4096), certificate: try pki.leaf())
         let error = #expect(throws: TrustError.self) {
-            try JWS.verify(try JWS.parse(token, maxBytes: 4096), certificate: workshop.root.certificate)
+            try JWS.verify(try JWS.parse(token, maxBytes: 4096), certificate: pki.root.certificate)
         }
         #expect(error?.code == .badSignature)
     }
@@ -79,7 +79,7 @@ import Testing
         #expect(error?.code == .badSignature)
     }
 
-    /// Headers that are refused although the signature over them holds, and the word by which.
+    /// Headers that are rejected despite a valid signature, each with a part of the expected message.
     @Test(
         arguments: [
             (#"{"alg":"none"}"#, "none"), (#"{"alg":"HS256"}"#, "HS256"), (#"{"alg":"es256"}"#, "es256"),

@@ -4,22 +4,22 @@ import Testing
 @testable import Trust
 
 @Suite struct KeyTests {
-    let scratch: Scratch
+    let scratch: ScratchDirectory
 
-    init() throws { scratch = try Scratch() }
+    init() throws { scratch = try ScratchDirectory() }
 
     @Test func roundTrip() throws {
         let key = try PrivateKey.generate()
         let path = scratch.path + "/node.key"
         try key.write(pemFile: path)
-        #expect(Scratch.mode(of: path) == 0o600)
+        #expect(ScratchDirectory.mode(of: path) == 0o600)
         let read = try PrivateKey(pemFile: path)
         let signature = try read.signES256(Array("hello".utf8))
         #expect(signature.count == 64)
         #expect(try key.publicKey().verifiesES256(signature, over: Array("hello".utf8)))
     }
 
-    @Test func signaturesHoldForTheirBytesAndKeyAlone() throws {
+    @Test func signatureIsValidOnlyForItsBytesAndKey() throws {
         let key = try PrivateKey.generate()
         let publicKey = try key.publicKey()
         let stranger = try PrivateKey.generate().publicKey()
@@ -104,5 +104,26 @@ import Testing
     @Test(arguments: [[], [0x30], [UInt8](repeating: 0, count: 91)] as [[UInt8]])
     func damagedPublicKeys(der: [UInt8]) {
         #expect(throws: TrustError.self) { try PublicKey(subjectPublicKeyInfo: der) }
+    }
+}
+
+@Suite struct KeyKindTests {
+    @Test(
+        arguments: [("P-256", .p256, true), ("P-384", .p384, true), ("P-521", .other("EC secp521r1"), false)]
+            as [(String, PublicKey.Kind, Bool)])
+    func curves(name: String, kind: PublicKey.Kind, isApproved: Bool) throws {
+        let found = try key(onCurve: name).publicKey().kind
+        #expect(found == kind && found.isApproved == isApproved)
+    }
+
+    @Test func others() throws {
+        #expect(try rsaKey(2048).publicKey().kind == .rsa(bits: 2048))
+        #expect(PublicKey.Kind.rsa(bits: 2048).isApproved && !PublicKey.Kind.rsa(bits: 2047).isApproved)
+        #expect(try edwardsKey().publicKey().kind == .other("ED25519"))
+    }
+
+    /// The tests' own process is not under FIPS: Tests/Mesh/test_fips.py runs the program under it.
+    @Test func fipsIsOffByDefault() {
+        #expect(!FIPS.isOn && FIPS.module == nil)
     }
 }

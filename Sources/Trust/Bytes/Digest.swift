@@ -14,11 +14,11 @@ public enum Digest {
     /// Writes the 32 bytes of the digest to the beginning of `output`, which has room for them.
     public static func sha256(_ bytes: UnsafeRawBufferPointer, into output: UnsafeMutableRawBufferPointer) {
         precondition(output.count >= byteCount, "no room for a digest")
-        let context = Workspace.ofThisThread()
+        let context = ThreadContext.currentContext()
         var count: UInt32 = 0
         // These only fail if OpenSSL is broken, and crashing is safer than a wrong digest.
         precondition(
-            EVP_DigestInit_ex2(context, Workspace.algorithm, nil) == 1
+            EVP_DigestInit_ex2(context, ThreadContext.algorithm, nil) == 1
                 && EVP_DigestUpdate(context, bytes.baseAddress, bytes.count) == 1
                 && EVP_DigestFinal_ex(context, output.bindMemory(to: UInt8.self).baseAddress, &count) == 1
                 && count == byteCount,
@@ -48,7 +48,7 @@ public enum Digest {
     static let byteCount = 32
 
     /// One digest context per thread, because OpenSSL's one-shot calls allocate one each time.
-    private enum Workspace {
+    private enum ThreadContext {
         // Written once, and the library's algorithm objects are immutable and reference counted.
         nonisolated(unsafe) static let algorithm: OpaquePointer = {
             guard let found = EVP_MD_fetch(nil, "SHA256", nil) else { preconditionFailure("OpenSSL offers no SHA-256") }
@@ -62,8 +62,8 @@ public enum Digest {
             return key
         }()
 
-        static func ofThisThread() -> OpaquePointer {
-            if let known = pthread_getspecific(key) { return OpaquePointer(known) }
+        static func currentContext() -> OpaquePointer {
+            if let existing = pthread_getspecific(key) { return OpaquePointer(existing) }
             guard let created = EVP_MD_CTX_new() else { preconditionFailure("no memory for a digest") }
             pthread_setspecific(key, UnsafeRawPointer(created))
             return created
@@ -168,4 +168,22 @@ public func constantTimeEqual(_ a: [UInt8], _ b: [UInt8]) -> Bool {
     return a.withUnsafeBytes { left in
         b.withUnsafeBytes { right in CRYPTO_memcmp(left.baseAddress, right.baseAddress, left.count) == 0 }
     }
+}
+
+/// Unpredictable bytes from OpenSSL's generator, for tokens, serial numbers and names of temporary files.
+public enum Random {
+    /// `count` random bytes, 1 MiB at most.
+    public static func bytes(_ count: Int) -> [UInt8] {
+        precondition((0...1_048_576).contains(count), "at most 1 MiB of random bytes can be requested")
+        guard count > 0 else { return [] }
+        return [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+            ERR_clear_error()
+            // Nothing is secure without randomness, so there is no way to continue.
+            precondition(RAND_bytes(buffer.baseAddress, Int32(count)) == 1, "OpenSSL cannot generate random bytes")
+            filled = count
+        }
+    }
+
+    /// A bearer token that cannot be guessed: 32 random bytes in base64url, 43 characters.
+    public static func token() -> String { Base64.encodeURL(bytes(32)) }
 }

@@ -2,7 +2,7 @@ import Base
 import COpenSSL
 import Glibc
 
-// Both modules define `tm`; which one the compiler uses depends on the order in which it reads them.
+// COpenSSL and Glibc both define `tm`; which one the compiler uses depends on the order in which it reads them.
 
 /// An X.509 certificate (RFC 5280).
 ///
@@ -22,7 +22,7 @@ public final class Certificate: @unchecked Sendable {
 
     /// Maximum size of a certificate, and maximum number of certificates in one file.
     public static let maximumBytes = 64 << 10
-    public static let maximumInFile = 64
+    public static let maxPerFile = 64
 
     /// - Parameter der: exactly one certificate, with no trailing bytes.
     /// - Throws: `.malformedEncoding`, `.unusableCertificate`, `.limitExceeded`.
@@ -31,12 +31,7 @@ public final class Certificate: @unchecked Sendable {
             throw TrustError(.limitExceeded, "a certificate of more than \(Self.maximumBytes) bytes")
         }
         ERR_clear_error()
-        let (found, used) = der.withUnsafeBufferPointer { buffer -> (OpaquePointer?, Int) in
-            var position = buffer.baseAddress
-            let certificate = d2i_X509(nil, &position, buffer.count)
-            guard let start = buffer.baseAddress, let position else { return (certificate, 0) }
-            return (certificate, position - start)
-        }
+        let (found, used) = decodeDER(der) { d2i_X509(nil, &$0, $1) }
         guard let found else { throw TrustError(.malformedEncoding, "not a certificate in DER: \(openSSLReason())") }
         guard used == der.count else {
             X509_free(found)
@@ -50,17 +45,14 @@ public final class Certificate: @unchecked Sendable {
         ERR_clear_error()
         // Reads all extensions now, so that later use is read-only.
         X509_check_purpose(handle, -1, 0)
-        var encoded: UnsafeMutablePointer<UInt8>?
-        let count = i2d_X509(handle, &encoded)
-        defer { mesh_OPENSSL_free(encoded) }
-        guard count > 0, let encoded, let from = secondsSince1970(X509_get0_notBefore(handle)),
+        guard let encoded = encodeDER({ i2d_X509(handle, &$0) }), let from = secondsSince1970(X509_get0_notBefore(handle)),
             let until = secondsSince1970(X509_get0_notAfter(handle)), let key = X509_get_pubkey(handle)
         else {
             X509_free(handle)
             throw TrustError(.unusableCertificate, "a certificate whose key or dates cannot be read: \(openSSLReason())")
         }
         self.handle = handle
-        der = Array(UnsafeBufferPointer(start: encoded, count: Int(count)))
+        der = encoded
         thumbprint = Digest.sha256(der)
         notBefore = from
         notAfter = until
@@ -72,11 +64,6 @@ public final class Certificate: @unchecked Sendable {
     /// The subject and issuer in RFC 2253 format, for display.
     public var subject: String { nameText(X509_get_subject_name(handle)) }
     public var issuer: String { nameText(X509_get_issuer_name(handle)) }
-
-    /// Whether `signature` (64 bytes, RFC 7518 §3.4) over `bytes` was made with this certificate's key.
-    public func verifiesES256(_ signature: [UInt8], over bytes: UnsafeRawBufferPointer) -> Bool {
-        publicKey.verifiesES256(signature, over: bytes)
-    }
 
     /// Whether the private key matches this certificate.
     public func belongs(to key: PrivateKey) -> Bool { EVP_PKEY_eq(publicKey.handle, key.handle) == 1 }
@@ -96,18 +83,18 @@ private func secondsSince1970(_ time: UnsafePointer<ASN1_TIME>?) -> Int64? {
 /// Accessors for the certificate's extensions (RFC 5280 §4.2.1).
 extension Certificate {
     /// The URI subject alternative names, as unvalidated bytes.
-    var uriNames: [[UInt8]] { names(of: handle, mesh_GENERAL_NAME_uri) }
+    var uriNames: [[UInt8]] { alternativeNames(of: handle, mesh_GENERAL_NAME_uri) }
 
     /// The DNS subject alternative names, omitting any that are not visible ASCII.
     public var dnsNames: [String] {
-        names(of: handle, mesh_GENERAL_NAME_dns).compactMap { name in
+        alternativeNames(of: handle, mesh_GENERAL_NAME_dns).compactMap { name in
             name.allSatisfy { (0x21...0x7e).contains($0) } ? String(decoding: name, as: UTF8.self) : nil
         }
     }
 
     /// The IP address subject alternative names, as text.
     public var addresses: [String] {
-        names(of: handle, mesh_GENERAL_NAME_address).compactMap { octets in
+        alternativeNames(of: handle, mesh_GENERAL_NAME_address).compactMap { octets in
             guard octets.count == 4 || octets.count == 16 else { return nil }
             var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
             guard inet_ntop(octets.count == 4 ? AF_INET : AF_INET6, octets, &text, socklen_t(text.count)) != nil else {
@@ -134,7 +121,7 @@ extension Certificate {
     }
 
     /// Why it cannot be used as both client and server of a mesh link (X509-SVID §4.3, §4.4); nil if it can.
-    var wrongUsage: String? {
+    var usageViolation: String? {
         let usage = X509_get_key_usage(handle)
         guard usage != UInt32.max else { return "it has no key usage" }
         guard usage & UInt32(KU_DIGITAL_SIGNATURE) != 0 else { return "its key may not make digital signatures" }
@@ -157,7 +144,7 @@ extension Certificate {
 }
 
 /// The subject alternative names of one kind, as bytes.
-func names(
+func alternativeNames(
     of certificate: OpaquePointer, _ pick: (UnsafePointer<GENERAL_NAME>?) -> UnsafePointer<ASN1_STRING>?
 ) -> [[UInt8]] {
     guard let found = X509_get_ext_d2i(certificate, NID_subject_alt_name, nil, nil) else { return [] }
@@ -208,7 +195,7 @@ extension Certificate {
         }
     }
 
-    /// All certificates of a PEM text in their order, at least one and at most `maximumInFile`.
+    /// All certificates of a PEM text in their order, at least one and at most `maxPerFile`.
     ///
     /// - Throws: `.unusableCertificate`, `.limitExceeded`.
     public static func load(pem: [UInt8]) throws(TrustError) -> [Certificate] {
@@ -216,9 +203,9 @@ extension Certificate {
         var found: [Certificate] = []
         ERR_clear_error()
         while let handle = PEM_read_bio_X509(source.pointer, nil, noPassphrase, nil) {
-            guard found.count < maximumInFile else {
+            guard found.count < maxPerFile else {
                 X509_free(handle)
-                throw TrustError(.limitExceeded, "more than \(maximumInFile) certificates in one file")
+                throw TrustError(.limitExceeded, "more than \(maxPerFile) certificates in one file")
             }
             found.append(try Certificate(adopting: handle))
             ERR_clear_error()

@@ -13,7 +13,7 @@ struct CertificateBuilder {
     var extensions: [(identifier: Int32, value: String)]
 
     /// RFC 5280's upper bound for a common name.
-    private static let maximumCommonNameBytes = 64
+    private static let maxCommonNameBytes = 64
     private static let serialByteCount = 16
 
     static func authority(_ commonName: String, from: Int64, until: Int64, pathLength: Int = 0) -> CertificateBuilder {
@@ -68,7 +68,7 @@ struct CertificateBuilder {
 
     private func fill(_ certificate: OpaquePointer, key: PublicKey, issuer: Certificate?) throws(TrustError) {
         let subject = X509_get_subject_name(certificate)
-        let name = Array(commonName.utf8.prefix(Self.maximumCommonNameBytes))
+        let name = Array(commonName.utf8.prefix(Self.maxCommonNameBytes))
         guard X509_set_version(certificate, 2) == 1, setSerial(certificate),
             setTime(X509_getm_notBefore(certificate), notBefore),
             setTime(X509_getm_notAfter(certificate), notAfter), X509_set_pubkey(certificate, key.handle) == 1,

@@ -54,11 +54,8 @@ public struct CertificateRequest: Sendable {
         else { throw .library("fill a request") }
         try addExtensions(created, names, purpose)
         guard X509_REQ_sign(created, key.handle, EVP_sha256()) > 0 else { throw .library("sign a request") }
-        var encoded: UnsafeMutablePointer<UInt8>?
-        let count = i2d_X509_REQ(created, &encoded)
-        defer { mesh_OPENSSL_free(encoded) }
-        guard count > 0, let encoded else { throw .library("encode a request") }
-        return Array(UnsafeBufferPointer(start: encoded, count: Int(count)))
+        guard let der = encodeDER({ i2d_X509_REQ(created, &$0) }) else { throw .library("encode a request") }
+        return der
     }
 
     /// Parses a request and verifies its proof of possession.
@@ -69,12 +66,7 @@ public struct CertificateRequest: Sendable {
             throw TrustError(.limitExceeded, "a request of more than \(Self.maximumBytes) bytes")
         }
         ERR_clear_error()
-        let (found, used) = der.withUnsafeBufferPointer { buffer -> (OpaquePointer?, Int) in
-            var position = buffer.baseAddress
-            let request = d2i_X509_REQ(nil, &position, buffer.count)
-            guard let start = buffer.baseAddress, let position else { return (request, 0) }
-            return (request, position - start)
-        }
+        let (found, used) = decodeDER(der) { d2i_X509_REQ(nil, &$0, $1) }
         guard let found else {
             throw TrustError(.malformedEncoding, "not a request for a certificate (PKCS #10): \(openSSLReason())")
         }
@@ -84,7 +76,7 @@ public struct CertificateRequest: Sendable {
             throw TrustError(.unusableKey, "a request whose key cannot be read: \(openSSLReason())")
         }
         publicKey = PublicKey(adopting: key)
-        guard ES256.fits(key) else { throw TrustError(.unusableKey, "a node's key must be on the curve P-256") }
+        guard ES256.supports(key) else { throw TrustError(.unusableKey, "a node's key must be on the curve P-256") }
         guard X509_REQ_verify(found, key) == 1 else {
             throw TrustError(.badSignature, "the request is not signed with its own key")
         }
@@ -104,11 +96,8 @@ public struct CertificateRequest: Sendable {
             throw TrustError(.malformedEncoding, "there is no request for a certificate in PEM: \(openSSLReason())")
         }
         defer { X509_REQ_free(found) }
-        var encoded: UnsafeMutablePointer<UInt8>?
-        let count = i2d_X509_REQ(found, &encoded)
-        defer { mesh_OPENSSL_free(encoded) }
-        guard count > 0, let encoded else { throw .library("encode a request") }
-        try self.init(der: Array(UnsafeBufferPointer(start: encoded, count: Int(count))))
+        guard let der = encodeDER({ i2d_X509_REQ(found, &$0) }) else { throw .library("encode a request") }
+        try self.init(der: der)
     }
 
     /// The request as PEM text.
@@ -126,32 +115,32 @@ public struct CertificateRequest: Sendable {
     private static func addExtensions(
         _ created: OpaquePointer, _ names: SubjectNames, _ purpose: Purpose
     ) throws(TrustError) {
-        guard let all = mesh_X509_EXTENSIONS_new() else { throw .library("make a request") }
-        defer { mesh_X509_EXTENSIONS_free(all) }
-        let words: [(Int32, String)]
+        guard let stack = mesh_X509_EXTENSIONS_new() else { throw .library("make a request") }
+        defer { mesh_X509_EXTENSIONS_free(stack) }
+        let extensions: [(Int32, String)]
         switch purpose {
         case .node:
-            words = [
+            extensions = [
                 (NID_basic_constraints, "critical,CA:FALSE"), (NID_key_usage, "critical,digitalSignature"),
                 (NID_ext_key_usage, "serverAuth,clientAuth"),
             ]
         case .issuer:
-            words = [
+            extensions = [
                 (NID_basic_constraints, "critical,CA:TRUE,pathlen:0"), (NID_key_usage, "critical,keyCertSign,cRLSign"),
             ]
         }
-        for (identifier, value) in words {
-            try push(X509V3_EXT_nconf_nid(nil, nil, identifier, value), onto: all)
+        for (identifier, value) in extensions {
+            try push(X509V3_EXT_nconf_nid(nil, nil, identifier, value), onto: stack)
         }
         let encoded = try names.encoded()
         defer { mesh_GENERAL_NAMES_free(encoded) }
-        try push(X509V3_EXT_i2d(NID_subject_alt_name, 0, UnsafeMutableRawPointer(encoded)), onto: all)
-        guard X509_REQ_add_extensions(created, all) == 1 else { throw .library("add extensions to a request") }
+        try push(X509V3_EXT_i2d(NID_subject_alt_name, 0, UnsafeMutableRawPointer(encoded)), onto: stack)
+        guard X509_REQ_add_extensions(created, stack) == 1 else { throw .library("add extensions to a request") }
     }
 
-    private static func push(_ created: OpaquePointer?, onto all: OpaquePointer) throws(TrustError) {
+    private static func push(_ created: OpaquePointer?, onto stack: OpaquePointer) throws(TrustError) {
         guard let created else { throw .library("make an extension of a request") }
-        guard mesh_X509_EXTENSIONS_push(all, created) > 0 else {
+        guard mesh_X509_EXTENSIONS_push(stack, created) > 0 else {
             X509_EXTENSION_free(created)
             throw .library("add an extension to a request")
         }
@@ -165,9 +154,9 @@ public struct CertificateRequest: Sendable {
     }
 
     private static func uris(_ request: OpaquePointer) -> [String] {
-        guard let all = X509_REQ_get_extensions(request) else { return [] }
-        defer { mesh_X509_EXTENSIONS_free(all) }
-        guard let found = X509V3_get_d2i(all, NID_subject_alt_name, nil, nil) else { return [] }
+        guard let stack = X509_REQ_get_extensions(request) else { return [] }
+        defer { mesh_X509_EXTENSIONS_free(stack) }
+        guard let found = X509V3_get_d2i(stack, NID_subject_alt_name, nil, nil) else { return [] }
         let names = OpaquePointer(found)
         defer { mesh_GENERAL_NAMES_free(names) }
         var uris: [String] = []

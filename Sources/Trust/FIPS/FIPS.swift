@@ -26,18 +26,18 @@ public enum FIPS {
         // Load the configuration (openssl.cnf or OPENSSL_CONF), which gives the provider's location and checksum.
         OPENSSL_init_crypto(UInt64(OPENSSL_INIT_LOAD_CONFIG | OPENSSL_INIT_LOAD_CRYPTO_STRINGS), nil)
         guard let provider = OSSL_PROVIDER_load(nil, "fips") else {
-            throw refused("its provider `fips` cannot be loaded (\(firstReason()))")
+            throw unavailable("its provider `fips` cannot be loaded (\(firstReason()))")
         }
         guard OSSL_PROVIDER_load(nil, "base") != nil else {
-            throw refused("its provider `base` cannot be loaded (\(firstReason()))")
+            throw unavailable("its provider `base` cannot be loaded (\(firstReason()))")
         }
         guard EVP_set_default_properties(nil, "fips=yes") == 1 else {
-            throw refused("it rejects the default properties (\(firstReason()))")
+            throw unavailable("it rejects the default properties (\(firstReason()))")
         }
         guard OSSL_PROVIDER_self_test(provider) == 1 else {
-            throw refused("the self-test of its provider `fips` fails (\(firstReason()))")
+            throw unavailable("the self-test of its provider `fips` fails (\(firstReason()))")
         }
-        guard isOn, isFromModule() else { throw refused("algorithms still come from another provider") }
+        guard isOn, isFromModule() else { throw unavailable("algorithms still come from another provider") }
         return module(of: provider)
     }
 
@@ -79,10 +79,10 @@ public enum FIPS {
         return printable((detail.isEmpty ? reason : "\(reason): \(detail)").utf8)
     }
 
-    private static func refused(_ why: String) -> TrustError {
+    private static func unavailable(_ reason: String) -> TrustError {
         TrustError(
             .noFIPS,
-            "FIPS is required, but OpenSSL cannot provide it: \(why); install OpenSSL's FIPS provider and name its fipsmodule.cnf in "
+            "FIPS is required, but OpenSSL cannot provide it: \(reason); install OpenSSL's FIPS provider and name its fipsmodule.cnf in "
                 + "openssl.cnf or the file in OPENSSL_CONF (docs/fips.md)")
     }
 }

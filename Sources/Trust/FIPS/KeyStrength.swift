@@ -55,8 +55,8 @@ extension Certificate {
 extension TrustStore {
     /// Checks the key types in a node's verified chain. The leaf key must be P-256, because a node signs its records with it using ES256.
     func checkKeys(_ chain: OpaquePointer, of leaf: Certificate) throws(PeerRefusal) {
-        let own = leaf.publicKey.kind
-        guard own == .p256 else { throw .unsuitableKey(reason: "it is \(own), a node's is ECDSA P-256") }
+        let leafKind = leaf.publicKey.kind
+        guard leafKind == .p256 else { throw .unsuitableKey(reason: "it is \(leafKind), a node's is ECDSA P-256") }
         try checkApproval(chain)
     }
 

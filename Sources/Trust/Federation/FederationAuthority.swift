@@ -16,7 +16,7 @@ public struct FederationAuthority: Sendable {
     public let bundle: [UInt8]?
 
     /// Maximum and default lifetime of a root, in days.
-    public static let maximumValidDays = 36_500
+    public static let maxValidDays = 36_500
     public static let validDays = 3650
     /// How far root and issuer certificates are backdated, to allow for clock skew.
     public static let backdatingSeconds = Issuer.backdatingSeconds
@@ -58,10 +58,10 @@ public struct FederationAuthority: Sendable {
         case .held(let key):
             rootKey = key
             certificate = try selfSigned(federation, rootKey, now: now, until: until)
-        case .existing(let known, let key):
-            try check(existing: known, key, now: now)
+        case .existing(let existing, let key):
+            try check(existing: existing, key, now: now)
             rootKey = key
-            certificate = known
+            certificate = existing
         }
         let issuerKey = try PrivateKey.generate()
         try issuerKey.write(pemFile: issuerKeyPath(directory))
@@ -110,8 +110,8 @@ public struct FederationAuthority: Sendable {
                 "\"\(printable(federation.utf8, limit: 64))\" is not a valid federation name: a-z, 0-9 and - inside, dots between labels"
             )
         }
-        guard (1...maximumValidDays).contains(validDays) else {
-            throw TrustError(.limitExceeded, "an authority lasts 1 to \(maximumValidDays) days, not \(validDays)")
+        guard (1...maxValidDays).contains(validDays) else {
+            throw TrustError(.limitExceeded, "an authority lasts 1 to \(maxValidDays) days, not \(validDays)")
         }
     }
 
@@ -190,8 +190,8 @@ extension FederationAuthority {
         try root.write(pemFile: certificatePath(directory))
         if let bundle { try PublicFile.write(bundlePath(directory), bundle + [UInt8(ascii: "\n")]) }
         // A federation's name has no character that JSON would escape.
-        let described = #"{"name":"\#(federation)","created":"\#(Timestamp.text(seconds: now))"}"# + "\n"
-        try PublicFile.write(descriptionPath(directory), Array(described.utf8))
+        let description = #"{"name":"\#(federation)","created":"\#(Timestamp.text(seconds: now))"}"# + "\n"
+        try PublicFile.write(descriptionPath(directory), Array(description.utf8))
         return FederationAuthority(federation: federation, root: root, issuer: issuer, bundle: bundle)
     }
 
@@ -233,12 +233,12 @@ extension FederationAuthority {
             throw TrustError(
                 .unusableCertificate, "the certificate belongs to the federation \(issuer.federation), not to \(federation)")
         }
-        try prove(issuer, root: root, now: now)
+        try verifyTrialCertificate(issuer, root: root, now: now)
         return try finish(directory, federation, root, issuer, nil, now: now)
     }
 
     /// Issues a trial certificate and verifies it as a node would.
-    private static func prove(_ issuer: Issuer, root: Certificate, now: Int64) throws(TrustError) {
+    private static func verifyTrialCertificate(_ issuer: Issuer, root: Certificate, now: Int64) throws(TrustError) {
         let id = try SPIFFEID(federation: issuer.federation, site: "trial", node: "trial")
         let leaf = try issuer.issue(
             id: id, publicKey: try PrivateKey.generate().publicKey(), validSeconds: 60, now: now)

@@ -24,7 +24,7 @@ public struct InviteToken: Sendable, Equatable {
     public static let secretBytes = 16
     static let checksumBytes = 4
     /// Maximum length of the address in bytes, and of the token in characters.
-    public static let maximumAddressBytes = 260
+    public static let maxAddressBytes = 260
     public static let maximumCharacters = 512
 
     /// - Throws: `.limitExceeded`, or `.malformedName` for an invalid address or name.
@@ -70,20 +70,20 @@ public struct InviteToken: Sendable, Equatable {
         }
         let altered = TrustError(
             .malformedToken, "this invitation was truncated or altered: copy all of it again, on one line")
-        guard let all = try? Base64.decodedURL(bytes[Self.prefix.utf8.count...]) else { throw altered }
+        guard let decoded = try? Base64.decodedURL(bytes[Self.prefix.utf8.count...]) else { throw altered }
         let minBytes = 1 + Self.pinBytes + Self.secretBytes + Self.checksumBytes
-        guard all.count > minBytes else { throw altered }
-        let body = Array(all.dropLast(Self.checksumBytes))
-        guard Self.checksum(of: body) == Array(all.suffix(Self.checksumBytes)) else { throw altered }
+        guard decoded.count > minBytes else { throw altered }
+        let body = Array(decoded.dropLast(Self.checksumBytes))
+        guard Self.checksum(of: body) == Array(decoded.suffix(Self.checksumBytes)) else { throw altered }
         guard body[0] == Self.version else {
             throw TrustError(.malformedToken, "this invitation is from a later version of meshnode: install that one")
         }
         let pinEnd = 1 + Self.pinBytes
         let secretEnd = pinEnd + Self.secretBytes
-        let words = body[secretEnd...].split(separator: UInt8(ascii: "@"), maxSplits: 1)
-        guard let pin = SHA256Digest(hex: Digest.hex(Array(body[1..<pinEnd]))), words.count == 2, Self.isAddress(words[1])
+        let parts = body[secretEnd...].split(separator: UInt8(ascii: "@"), maxSplits: 1)
+        guard let pin = SHA256Digest(hex: Digest.hex(Array(body[1..<pinEnd]))), parts.count == 2, Self.isAddress(parts[1])
         else { throw altered }
-        let names = words[0].split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map {
+        let names = parts[0].split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map {
             String(decoding: $0, as: UTF8.self)
         }
         guard names.count == 4, SPIFFEID.isFederation(names[0]), names[1...].allSatisfy(SPIFFEID.isLabel) else {
@@ -91,7 +91,7 @@ public struct InviteToken: Sendable, Equatable {
         }
         self.pin = pin
         secret = Array(body[pinEnd..<secretEnd])
-        address = String(decoding: words[1], as: UTF8.self)
+        address = String(decoding: parts[1], as: UTF8.self)
         federation = names[0]
         site = names[1]
         authoritySite = names[2]
@@ -112,7 +112,7 @@ public struct InviteToken: Sendable, Equatable {
 
     /// A loose check for visible ASCII with a port. The address is parsed strictly when it is dialed.
     private static func isAddress(_ bytes: some Collection<UInt8>) -> Bool {
-        (3...maximumAddressBytes).contains(bytes.count) && bytes.allSatisfy { (0x21...0x7e).contains($0) }
+        (3...maxAddressBytes).contains(bytes.count) && bytes.allSatisfy { (0x21...0x7e).contains($0) }
             && bytes.contains(UInt8(ascii: ":"))
     }
 }

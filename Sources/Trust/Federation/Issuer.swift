@@ -33,7 +33,9 @@ public struct Issuer: Sendable {
         guard certificate.isAuthority else {
             throw TrustError(.unusableCertificate, "it is not the certificate of an authority")
         }
-        guard ES256.fits(key.handle) else { throw TrustError(.unusableKey, "an issuer's key must be on the curve P-256") }
+        guard ES256.supports(key.handle) else {
+            throw TrustError(.unusableKey, "an issuer's key must be on the curve P-256")
+        }
         guard certificate.belongs(to: key) else {
             throw TrustError(.unusableKey, "the key does not belong to the issuing certificate")
         }
@@ -48,11 +50,6 @@ public struct Issuer: Sendable {
     /// - Throws: `TrustError` naming the file that cannot be used.
     public init(certificateFile: String, keyFile: String) throws(TrustError) {
         let key = try PrivateKey(pemFile: keyFile)
-        try self.init(certificateFile: certificateFile, key: key)
-    }
-
-    /// Reads the certificate file, for a key that is stored elsewhere.
-    public init(certificateFile: String, key: PrivateKey) throws(TrustError) {
         let chain = try Certificate.load(pemFile: certificateFile)
         do throws(TrustError) {
             try self.init(chain: chain, key: key)
@@ -101,13 +98,15 @@ public struct Issuer: Sendable {
         for name in dnsNames where !Self.isDNSName(name) {
             throw TrustError(.malformedName, "\"\(printable(name.utf8, limit: 64))\" is not a valid DNS name")
         }
-        guard ES256.fits(publicKey.handle) else { throw TrustError(.unusableKey, "a node's key must be on the curve P-256") }
+        guard ES256.supports(publicKey.handle) else {
+            throw TrustError(.unusableKey, "a node's key must be on the curve P-256")
+        }
         guard now < certificate.notAfter else {
             throw TrustError(.unusableCertificate, "the issuer of \(federation) has expired; make a new one")
         }
-        let begin = max(now - Self.backdatingSeconds, certificate.notBefore, notBefore ?? .min)
+        let start = max(now - Self.backdatingSeconds, certificate.notBefore, notBefore ?? .min)
         var builder = CertificateBuilder.leaf(
-            "\(id.site)/\(id.node)", from: begin, until: min(now + Int64(validSeconds), certificate.notAfter))
+            "\(id.site)/\(id.node)", from: start, until: min(now + Int64(validSeconds), certificate.notAfter))
         builder.uris = [id.uri]
         builder.dnsNames = dnsNames
         builder.addresses = addresses
@@ -153,7 +152,7 @@ extension FederationAuthority {
         _ federation: String, root: Certificate, key: PrivateKey, issuer: Issuer, now: Int64
     ) throws(TrustError) -> [UInt8] {
         let body = Statement.Body.bundle(BundleStatement(roots: [Base64.encode(root.der)]))
-        guard ES256.fits(key.handle) else { return try issuer.sign(body, now: now) }
+        guard ES256.supports(key.handle) else { return try issuer.sign(body, now: now) }
         return try Statement(
             federation: federation, serial: Statement.serial(now: now, previous: 0), issuedAt: UInt64(max(0, now)),
             signers: [], body: body

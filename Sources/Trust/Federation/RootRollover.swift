@@ -26,8 +26,10 @@ public struct RootRollover: Sendable {
 
     public static func nextCertificatePath(_ directory: String) -> String { directory + "/root.next.pem" }
     public static func nextKeyPath(_ directory: String) -> String { directory + "/root.next.key" }
-    private static func oldPath(_ directory: String, _ end: String) -> String { directory + "/root.old.\(end)" }
-    private static func nextIssuerPath(_ directory: String, _ end: String) -> String { directory + "/issuer.next.\(end)" }
+    private static func oldPath(_ directory: String, _ suffix: String) -> String { directory + "/root.old.\(suffix)" }
+    private static func nextIssuerPath(_ directory: String, _ suffix: String) -> String {
+        directory + "/issuer.next.\(suffix)"
+    }
 
     // MARK: 1. Add the new root
 
@@ -131,11 +133,11 @@ public struct RootRollover: Sendable {
     ) throws(TrustError) -> [[UInt8]] {
         var tokens: [[UInt8]] = []
         var serial: UInt64 = 0
-        let mine = issuer.chain.map { Base64.encode($0.der) }
+        let issuerChain = issuer.chain.map { Base64.encode($0.der) }
         for statement in statements.sorted(by: { $0.serial < $1.serial }) {
             if case .bundle = statement.body { continue }
             serial = max(serial, statement.serial)
-            guard statement.signers != mine else { continue }
+            guard statement.signers != issuerChain else { continue }
             let token = try issuer.sign(statement.body, now: now, previous: serial)
             serial = Statement.serial(now: now, previous: serial)
             tokens.append(token)

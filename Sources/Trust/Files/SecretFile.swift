@@ -138,7 +138,7 @@ struct OpenFile: ~Copyable {
     }
 
     /// Reads the whole file in chunks.
-    func forEachPart(_ body: (UnsafeRawBufferPointer) -> Void) throws(TrustError) {
+    func forEachChunk(_ body: (UnsafeRawBufferPointer) -> Void) throws(TrustError) {
         var chunk = [UInt8](repeating: 0, count: 256 << 10)
         while true {
             let count = Glibc.read(descriptor, &chunk, chunk.count)
@@ -166,7 +166,11 @@ struct OpenFile: ~Copyable {
             unlink(temporaryPath)
             throw failure("write", path, reason)
         }
-        // Sync the directory so that the rename survives a power failure. Not every file system supports this.
+        syncDirectory(of: path)
+    }
+
+    /// Syncs a file's directory, so that a rename survives a power failure. Not every file system supports this.
+    static func syncDirectory(of path: String) {
         let folder = open(directory(of: path), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         if folder >= 0 {
             fsync(folder)
@@ -210,11 +214,11 @@ extension Digest {
         _ = try file.regularFileMode()
         guard let context = EVP_MD_CTX_new() else { throw TrustError(.library, "no memory for a digest") }
         defer { EVP_MD_CTX_free(context) }
-        var isGood = EVP_DigestInit_ex(context, EVP_sha256(), nil) == 1
-        try file.forEachPart { isGood = EVP_DigestUpdate(context, $0.baseAddress, $0.count) == 1 && isGood }
+        var succeeded = EVP_DigestInit_ex(context, EVP_sha256(), nil) == 1
+        try file.forEachChunk { succeeded = EVP_DigestUpdate(context, $0.baseAddress, $0.count) == 1 && succeeded }
         var bytes = [UInt8](repeating: 0, count: byteCount)
-        isGood = EVP_DigestFinal_ex(context, &bytes, nil) == 1 && isGood
-        guard isGood, let digest = SHA256Digest(hex: hex(bytes)) else {
+        succeeded = EVP_DigestFinal_ex(context, &bytes, nil) == 1 && succeeded
+        guard succeeded, let digest = SHA256Digest(hex: hex(bytes)) else {
             throw TrustError(.library, "OpenSSL cannot compute the SHA-256 of \(path)")
         }
         return digest

@@ -12,7 +12,7 @@ public struct SPIFFEID: Hashable, Sendable, CustomStringConvertible {
 
     /// Maximum length of a URI.
     public static let maximumBytes = 512
-    static let maximumFederationBytes = 253
+    static let maxFederationBytes = 253
 
     /// - Throws: `.malformedName` saying which part breaks the rules.
     public init(federation: String, site: String, node: String) throws(TrustError) {
@@ -26,15 +26,15 @@ public struct SPIFFEID: Hashable, Sendable, CustomStringConvertible {
 
     /// - Throws: `.malformedName`.
     public init(uri: String) throws(TrustError) {
-        let shown = printable(uri.utf8)
+        let printableURI = printable(uri.utf8)
         guard uri.utf8.count <= Self.maximumBytes else {
-            throw TrustError(.malformedName, "\(shown) is longer than \(Self.maximumBytes) bytes")
+            throw TrustError(.malformedName, "\(printableURI) is longer than \(Self.maximumBytes) bytes")
         }
         let parts = uri.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map {
             String(Substring($0))
         }
         guard parts.count == 7, parts[0] == "spiffe:", parts[1].isEmpty, parts[3] == "site", parts[5] == "node" else {
-            throw TrustError(.malformedName, "\(shown) is not of the form spiffe://federation/site/name/node/name")
+            throw TrustError(.malformedName, "\(printableURI) is not of the form spiffe://federation/site/name/node/name")
         }
         try self.init(federation: parts[2], site: parts[4], node: parts[6])
     }
@@ -44,7 +44,7 @@ public struct SPIFFEID: Hashable, Sendable, CustomStringConvertible {
 
     /// Whether a text may name a federation.
     static func isFederation(_ text: String) -> Bool {
-        text.utf8.count <= maximumFederationBytes
+        text.utf8.count <= maxFederationBytes
             && text.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false).allSatisfy(isLabel)
     }
 

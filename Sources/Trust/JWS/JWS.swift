@@ -34,13 +34,6 @@ public enum JWS {
         return token
     }
 
-    /// Signs a payload given as a raw buffer.
-    public static func sign(
-        payload: UnsafeRawBufferPointer, type: String, key: PrivateKey, keyID: String
-    ) throws(TrustError) -> [UInt8] {
-        try sign(payload: Array(payload), type: type, key: key, keyID: keyID)
-    }
-
     /// Parses a token without verifying it.
     ///
     /// - Throws: `.limitExceeded` above `maxBytes`; `.malformedToken` if it is not three parts of canonical base64url, if its header has anything
@@ -73,10 +66,10 @@ public enum JWS {
 
     /// Verifies the token's signature with a key that is trusted by other means.
     public static func verify(_ parsed: Parsed, key: PublicKey) throws(TrustError) {
-        let isGood = parsed.token.withUnsafeBytes {
+        let isValid = parsed.token.withUnsafeBytes {
             key.verifiesES256(parsed.signature, over: UnsafeRawBufferPointer(rebasing: $0[..<parsed.signedByteCount]))
         }
-        guard isGood else { throw TrustError(.badSignature, "the token's signature was not made with the expected key") }
+        guard isValid else { throw TrustError(.badSignature, "the token's signature was not made with the expected key") }
     }
 
     private static let dot = UInt8(ascii: ".")
@@ -99,7 +92,7 @@ struct JWSHeader {
 
     static let algorithm = "ES256"
     static let maximumBytes = 1024
-    static let maximumValueBytes = 256
+    static let maxValueBytes = 256
 
     /// The header as JSON.
     ///
@@ -107,7 +100,7 @@ struct JWSHeader {
     static func encode(type: String, keyID: String) throws(TrustError) -> [UInt8] {
         for (name, value) in [("typ", type), ("kid", keyID)] where !isPlain(value) {
             throw TrustError(
-                .malformedToken, "\(name) must be 1 to \(maximumValueBytes) visible ASCII characters without quotes")
+                .malformedToken, "\(name) must be 1 to \(maxValueBytes) visible ASCII characters without quotes")
         }
         return Array(#"{"alg":"\#(algorithm)","kid":"\#(keyID)","typ":"\#(type)"}"#.utf8)
     }
@@ -135,16 +128,16 @@ struct JWSHeader {
     static func refused(_ reason: String) -> TrustError { TrustError(.malformedToken, "token header refused: \(reason)") }
 
     static func refusedMember(_ name: String) -> TrustError {
-        let shown = printable(name.utf8, limit: 32)
+        let printableName = printable(name.utf8, limit: 32)
         switch name {
-        case "jwk", "jku", "x5c", "x5u", "x5t", "x5t#S256": return refused("\(shown) carries its own key")
-        case "crit", "b64": return refused("\(shown) asks for an extension")
-        default: return refused("\(shown) is not expected there")
+        case "jwk", "jku", "x5c", "x5u", "x5t", "x5t#S256": return refused("\(printableName) carries its own key")
+        case "crit", "b64": return refused("\(printableName) asks for an extension")
+        default: return refused("\(printableName) is not expected there")
         }
     }
 
     static func isPlain(_ value: String) -> Bool {
-        (1...maximumValueBytes).contains(value.utf8.count)
+        (1...maxValueBytes).contains(value.utf8.count)
             && value.utf8.allSatisfy { (0x21...0x7e).contains($0) && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }
     }
 }
@@ -187,8 +180,8 @@ struct JWSHeaderMembers {
         }
         let text = bytes[start..<position]
         try expect(UInt8(ascii: "\""))
-        guard text.count <= JWSHeader.maximumValueBytes else {
-            throw JWSHeader.refused("a value is longer than \(JWSHeader.maximumValueBytes) bytes")
+        guard text.count <= JWSHeader.maxValueBytes else {
+            throw JWSHeader.refused("a value is longer than \(JWSHeader.maxValueBytes) bytes")
         }
         return String(decoding: text, as: UTF8.self)
     }

@@ -31,7 +31,7 @@ public final class PrivateKey: @unchecked Sendable {
             throw TrustError(.unusableKey, "\(path) holds no private key in PEM without passphrase: \(openSSLReason())")
         }
         self.init(adopting: found)
-        guard ES256.fits(handle) else {
+        guard ES256.supports(handle) else {
             throw TrustError(.unusableKey, "the key in \(path) is not on the curve P-256; make one with EC P-256")
         }
         guard Self.isConsistent(handle) else {
@@ -57,20 +57,12 @@ public final class PrivateKey: @unchecked Sendable {
 
     /// The corresponding public key.
     public func publicKey() throws(TrustError) -> PublicKey {
-        var der: UnsafeMutablePointer<UInt8>?
         ERR_clear_error()
-        let count = i2d_PUBKEY(handle, &der)
-        guard count > 0, let der else { throw .library("extract the public key") }
-        defer { mesh_OPENSSL_free(der) }
-        return try PublicKey(subjectPublicKeyInfo: Array(UnsafeBufferPointer(start: der, count: Int(count))))
+        guard let der = encodeDER({ i2d_PUBKEY(handle, &$0) }) else { throw .library("extract the public key") }
+        return try PublicKey(subjectPublicKeyInfo: der)
     }
 
-    /// Signs by ES256: 64 bytes, r and s (RFC 7518 §3.4).
-    public func signES256(_ bytes: UnsafeRawBufferPointer) throws(TrustError) -> [UInt8] {
-        try ES256.sign(bytes, key: handle)
-    }
-
-    /// Signs a byte array with ES256.
+    /// Signs with ES256. The signature has 64 bytes: r and s (RFC 7518 §3.4).
     public func signES256(_ bytes: [UInt8]) throws(TrustError) -> [UInt8] {
         let signed = bytes.withUnsafeBytes { buffer in
             Result { () throws(TrustError) in try ES256.sign(buffer, key: handle) }
@@ -140,11 +132,11 @@ extension PrivateKey {
             String(decoding: bytes, as: UTF8.self).contains($0)
         }
         func open(with secret: [UInt8]?) throws(TrustError) -> OpaquePointer? {
-            let answer = PassphraseBox(secret)
+            let box = PassphraseBox(secret)
             let source = try MemoryBIO(bytes)
             ERR_clear_error()
-            return withExtendedLifetime(answer) {
-                PEM_read_bio_PrivateKey(source.pointer, nil, supplyPassphrase, answer.pointer)
+            return withExtendedLifetime(box) {
+                PEM_read_bio_PrivateKey(source.pointer, nil, supplyPassphrase, box.pointer)
             }
         }
         // The passphrase may be a file's raw bytes or the text that they decode to, so try both.
@@ -160,7 +152,7 @@ extension PrivateKey {
             throw TrustError(.unusableKey, "\(path) holds no private key in PEM: \(openSSLReason())")
         }
         let key = PrivateKey(adopting: found)
-        guard anyKind || ES256.fits(found) else {
+        guard anyKind || ES256.supports(found) else {
             throw TrustError(.unusableKey, "the key in \(path) is not on the curve P-256")
         }
         return key
@@ -187,10 +179,10 @@ final class PassphraseBox {
 let supplyPassphrase: @convention(c) (UnsafeMutablePointer<CChar>?, Int32, Int32, UnsafeMutableRawPointer?) -> Int32 = {
     buffer, size, _, argument in
     guard let buffer, let argument else { return -1 }
-    let answer = Unmanaged<PassphraseBox>.fromOpaque(argument).takeUnretainedValue()
-    guard answer.hasPassphrase, answer.secret.count <= Int(size) else { return -1 }
-    for (index, byte) in answer.secret.enumerated() { buffer[index] = CChar(bitPattern: byte) }
-    return Int32(answer.secret.count)
+    let box = Unmanaged<PassphraseBox>.fromOpaque(argument).takeUnretainedValue()
+    guard box.hasPassphrase, box.secret.count <= Int(size) else { return -1 }
+    for (index, byte) in box.secret.enumerated() { buffer[index] = CChar(bitPattern: byte) }
+    return Int32(box.secret.count)
 }
 
 /// External keys: in a PKCS #11 hardware module, a TPM, or any other store that an OpenSSL provider supports.
@@ -202,21 +194,21 @@ extension PrivateKey {
     /// - Throws: `.unusableKey` if the URI matches no private key, or more than one.
     public static func open(storeURI uri: String, pin: [UInt8]? = nil) throws(TrustError) -> PrivateKey {
         guard uri.utf8.count <= 4096 else { throw TrustError(.limitExceeded, "a URI of a key of more than 4096 bytes") }
-        let shown = redactedURI(uri)
-        let answer = PassphraseBox(pin)
+        let displayURI = redactedURI(uri)
+        let box = PassphraseBox(pin)
         ERR_clear_error()
         guard let method = UI_UTIL_wrap_read_pem_callback(supplyPassphrase, 0) else { throw .library("open a key store") }
         defer { UI_destroy_method(method) }
-        guard let store = OSSL_STORE_open(uri, method, answer.pointer, nil, nil) else {
+        guard let store = OSSL_STORE_open(uri, method, box.pointer, nil, nil) else {
             if uri.hasPrefix("pkcs11:"), let key = engineKey(uri, pin) { return key }
-            throw TrustError(.unusableKey, "\(shown) cannot be opened: \(openSSLReason()); is its provider configured?")
+            throw TrustError(.unusableKey, "\(displayURI) cannot be opened: \(openSSLReason()); is its provider configured?")
         }
         defer { OSSL_STORE_close(store) }
         OSSL_STORE_expect(store, OSSL_STORE_INFO_PKEY)
         var found: PrivateKey?
         var reason = ""
         var entries = 0
-        while OSSL_STORE_eof(store) == 0, entries < maximumStoreEntries {
+        while OSSL_STORE_eof(store) == 0, entries < maxStoreEntries {
             entries += 1
             ERR_clear_error()
             guard let info = OSSL_STORE_load(store) else {
@@ -230,12 +222,12 @@ extension PrivateKey {
             }
             guard found == nil else {
                 EVP_PKEY_free(key)
-                throw TrustError(.unusableKey, "\(shown) names more than one key; add an id or object to it")
+                throw TrustError(.unusableKey, "\(displayURI) names more than one key; add an id or object to it")
             }
             found = PrivateKey(adopting: key)
         }
-        withExtendedLifetime(answer) {}
-        guard let found else { throw TrustError(.unusableKey, "no private key found at \(shown)\(reason)") }
+        withExtendedLifetime(box) {}
+        guard let found else { throw TrustError(.unusableKey, "no private key found at \(displayURI)\(reason)") }
         return found
     }
 
@@ -250,7 +242,7 @@ extension PrivateKey {
     }
 
     /// Maximum number of store entries examined.
-    private static let maximumStoreEntries = 1000
+    private static let maxStoreEntries = 1000
 
     /// The URI with any embedded PIN (RFC 7512 §2.4) redacted.
     private static func redactedURI(_ uri: String) -> String {

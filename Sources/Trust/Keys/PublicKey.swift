@@ -14,12 +14,7 @@ public final class PublicKey: @unchecked Sendable {
     /// - Throws: `.malformedEncoding`.
     public init(subjectPublicKeyInfo der: [UInt8]) throws(TrustError) {
         ERR_clear_error()
-        let (found, used) = der.withUnsafeBufferPointer { buffer -> (OpaquePointer?, Int) in
-            var position = buffer.baseAddress
-            let key = d2i_PUBKEY(nil, &position, buffer.count)
-            guard let start = buffer.baseAddress, let position else { return (key, 0) }
-            return (key, position - start)
-        }
+        let (found, used) = decodeDER(der) { d2i_PUBKEY(nil, &$0, $1) }
         guard let found else { throw TrustError(.malformedEncoding, "not a public key: \(openSSLReason())") }
         handle = found
         guard used == der.count else { throw TrustError(.malformedEncoding, "trailing bytes after a public key") }
@@ -28,13 +23,7 @@ public final class PublicKey: @unchecked Sendable {
     deinit { EVP_PKEY_free(handle) }
 
     /// The key in DER (RFC 5280 §4.1.2.7): equal for equal keys. Empty for a key that cannot be written.
-    public var subjectPublicKeyInfo: [UInt8] {
-        var encoded: UnsafeMutablePointer<UInt8>?
-        let count = i2d_PUBKEY(handle, &encoded)
-        guard count > 0, let encoded else { return [] }
-        defer { mesh_OPENSSL_free(encoded) }
-        return Array(UnsafeBufferPointer(start: encoded, count: Int(count)))
-    }
+    public var subjectPublicKeyInfo: [UInt8] { encodeDER { i2d_PUBKEY(handle, &$0) } ?? [] }
 
     /// Whether `signature` (64 bytes, RFC 7518 §3.4) is this key's over `bytes`. False for keys not on P-256.
     public func verifiesES256(_ signature: [UInt8], over bytes: UnsafeRawBufferPointer) -> Bool {
@@ -127,7 +116,7 @@ enum ES256 {
     private static let halfByteCount = 32
 
     /// Whether a key is on P-256, the only curve of ES256.
-    static func fits(_ key: OpaquePointer) -> Bool {
+    static func supports(_ key: OpaquePointer) -> Bool {
         guard EVP_PKEY_is_a(key, "EC") == 1 else { return false }
         var name = [CChar](repeating: 0, count: 32)
         var length = 0
@@ -149,7 +138,7 @@ enum ES256 {
     }
 
     static func isValid(_ signature: [UInt8], over bytes: UnsafeRawBufferPointer, key: OpaquePointer) -> Bool {
-        guard signature.count == signatureByteCount, fits(key), let encoded = der(signature) else { return false }
+        guard signature.count == signatureByteCount, supports(key), let encoded = der(signature) else { return false }
         ERR_clear_error()
         guard let context = EVP_MD_CTX_new() else { return false }
         defer { EVP_MD_CTX_free(context) }
@@ -167,13 +156,13 @@ enum ES256 {
         guard let parsed else { throw .library("read its own signature") }
         defer { ECDSA_SIG_free(parsed) }
         var signature = [UInt8](repeating: 0, count: signatureByteCount)
-        let isWhole = signature.withUnsafeMutableBufferPointer { buffer -> Bool in
+        let succeeded = signature.withUnsafeMutableBufferPointer { buffer -> Bool in
             guard let start = buffer.baseAddress else { return false }
             let half = Int32(halfByteCount)
             return BN_bn2binpad(ECDSA_SIG_get0_r(parsed), start, half) == half
                 && BN_bn2binpad(ECDSA_SIG_get0_s(parsed), start + halfByteCount, half) == half
         }
-        guard isWhole else { throw .library("write a signature") }
+        guard succeeded else { throw .library("write a signature") }
         return signature
     }
 

@@ -95,28 +95,28 @@ public struct Revocation: Codable, Sendable, Equatable {
 extension Statement {
     /// Limits on a token's size and contents.
     public static let maximumBytes = 262_144
-    static let maximumRoots = 8
-    static let maximumSiteRoots = 1024
-    static let maximumSigners = 2
-    public static let maximumDomains = 256
-    public static let maximumReasonBytes = 512
+    static let maxRoots = 8
+    static let maxSiteRoots = 1024
+    static let maxSigners = 2
+    public static let maxDomains = 256
+    public static let maxReasonBytes = 512
     /// Maximum number of nodes of one site.
     public static let maximumNodes = 10_000
 
     /// Whether all names are valid and all counts are within limits.
     var isWithinLimits: Bool {
-        guard signers.count <= Self.maximumSigners, serial > 0 else { return false }
+        guard signers.count <= Self.maxSigners, serial > 0 else { return false }
         switch body {
         case .bundle(let bundle):
-            return (1...Self.maximumRoots).contains(bundle.roots.count) && bundle.siteRoots.count <= Self.maximumSiteRoots
-                && bundle.siteRoots.allSatisfy { SPIFFEID.isLabel($0.key) && $0.value.count <= Self.maximumRoots }
+            return (1...Self.maxRoots).contains(bundle.roots.count) && bundle.siteRoots.count <= Self.maxSiteRoots
+                && bundle.siteRoots.allSatisfy { SPIFFEID.isLabel($0.key) && $0.value.count <= Self.maxRoots }
         case .admission(let admission):
             return SPIFFEID.isLabel(admission.site) && (0...Self.maximumNodes).contains(admission.nodes)
-                && admission.domains.count <= Self.maximumDomains
+                && admission.domains.count <= Self.maxDomains
                 && admission.domains.allSatisfy { $0 == Admission.anyDomain || SPIFFEID.isFederation($0) }
         case .revocation(let revocation):
             return SPIFFEID.isLabel(revocation.site) && revocation.node.map(SPIFFEID.isLabel) ?? true
-                && revocation.reason.utf8.count <= Self.maximumReasonBytes && revocation.expires > revocation.revokedAt
+                && revocation.reason.utf8.count <= Self.maxReasonBytes && revocation.expires > revocation.revokedAt
         }
     }
 }

@@ -62,7 +62,7 @@ public final class TrustLedger: Sendable {
         state.withLock { state in
             for subject in ["revocation/\(site)", "revocation/\(site)/\(node)"] {
                 guard let held = state.held[subject], case .revocation(let revocation) = held.statement.body,
-                    !Self.isOver(held.statement, in: state.held, now: now)
+                    !Self.hasExpired(held.statement, in: state.held, now: now)
                 else { continue }
                 if notBefore < Int64(clamping: revocation.revokedAt) { return revocation }
                 // A site with its own authority could issue itself new certificates.
@@ -82,11 +82,13 @@ public final class TrustLedger: Sendable {
         let (statement, parsed) = try Statement.parse(token)
         guard statement.federation == federation else { throw .foreignFederation }
         let bundle = self.bundle
-        if let known = heldStatement(statement.subject), known.token == token || known.statement.serial > statement.serial {
+        if let existing = heldStatement(statement.subject),
+            existing.token == token || existing.statement.serial > statement.serial
+        {
             return nil
         }
         guard Int64(clamping: statement.issuedAt) <= now + Self.leewaySeconds else { throw .futureDated }
-        if state.withLock({ Self.isOver(statement, in: $0.held, now: now) }) { throw .expired }
+        if state.withLock({ Self.hasExpired(statement, in: $0.held, now: now) }) { throw .expired }
         try Self.check(statement, parsed, bundle, now: now)
         var next: TrustBundle?
         if case .bundle(let body) = statement.body { next = try TrustBundle(body, serial: statement.serial) }
@@ -97,7 +99,7 @@ public final class TrustLedger: Sendable {
     public func expire(now: Int64) -> Bool {
         state.withLock { state in
             let before = state.held
-            state.held = before.filter { !Self.isOver($0.value.statement, in: before, now: now) }
+            state.held = before.filter { !Self.hasExpired($0.value.statement, in: before, now: now) }
             guard state.held.count != before.count else { return false }
             state.digest = Self.digest(of: state.held)
             return true
@@ -110,8 +112,8 @@ public final class TrustLedger: Sendable {
     private func put(_ held: Held, _ bundle: TrustBundle?, now: Int64) throws(StatementRefusal) -> Bool {
         let result = state.withLock { state -> Result<Bool, StatementRefusal> in
             let subject = held.statement.subject
-            if let known = state.held[subject] {
-                guard Self.isNewer(held, than: known) else { return .success(false) }
+            if let existing = state.held[subject] {
+                guard Self.isNewer(held, than: existing) else { return .success(false) }
             } else if state.held.count >= Self.maximumStatements {
                 return .failure(.full)
             }
@@ -134,7 +136,7 @@ public final class TrustLedger: Sendable {
 
     /// Whether a statement can be dropped. A site's revocation stays past its expiry until the site is admitted again; otherwise replaying the
     /// old admission would restore the site.
-    private static func isOver(_ statement: Statement, in held: [String: Held], now: Int64) -> Bool {
+    private static func hasExpired(_ statement: Statement, in held: [String: Held], now: Int64) -> Bool {
         guard case .revocation(let revocation) = statement.body, Int64(clamping: revocation.expires) <= now else {
             return false
         }
@@ -195,7 +197,7 @@ extension Certificate {
     }
 
     /// Whether its key can sign statements, which are ES256.
-    var signsStatements: Bool { ES256.fits(publicKey.handle) }
+    var signsStatements: Bool { ES256.supports(publicKey.handle) }
 }
 
 extension TrustLedger {

@@ -69,7 +69,7 @@ public struct PeerVerifier: Sendable {
         guard let domain = domains[identity.federation] else {
             throw .otherFederation(found: identity.federation, expected: federation)
         }
-        if let reason = leaf.wrongUsage { throw .wrongUsage(reason: reason) }
+        if let reason = leaf.usageViolation { throw .wrongUsage(reason: reason) }
 
         // 2) The chain, at the current time.
         guard intermediates.count <= Self.maximumIntermediatesShown else {
@@ -184,16 +184,16 @@ enum IssuerScope: Equatable {
     case federation(String)
     case site(federation: String, site: String)
     /// The issuer has an unrecognized URI, or several, and may not certify any node.
-    case none(shown: String)
+    case none(printableURI: String)
 
     init(uris: [[UInt8]]) {
         guard let first = uris.first else {
             self = .unbounded
             return
         }
-        let shown = printable(first)
+        let printableURI = printable(first)
         guard uris.count == 1, first.allSatisfy({ (0x21...0x7e).contains($0) }) else {
-            self = .none(shown: shown)
+            self = .none(printableURI: printableURI)
             return
         }
         let parts = String(decoding: first, as: UTF8.self).split(separator: "/", omittingEmptySubsequences: false)
@@ -205,7 +205,7 @@ enum IssuerScope: Equatable {
         where parts[0] == "spiffe:" && parts[1].isEmpty && SPIFFEID.isFederation(parts[2]) && parts[3] == "site"
             && SPIFFEID.isLabel(parts[4]):
             self = .site(federation: parts[2], site: parts[4])
-        default: self = .none(shown: shown)
+        default: self = .none(printableURI: printableURI)
         }
     }
 
@@ -224,7 +224,7 @@ enum IssuerScope: Equatable {
         case .unbounded: "no URI"
         case .federation(let federation): "spiffe://\(federation)"
         case .site(let federation, let site): "spiffe://\(federation)/site/\(site)"
-        case .none(let shown): shown
+        case .none(let printableURI): printableURI
         }
     }
 }

@@ -7,7 +7,7 @@ final class TrustStore: @unchecked Sendable {
     private let handle: OpaquePointer?
 
     /// Maximum number of intermediates between a node and the root. OpenSSL's depth limit counts only those.
-    static let maximumIntermediates: Int32 = 2
+    static let maxIntermediates: Int32 = 2
     /// Security level 2 is 112 bits (SSL_CTX_set_security_level(3)).
     private static let securityLevel: Int32 = 2
 
@@ -35,25 +35,25 @@ final class TrustStore: @unchecked Sendable {
     func path(leaf: Certificate, intermediates: [Certificate], now: Int64) throws(PeerRefusal) -> Path {
         try check(leaf: leaf, intermediates: intermediates, now: now, purpose: X509_PURPOSE_SSL_SERVER) {
             (chain) throws(PeerRefusal) in
-            try checkClients(chain)
+            try checkClientPurpose(chain)
             try checkKeys(chain, of: leaf)
-            return try described(chain)
+            return try makePath(chain)
         }
     }
 
     /// Verifies an issuer's chain as of `now`; returns nil if it is valid. No authority above it may have a narrower scope, so that a site's
     /// authority cannot create a federation-wide issuer.
     func issuerFailure(_ issuer: Certificate, intermediates: [Certificate], now: Int64) -> PeerRefusal? {
-        let own = IssuerScope(uris: issuer.uriNames)
+        let issuerScope = IssuerScope(uris: issuer.uriNames)
         do throws(PeerRefusal) {
             try check(leaf: issuer, intermediates: intermediates, now: now, purpose: X509_PURPOSE_ANY) {
                 (chain) throws(PeerRefusal) in
                 try checkApproval(chain)
                 for index in 1..<max(1, mesh_X509_count(chain)) {
                     guard let above = mesh_X509_at(chain, index) else { continue }
-                    let scope = IssuerScope(uris: names(of: above, mesh_GENERAL_NAME_uri))
-                    guard scope == .unbounded || scope == own else {
-                        throw .outOfScope(issuer: scope.description, node: own.description)
+                    let scope = IssuerScope(uris: alternativeNames(of: above, mesh_GENERAL_NAME_uri))
+                    guard scope == .unbounded || scope == issuerScope else {
+                        throw .outOfScope(issuer: scope.description, node: issuerScope.description)
                     }
                 }
             }
@@ -76,7 +76,7 @@ final class TrustStore: @unchecked Sendable {
             let parameters = X509_STORE_CTX_get0_param(context)
         else { throw failed }
         X509_VERIFY_PARAM_set_time(parameters, Int(now))
-        X509_VERIFY_PARAM_set_depth(parameters, Self.maximumIntermediates)
+        X509_VERIFY_PARAM_set_depth(parameters, Self.maxIntermediates)
         X509_VERIFY_PARAM_set_auth_level(parameters, Self.securityLevel)
         X509_VERIFY_PARAM_set_flags(parameters, UInt(X509_V_FLAG_X509_STRICT))
         guard X509_VERIFY_PARAM_set_purpose(parameters, purpose) == 1 else { throw failed }
@@ -86,20 +86,20 @@ final class TrustStore: @unchecked Sendable {
     }
 
     /// The chain was verified for TLS servers. Mesh certificates are also client certificates, so the issuers must allow that too.
-    private func checkClients(_ chain: OpaquePointer) throws(PeerRefusal) {
+    private func checkClientPurpose(_ chain: OpaquePointer) throws(PeerRefusal) {
         for index in 0..<mesh_X509_count(chain)
         where X509_check_purpose(mesh_X509_at(chain, index), X509_PURPOSE_SSL_CLIENT, index > 0 ? 1 : 0) < 1 {
             throw .wrongUsage(reason: "an issuer may not sign for TLS clients")
         }
     }
 
-    private func described(_ chain: OpaquePointer) throws(PeerRefusal) -> Path {
+    private func makePath(_ chain: OpaquePointer) throws(PeerRefusal) -> Path {
         let count = mesh_X509_count(chain)
         guard count > 1 else { throw .untrustedChain(reason: "nobody signed it") }
         var scopes: [IssuerScope] = []
         for index in 1..<count {
             guard let issuer = mesh_X509_at(chain, index) else { continue }
-            scopes.append(IssuerScope(uris: names(of: issuer, mesh_GENERAL_NAME_uri)))
+            scopes.append(IssuerScope(uris: alternativeNames(of: issuer, mesh_GENERAL_NAME_uri)))
         }
         var root = [UInt8](repeating: 0, count: Digest.byteCount)
         var length: UInt32 = 0

@@ -70,10 +70,6 @@ public struct IdentityFiles: Sendable {
         guard rename(nextKeyFile, keyFile) == 0 || errno == ENOENT && access(keyFile, F_OK) == 0 else {
             throw OpenFile.failure("replace", keyFile, errno)
         }
-        let folder = open(OpenFile.directory(of: keyFile), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        if folder >= 0 {
-            fsync(folder)
-            close(folder)
-        }
+        OpenFile.syncDirectory(of: keyFile)
     }
 }

@@ -6,31 +6,31 @@ import Testing
 @Suite struct IssuerScopeTests {
     /// A federation with two sites, of which beta has a root of its own.
     struct Federation {
-        let root: Workshop.Signer
-        let siteRoot: Workshop.Signer
+        let root: TestPKI.Signer
+        let siteRoot: TestPKI.Signer
         let verifier: PeerVerifier
 
         init() throws {
-            root = try LedgerWorkshop.root("demo root")
-            siteRoot = try Workshop.authority("beta root") { $0.uris = ["spiffe://demo/site/beta"] }
+            root = try LedgerFixture.root("demo root")
+            siteRoot = try TestPKI.authority("beta root") { $0.uris = ["spiffe://demo/site/beta"] }
             verifier = PeerVerifier(
                 federation: "demo",
                 bundle: TrustBundle(
                     serial: 1, roots: [root.certificate], siteRoots: ["beta": [siteRoot.certificate]]))
         }
 
-        func issuer(_ uris: String..., below: Workshop.Signer? = nil) throws -> Workshop.Signer {
-            try Workshop.authority("issuer", below: below ?? root) { $0.uris = uris }
+        func issuer(_ uris: String..., below: TestPKI.Signer? = nil) throws -> TestPKI.Signer {
+            try TestPKI.authority("issuer", below: below ?? root) { $0.uris = uris }
         }
 
-        /// What comes of a certificate for `site`; nil: it is accepted.
-        func refusal(_ site: String, by issuer: Workshop.Signer, federation: String = "demo") throws -> PeerRefusal? {
-            let leaf = try Workshop.shared.get().leaf(by: issuer) {
+        /// Why a certificate for `site` is rejected; nil if it is accepted.
+        func refusal(_ site: String, by issuer: TestPKI.Signer, federation: String = "demo") throws -> PeerRefusal? {
+            let leaf = try TestPKI.shared.get().leaf(by: issuer) {
                 $0.uris = ["spiffe://\(federation)/site/\(site)/node/n1"]
             }
             do throws(PeerRefusal) {
                 let found = try verifier.verify(
-                    leaf: leaf, intermediates: [issuer.certificate], now: Workshop.now)
+                    leaf: leaf, intermediates: [issuer.certificate], now: TestPKI.now)
                 #expect(found.site == site)
                 return nil
             } catch { return error.withoutReason }
@@ -44,11 +44,11 @@ import Testing
         (["spiffe://demo/site/alpha/node/n1"], "alpha", false), (["https://demo"], "alpha", false),
         (["spiffe://demo", "spiffe://demo/site/alpha"], "alpha", false), ([], "alpha", true), ([], "beta", true),
     ])
-    func anIssuerSignsForWhatItsURISays(uris: [String], site: String, isGood: Bool) throws {
+    func issuerIsLimitedByItsURI(uris: [String], site: String, isAccepted: Bool) throws {
         let federation = try Federation()
-        let issuer = try Workshop.authority("issuer", below: federation.root) { $0.uris = uris }
+        let issuer = try TestPKI.authority("issuer", below: federation.root) { $0.uris = uris }
         let refusal = try federation.refusal(site, by: issuer)
-        if isGood {
+        if isAccepted {
             #expect(refusal == nil)
         } else if case .outOfScope = refusal {
         } else {
@@ -62,8 +62,8 @@ import Testing
         #expect(try federation.refusal("beta", by: federation.siteRoot) == nil)
         #expect(try federation.refusal("alpha", by: federation.siteRoot) == .untrustedChain(reason: ""))
         // An issuer below it that claims the whole federation still stands on that site's root alone.
-        let grand = try federation.issuer("spiffe://demo", below: federation.siteRoot)
-        #expect(try federation.refusal("alpha", by: grand) == .untrustedChain(reason: ""))
+        let subordinate = try federation.issuer("spiffe://demo", below: federation.siteRoot)
+        #expect(try federation.refusal("alpha", by: subordinate) == .untrustedChain(reason: ""))
         #expect(try federation.refusal("beta", by: try federation.issuer("spiffe://demo", below: federation.root)) == nil)
     }
 
@@ -72,28 +72,28 @@ import Testing
         let federation = try Federation()
         let site = try federation.issuer("spiffe://demo/site/alpha")
         let below = try federation.issuer("spiffe://demo", below: site)
-        let leaf = try Workshop.shared.get().leaf(by: below) { $0.uris = ["spiffe://demo/site/beta/node/n1"] }
+        let leaf = try TestPKI.shared.get().leaf(by: below) { $0.uris = ["spiffe://demo/site/beta/node/n1"] }
         #expect {
             try federation.verifier.verify(
-                leaf: leaf, intermediates: [below.certificate, site.certificate], now: Workshop.now)
+                leaf: leaf, intermediates: [below.certificate, site.certificate], now: TestPKI.now)
         } throws: {
             if case .outOfScope? = $0 as? PeerRefusal { true } else { false }
         }
     }
 
-    /// Another federation's nodes are what they are, by their own root alone.
-    @Test func linkedFederationsDoNotSpeakForEachOther() throws {
+    /// A linked federation's nodes are verified only against that federation's root.
+    @Test func linkedFederationsCannotCertifyEachOthersNodes() throws {
         let (ours, theirs) = (
-            try LedgerWorkshop.root("demo root"), try Workshop.authority("other") { $0.uris = ["spiffe://other"] }
+            try LedgerFixture.root("demo root"), try TestPKI.authority("other") { $0.uris = ["spiffe://other"] }
         )
         let verifier = PeerVerifier(
             federation: "demo", bundle: TrustBundle(serial: 0, roots: [ours.certificate]),
             linked: ["other": TrustBundle(serial: 0, roots: [theirs.certificate])])
-        func verify(_ federation: String, by signer: Workshop.Signer) throws -> SPIFFEID {
-            let leaf = try Workshop.shared.get().leaf(by: signer) {
+        func verify(_ federation: String, by signer: TestPKI.Signer) throws -> SPIFFEID {
+            let leaf = try TestPKI.shared.get().leaf(by: signer) {
                 $0.uris = ["spiffe://\(federation)/site/alpha/node/a1"]
             }
-            return try verifier.verify(leaf: leaf, intermediates: [], now: Workshop.now)
+            return try verifier.verify(leaf: leaf, intermediates: [], now: TestPKI.now)
         }
         #expect(try verify("demo", by: ours).federation == "demo")
         #expect(try verify("other", by: theirs).federation == "other")
@@ -102,12 +102,12 @@ import Testing
         #expect(throws: PeerRefusal.otherFederation(found: "third", expected: "demo")) { try verify("third", by: ours) }
     }
 
-    @Test func theRootOfAPathIsTold() throws {
+    @Test func proofNamesTheRoot() throws {
         let federation = try Federation()
         let issuer = try federation.issuer("spiffe://demo")
-        let leaf = try Workshop.shared.get().leaf(by: issuer)
+        let leaf = try TestPKI.shared.get().leaf(by: issuer)
         let proof = try federation.verifier.prove(
-            leaf: leaf, intermediates: [issuer.certificate], now: Workshop.now)
+            leaf: leaf, intermediates: [issuer.certificate], now: TestPKI.now)
         #expect(proof.root == federation.root.certificate.thumbprint)
     }
 }

@@ -3,52 +3,52 @@ import Testing
 
 @testable import Trust
 
-/// The pair on disk belongs together, wherever a renewal is cut short.
+/// The certificate and key on disk match, wherever a renewal is interrupted.
 @Suite struct IdentityFilesTests {
-    let scratch: Scratch
+    let scratch: ScratchDirectory
     let files: IdentityFiles
-    let workshop: Workshop
+    let pki: TestPKI
     let first: PrivateKey
 
     init() throws {
-        scratch = try Scratch()
-        workshop = try Workshop.shared.get()
+        scratch = try ScratchDirectory()
+        pki = try TestPKI.shared.get()
         files = IdentityFiles(certificateFile: scratch.path + "/node.pem", keyFile: scratch.path + "/node.key")
         first = try PrivateKey.generate()
         try first.write(pemFile: files.keyFile)
-        try workshop.leaf(key: first).write(pemFile: files.certificateFile, issuers: [workshop.stranger.certificate])
+        try pki.leaf(key: first).write(pemFile: files.certificateFile, issuers: [pki.stranger.certificate])
     }
 
     @Test func readsCertificateIssuersAndKey() throws {
         let found = try files.load()
         #expect(found.certificate.belongs(to: found.key))
-        #expect(found.issuers.map(\.thumbprint) == [workshop.stranger.certificate.thumbprint])
+        #expect(found.issuers.map(\.thumbprint) == [pki.stranger.certificate.thumbprint])
     }
 
     @Test func aRenewalReplacesBoth() throws {
         let key = try files.stageKey()
-        #expect(Scratch.mode(of: files.nextKeyFile) == 0o600)
-        let leaf = try workshop.leaf(key: key)
-        try files.commit(IdentityFiles.Identity(certificate: leaf, issuers: [workshop.root.certificate], key: key))
+        #expect(ScratchDirectory.mode(of: files.nextKeyFile) == 0o600)
+        let leaf = try pki.leaf(key: key)
+        try files.commit(IdentityFiles.Identity(certificate: leaf, issuers: [pki.root.certificate], key: key))
         let found = try files.load()
         #expect(found.certificate.thumbprint == leaf.thumbprint)
-        #expect(found.issuers.map(\.thumbprint) == [workshop.root.certificate.thumbprint])
-        #expect(Scratch.names(in: scratch.path) == ["node.key", "node.pem"])
-        #expect(Scratch.mode(of: files.keyFile) == 0o600)
+        #expect(found.issuers.map(\.thumbprint) == [pki.root.certificate.thumbprint])
+        #expect(ScratchDirectory.names(in: scratch.path) == ["node.key", "node.pem"])
+        #expect(ScratchDirectory.mode(of: files.keyFile) == 0o600)
     }
 
     /// After the key was staged, and never certified: the old pair stands, and the next try makes another key.
-    @Test func cutShortBeforeTheCertificate() throws {
+    @Test func interruptedBeforeTheCertificateIsWritten() throws {
         let staged = try files.stageKey()
         #expect(try files.load().certificate.belongs(to: first))
         let again = try files.stageKey()
-        #expect(try workshop.leaf(key: staged).belongs(to: again) == false)
+        #expect(try pki.leaf(key: staged).belongs(to: again) == false)
     }
 
     /// Between the certificate and the key's rename: the start completes it.
-    @Test func cutShortBetweenTheTwo() throws {
+    @Test func interruptedBeforeTheKeyIsRenamed() throws {
         let key = try files.stageKey()
-        let leaf = try workshop.leaf(key: key)
+        let leaf = try pki.leaf(key: key)
         try leaf.write(pemFile: files.certificateFile)
         let found = try files.load()
         #expect(found.certificate.thumbprint == leaf.thumbprint && found.certificate.belongs(to: found.key))
@@ -61,12 +61,12 @@ import Testing
         let other = try PrivateKey.generate()
         #expect {
             try files.commit(
-                IdentityFiles.Identity(certificate: try workshop.leaf(key: other), issuers: [], key: other))
+                IdentityFiles.Identity(certificate: try pki.leaf(key: other), issuers: [], key: other))
         } throws: { ($0 as? TrustError)?.code == .unusableKey }
         #expect(try files.load().certificate.belongs(to: first))
     }
 
-    @Test func twoThatDoNotBelongTogetherAreNamed() throws {
+    @Test func mismatchedPairIsReported() throws {
         try PrivateKey.generate().write(pemFile: files.keyFile)
         #expect { try files.load() } throws: {
             let error = $0 as? TrustError

@@ -9,7 +9,7 @@ import Testing
         (0.0, RenewalSchedule.Urgency.none), (0.499, .none), (0.5, .due), (0.79, .due), (0.8, .pressing), (0.999, .pressing),
         (1.0, .over), (7.0, .over),
     ])
-    func howLoudItIs(spent: Double, urgency: RenewalSchedule.Urgency) {
+    func urgencyGrowsWithAge(spent: Double, urgency: RenewalSchedule.Urgency) {
         let now = week.issuedAt + Int64((spent * 604_800).rounded())
         #expect(week.urgency(now: now) == urgency)
     }
@@ -34,23 +34,23 @@ import Testing
     }
 
     /// A certificate begins five minutes before it was issued; one that lasts no longer than that begins where it says.
-    @Test func backdatingIsNoAge() throws {
-        let workshop = try Workshop.shared.get()
+    @Test func backdatingDoesNotCountAsAge() throws {
+        let pki = try TestPKI.shared.get()
         let defaultSchedule = RenewalSchedule(
-            try workshop.leaf {
-                $0.notBefore = Workshop.now - 300
-                $0.notAfter = Workshop.now + 20
+            try pki.leaf {
+                $0.notBefore = TestPKI.now - 300
+                $0.notAfter = TestPKI.now + 20
             })
-        #expect(defaultSchedule == RenewalSchedule(issuedAt: Workshop.now, endsAt: Workshop.now + 20))
+        #expect(defaultSchedule == RenewalSchedule(issuedAt: TestPKI.now, endsAt: TestPKI.now + 20))
         let short = RenewalSchedule(
-            try workshop.leaf {
-                $0.notBefore = Workshop.now
-                $0.notAfter = Workshop.now + 20
+            try pki.leaf {
+                $0.notBefore = TestPKI.now
+                $0.notAfter = TestPKI.now + 20
             })
-        #expect(short.issuedAt == Workshop.now)
+        #expect(short.issuedAt == TestPKI.now)
     }
 
-    @Test func aLifeOfNothingIsOver() {
+    @Test func zeroLifetimeIsExpired() {
         #expect(RenewalSchedule(issuedAt: 5, endsAt: 5).spent(now: 5) == 1)
         #expect(RenewalSchedule(issuedAt: 9, endsAt: 5).urgency(now: 5) == .over)
     }

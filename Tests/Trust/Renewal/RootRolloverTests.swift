@@ -2,20 +2,20 @@ import Testing
 
 @testable import Trust
 
-/// A root takes over from another, with a node's ledger looking on.
+/// Replacing the root, as seen by a node's ledger.
 @Suite struct RootRolloverTests {
-    let scratch: Scratch
+    let scratch: ScratchDirectory
     let authority: FederationAuthority
     let oldKey: PrivateKey
     let ledger: TrustLedger
-    let now = Workshop.now
+    let now = TestPKI.now
 
     init() throws {
-        scratch = try Scratch()
-        authority = try FederationAuthority.create(federation: "demo", directory: scratch.path, now: Workshop.now)
+        scratch = try ScratchDirectory()
+        authority = try FederationAuthority.create(federation: "demo", directory: scratch.path, now: TestPKI.now)
         oldKey = try PrivateKey(pemFile: scratch.path + "/root.key")
         ledger = TrustLedger(federation: "demo", roots: [authority.root])
-        if let bundle = authority.bundle { _ = try ledger.take(bundle, now: Workshop.now) }
+        if let bundle = authority.bundle { _ = try ledger.take(bundle, now: TestPKI.now) }
     }
 
     private var newKey: PrivateKey { get throws { try PrivateKey(pemFile: RootRollover.nextKeyPath(scratch.path)) } }
@@ -47,7 +47,7 @@ import Testing
         #expect(ledger.bundle.roots.map(\.thumbprint) == [authority.root.thumbprint, new.thumbprint])
         #expect(ledger.admission(of: "alpha") != nil)
         #expect(try isTrusted())
-        // 2. The new issuer, and all that was said anew by it.
+        // 2. The new issuer, and all statements re-signed by it.
         let issuer = try rollover.switchIssuer(key: try newKey, now: now)
         try take([
             try rollover.bundleOfBoth(
@@ -71,7 +71,7 @@ import Testing
         #expect(try after.root.belongs(to: PrivateKey(pemFile: scratch.path + "/root.key")))
     }
 
-    /// What the old issuer signed ends with the old root, where nobody says it anew.
+    /// Statements of the old issuer become invalid with the old root unless they are re-signed.
     @Test func theOldIssuerEndsWithTheOldRoot() throws {
         try take([try authority.issuer.sign(.admission(Admission(site: "alpha", domains: [], nodes: 1)), now: now)])
         var rollover = try RootRollover(directory: scratch.path)
@@ -83,18 +83,18 @@ import Testing
     }
 
     /// A site that was revoked and admitted again keeps its place, and one that is revoked stays out.
-    @Test func theOrderOfWhatWasSaidIsKept() throws {
-        func say(_ body: Statement.Body, _ serial: UInt64) throws {
+    @Test func resigningPreservesTheOrderOfStatements() throws {
+        func publish(_ body: Statement.Body, _ serial: UInt64) throws {
             try take([try authority.issuer.sign(body, now: 0, previous: serial)])
         }
         func revocation(_ site: String) -> Statement.Body {
             .revocation(
                 Revocation(site: site, revokedAt: UInt64(now), expires: UInt64(now + 1000), reason: "lost"))
         }
-        try say(revocation("back"), 10)
-        try say(.admission(Admission(site: "back", domains: [], nodes: 1)), 11)
-        try say(.admission(Admission(site: "out", domains: [], nodes: 1)), 20)
-        try say(revocation("out"), 21)
+        try publish(revocation("back"), 10)
+        try publish(.admission(Admission(site: "back", domains: [], nodes: 1)), 11)
+        try publish(.admission(Admission(site: "out", domains: [], nodes: 1)), 20)
+        try publish(revocation("out"), 21)
         var rollover = try RootRollover(directory: scratch.path)
         try rollover.makeRoot(passphrase: nil, now: now)
         try take([try rollover.bundleOfBoth(key: oldKey, present: nil, serial: ledger.bundle.serial, now: now)])
@@ -104,7 +104,7 @@ import Testing
         #expect(ledger.revocation(site: "out", node: "n", notBefore: now, now: now) != nil)
     }
 
-    @Test func stepsMayBeDoneAgain() throws {
+    @Test func stepsAreIdempotent() throws {
         var rollover = try RootRollover(directory: scratch.path)
         try rollover.makeRoot(passphrase: nil, now: now)
         var again = try RootRollover(directory: scratch.path)
@@ -115,7 +115,7 @@ import Testing
     }
 
     /// Between the renames of the new issuer's two files nothing is lost.
-    @Test func aSwitchCutShortIsCompleted() throws {
+    @Test func interruptedSwitchIsCompleted() throws {
         var rollover = try RootRollover(directory: scratch.path)
         try rollover.makeRoot(passphrase: nil, now: now)
         let key = try PrivateKey.generate()
@@ -126,7 +126,7 @@ import Testing
         #expect(try rollover.switchIssuer(key: try newKey, now: now).certificate.thumbprint == certificate.thumbprint)
     }
 
-    @Test func withoutANewRootThereIsNothingToGoOnWith() throws {
+    @Test func laterStepsNeedANewRoot() throws {
         let rollover = try RootRollover(directory: scratch.path)
         #expect(throws: TrustError.self) { try rollover.switchIssuer(key: oldKey, now: now) }
         #expect(throws: TrustError.self) { try rollover.bundleOfNew(key: oldKey, present: nil, serial: 1, now: now) }

@@ -1,3 +1,5 @@
+import COpenSSL
+
 @testable import Trust
 
 /// The one URI that names a node.
@@ -34,7 +36,7 @@ extension PeerCase {
                 $0.addresses = []
             },
             leaf("two URIs", .severalIdentities) { $0.uris.append("spiffe://demo/site/alpha/node/a2") },
-            leaf("the same URI twice", .severalIdentities) { $0.uris.append(Workshop.uri) },
+            leaf("the same URI twice", .severalIdentities) { $0.uris.append(TestPKI.uri) },
             leaf("a web address besides", .severalIdentities) { $0.uris.append("https://example.org/") },
             leaf("other federation, our authority", .otherFederation(found: "other", expected: "demo")) {
                 $0.uris = ["spiffe://other/site/alpha/node/a1"]
@@ -54,8 +56,8 @@ extension PeerCase {
             "spiffe://demo/site/-alpha/node/a1", "spiffe:demo/site/alpha/node/a1", "urn:demo:alpha:a1", "",
         ].map { uri in leaf("URI \(uri)", .malformedIdentity(uri: uri)) { $0.uris = [uri] } }
         + [
-            leaf("URI with a zero byte", .malformedIdentity(uri: Workshop.uri + "?.evil")) {
-                $0.uris = [Workshop.uri + "\u{0}.evil"]
+            leaf("URI with a zero byte", .malformedIdentity(uri: TestPKI.uri + "?.evil")) {
+                $0.uris = [TestPKI.uri + "\u{0}.evil"]
             },
             leaf("URI of more than 512 bytes", .malformedIdentity(uri: "")) {
                 $0.uris = ["spiffe://demo/site/alpha/node/" + String(repeating: "a", count: 600)]
@@ -63,6 +65,35 @@ extension PeerCase {
             leaf("URI with a label of 64 bytes", .malformedIdentity(uri: "spiffe://demo/site/alpha/node/" + long)) {
                 $0.uris = ["spiffe://demo/site/alpha/node/" + long]
             },
-            leaf("URI with a line break", .malformedIdentity(uri: Workshop.uri + "?")) { $0.uris = [Workshop.uri + "\n"] },
+            leaf("URI with a line break", .malformedIdentity(uri: TestPKI.uri + "?")) { $0.uris = [TestPKI.uri + "\n"] },
         ]
+}
+
+/// What a certificate says that it may be used for.
+extension PeerCase {
+    static let usages: [PeerCase] = [
+        PeerCase("the authority itself", .notALeaf) { [$0.root.certificate] },
+        PeerCase("an issuer that names a node", .notALeaf) {
+            [try TestPKI.authority("between", below: $0.root) { $0.uris = [TestPKI.uri] }.certificate]
+        },
+        leaf("a leaf that may sign certificates", .notALeaf) {
+            $0.set(NID_key_usage, "critical,digitalSignature,keyCertSign")
+        },
+        leaf("server alone", .wrongUsage(reason: "")) { $0.set(NID_ext_key_usage, "serverAuth") },
+        leaf("client alone", .wrongUsage(reason: "")) { $0.set(NID_ext_key_usage, "clientAuth") },
+        leaf("for signing code", .wrongUsage(reason: "")) { $0.set(NID_ext_key_usage, "codeSigning") },
+        leaf("for anything", .wrongUsage(reason: "")) { $0.set(NID_ext_key_usage, "anyExtendedKeyUsage") },
+        leaf("no extended key usage", .wrongUsage(reason: "")) { $0.set(NID_ext_key_usage, nil) },
+        leaf("no key usage", .wrongUsage(reason: "")) { $0.set(NID_key_usage, nil) },
+        leaf("key usage not critical", .wrongUsage(reason: "")) { $0.set(NID_key_usage, "digitalSignature") },
+        leaf("key agreement alone", .wrongUsage(reason: "")) { $0.set(NID_key_usage, "critical,keyAgreement") },
+        leaf("may sign revocation lists", .wrongUsage(reason: "")) {
+            $0.set(NID_key_usage, "critical,digitalSignature,cRLSign")
+        },
+        leaf("both ends and mail besides", nil) { $0.set(NID_ext_key_usage, "serverAuth,clientAuth,emailProtection") },
+        leaf("key encipherment besides", nil) { $0.set(NID_key_usage, "critical,digitalSignature,keyEncipherment") },
+        leaf("no basic constraints", nil) { $0.set(NID_basic_constraints, nil) },
+        leaf("basic constraints of an authority", .notALeaf) { $0.set(NID_basic_constraints, "critical,CA:TRUE") },
+        leaf("basic constraints of an authority, not critical", .notALeaf) { $0.set(NID_basic_constraints, "CA:TRUE") },
+    ]
 }

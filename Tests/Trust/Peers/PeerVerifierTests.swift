@@ -3,22 +3,22 @@ import Testing
 
 @testable import Trust
 
-/// The certificate table: one row a way of being right or wrong.
+/// Runs the table of valid and invalid certificate chains (`PeerCase`).
 @Suite struct PeerVerifierTests {
     @Test(arguments: PeerCase.all)
     func verifies(_ row: PeerCase) throws {
-        let workshop = try Workshop.shared.get()
+        let pki = try TestPKI.shared.get()
         // As in a handshake: bytes first.
-        let bytes = try row.make(workshop)
+        let bytes = try row.make(pki)
         if row.isUnreadable {
             #expect(throws: TrustError.self) { try bytes.map { try Certificate(der: $0) } }
             return
         }
-        let shown = try bytes.map { try Certificate(der: $0) }
-        let verifier = try workshop.verifier()
+        let presented = try bytes.map { try Certificate(der: $0) }
+        let verifier = try pki.verifier()
         do throws(PeerRefusal) {
             let identity = try verifier.verify(
-                chain: shown, now: Workshop.now + row.later, expected: row.expected.map { (site: "alpha", node: $0) })
+                chain: presented, now: TestPKI.now + row.later, expected: row.expected.map { (site: "alpha", node: $0) })
             #expect(row.refusal == nil, "accepted as \(identity)")
             #expect(identity.uri == row.identity)
         } catch {
@@ -36,40 +36,40 @@ import Testing
 
     /// Two authorities are trusted while one takes over from the other; none at all trusts nobody.
     @Test func severalRootsAndNone() throws {
-        let workshop = try Workshop.shared.get()
-        let leaf = try workshop.leaf()
-        let both = PeerVerifier(federation: "demo", roots: [workshop.stranger.certificate, workshop.root.certificate])
-        #expect(try both.verify(leaf: leaf, intermediates: [], now: Workshop.now).uri == Workshop.uri)
+        let pki = try TestPKI.shared.get()
+        let leaf = try pki.leaf()
+        let both = PeerVerifier(federation: "demo", roots: [pki.stranger.certificate, pki.root.certificate])
+        #expect(try both.verify(leaf: leaf, intermediates: [], now: TestPKI.now).uri == TestPKI.uri)
         let none = PeerVerifier(federation: "demo", roots: [])
-        #expect(throws: PeerRefusal.self) { try none.verify(leaf: leaf, intermediates: [], now: Workshop.now) }
+        #expect(throws: PeerRefusal.self) { try none.verify(leaf: leaf, intermediates: [], now: TestPKI.now) }
     }
 
     /// A verifier is shared by all loops.
     @Test func manyTasksAtOnce() async throws {
-        let workshop = try Workshop.shared.get()
-        let leaf = try workshop.leaf()
-        let verifier = PeerVerifier(federation: "demo", roots: [workshop.root.certificate])
+        let pki = try TestPKI.shared.get()
+        let leaf = try pki.leaf()
+        let verifier = PeerVerifier(federation: "demo", roots: [pki.root.certificate])
         await withTaskGroup(of: Bool.self) { group in
             for _ in 0..<8 {
                 group.addTask {
                     (0..<25).allSatisfy { _ in
-                        (try? verifier.verify(leaf: leaf, intermediates: [], now: Workshop.now))?.uri == Workshop.uri
+                        (try? verifier.verify(leaf: leaf, intermediates: [], now: TestPKI.now))?.uri == TestPKI.uri
                     }
                 }
             }
-            for await isGood in group { #expect(isGood) }
+            for await isAccepted in group { #expect(isAccepted) }
         }
     }
 }
 
 extension PeerRefusal {
-    /// The library's words differ between its versions.
+    /// The refusal without OpenSSL's text, which differs between versions.
     var withoutReason: PeerRefusal {
         switch self {
         case .untrustedChain: .untrustedChain(reason: "")
         case .wrongUsage: .wrongUsage(reason: "")
         case .unsuitableKey: .unsuitableKey(reason: "")
-        // Cut where it is too long to be shown whole.
+        // The URI was truncated for display.
         case .malformedIdentity(let uri) where uri.hasSuffix("..."): .malformedIdentity(uri: "")
         default: self
         }

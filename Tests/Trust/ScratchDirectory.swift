@@ -1,7 +1,7 @@
 import Glibc
 
 /// A directory of one test, removed with it.
-final class Scratch {
+final class ScratchDirectory {
     let path: String
 
     init() throws {

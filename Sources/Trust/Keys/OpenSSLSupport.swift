@@ -39,3 +39,22 @@ func wipe(_ bytes: inout [UInt8]) {
 let noPassphrase: @convention(c) (UnsafeMutablePointer<CChar>?, Int32, Int32, UnsafeMutableRawPointer?) -> Int32 = {
     _, _, _, _ in -1
 }
+
+/// Runs one of OpenSSL's `i2d` encoders and copies its output; nil if it fails.
+func encodeDER(_ encode: (inout UnsafeMutablePointer<UInt8>?) -> Int32) -> [UInt8]? {
+    var encoded: UnsafeMutablePointer<UInt8>?
+    let count = encode(&encoded)
+    defer { mesh_OPENSSL_free(encoded) }
+    guard count > 0, let encoded else { return nil }
+    return Array(UnsafeBufferPointer(start: encoded, count: Int(count)))
+}
+
+/// Runs one of OpenSSL's `d2i` decoders. Returns the object, which the caller must free, and the number of bytes consumed.
+func decodeDER(_ der: [UInt8], _ decode: (inout UnsafePointer<UInt8>?, Int) -> OpaquePointer?) -> (OpaquePointer?, Int) {
+    der.withUnsafeBufferPointer { buffer in
+        var position = buffer.baseAddress
+        let object = decode(&position, buffer.count)
+        guard let start = buffer.baseAddress, let position else { return (object, 0) }
+        return (object, position - start)
+    }
+}

@@ -2,8 +2,8 @@ import COpenSSL
 
 @testable import Trust
 
-/// Authorities and nodes of tests, some of them odd.
-struct Workshop: Sendable {
+/// Builds authorities and node certificates for tests, including invalid ones.
+struct TestPKI: Sendable {
     struct Signer: Sendable {
         let certificate: Certificate
         let key: PrivateKey
@@ -12,7 +12,7 @@ struct Workshop: Sendable {
     static let now: Int64 = 1_800_000_000
     static let day: Int64 = 86_400
     static let uri = "spiffe://demo/site/alpha/node/a1"
-    static let shared = Result { try Workshop() }
+    static let shared = Result { try TestPKI() }
 
     /// The federation's authority, with room for issuers below it.
     let root: Signer
@@ -31,13 +31,13 @@ struct Workshop: Sendable {
         nodeKey = try PrivateKey.generate()
     }
 
-    /// The verifier of a node of ours, to which the federation's operator has said a few things.
+    /// A verifier with a site root, a linked federation and two revocations.
     func verifier() throws -> PeerVerifier {
         let ledger = TrustLedger(federation: "demo", roots: [root.certificate])
-        let issuer = try LedgerWorkshop.issuer(below: root)
-        let revocations = [LedgerWorkshop.revocation("alpha", "lost"), LedgerWorkshop.revocation("gone")]
+        let issuer = try LedgerFixture.issuer(below: root)
+        let revocations = [LedgerFixture.revocation("alpha", "lost"), LedgerFixture.revocation("gone")]
         for (index, body) in revocations.enumerated() {
-            let token = try LedgerWorkshop.token(body, serial: UInt64(index + 1), by: issuer)
+            let token = try LedgerFixture.token(body, serial: UInt64(index + 1), by: issuer)
             guard try ledger.take(token, now: Self.now) != nil else {
                 throw TrustError(.malformedToken, "the ledger did not take a revocation")
             }
@@ -64,7 +64,7 @@ struct Workshop: Sendable {
         return Signer(certificate: certificate, key: key)
     }
 
-    /// A node's certificate, right in all but what `change` does to it.
+    /// A node's certificate, valid except for what `change` does to it.
     func leaf(
         by issuer: Signer? = nil, key: PrivateKey? = nil, digest: String = "SHA256",
         change: (inout CertificateBuilder) -> Void = { _ in }
@@ -86,7 +86,7 @@ struct Workshop: Sendable {
 }
 
 extension CertificateBuilder {
-    /// Puts other words in an extension's place, or takes it out.
+    /// Replaces an extension's value; nil removes the extension.
     mutating func set(_ identifier: Int32, _ value: String?) {
         extensions.removeAll { $0.identifier == identifier }
         if let value { extensions.append((identifier, value)) }
@@ -97,21 +97,21 @@ extension CertificateBuilder {
 func weakKey() throws -> PrivateKey { try rsaKey(1024) }
 
 func rsaKey(_ bits: UInt32) throws -> PrivateKey {
-    guard let made = mesh_EVP_RSA_gen(bits) else { throw TrustError(.library, "no RSA key of \(bits) bits") }
-    return PrivateKey(adopting: made)
+    guard let created = mesh_EVP_RSA_gen(bits) else { throw TrustError(.library, "no RSA key of \(bits) bits") }
+    return PrivateKey(adopting: created)
 }
 
 func key(onCurve name: String) throws -> PrivateKey {
-    guard let made = mesh_EVP_EC_gen(name) else { throw TrustError(.library, "no key on \(name)") }
-    return PrivateKey(adopting: made)
+    guard let created = mesh_EVP_EC_gen(name) else { throw TrustError(.library, "no key on \(name)") }
+    return PrivateKey(adopting: created)
 }
 
 func edwardsKey() throws -> PrivateKey {
     guard let context = EVP_PKEY_CTX_new_from_name(nil, "ED25519", nil) else { throw TrustError(.library, "no Ed25519") }
     defer { EVP_PKEY_CTX_free(context) }
-    var made: OpaquePointer?
-    guard EVP_PKEY_keygen_init(context) == 1, EVP_PKEY_generate(context, &made) == 1, let made else {
+    var created: OpaquePointer?
+    guard EVP_PKEY_keygen_init(context) == 1, EVP_PKEY_generate(context, &created) == 1, let created else {
         throw TrustError(.library, "no Ed25519 key")
     }
-    return PrivateKey(adopting: made)
+    return PrivateKey(adopting: created)
 }
