@@ -67,8 +67,8 @@ public struct Database: ~Copyable, @unchecked Sendable {
 
     /// Like `prepare`, but caches the statement, so that frequently used SQL is parsed only once.
     public func statement(_ sql: String) throws(StorageError) -> Statement {
-        if let waiting = statementCache.take(sql) {
-            return Statement(adopting: waiting, path: path, cacheKey: sql, in: statementCache)
+        if let cached = statementCache.take(sql) {
+            return Statement(adopting: cached, path: path, cacheKey: sql, in: statementCache)
         }
         var created: OpaquePointer?
         let result = sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &created, nil)
@@ -139,7 +139,7 @@ public struct Database: ~Copyable, @unchecked Sendable {
         case SQLITE_CANTOPEN, SQLITE_PERM, SQLITE_READONLY, SQLITE_IOERR, SQLITE_FULL: code = .file
         default: code = .library
         }
-        if code == .file { DatabaseFailures.note(path) }
+        if code == .file { DatabaseFailures.record(path) }
         return StorageError(code, "\(path): \(text)")
     }
 }
@@ -248,28 +248,28 @@ public struct Statement: ~Copyable {
 final class StatementCache {
     private static let limit = 64
 
-    private var waiting: [(sql: String, handle: OpaquePointer)] = []
+    private var cached: [(sql: String, handle: OpaquePointer)] = []
 
-    deinit { for statement in waiting { sqlite3_finalize(statement.handle) } }
+    deinit { for statement in cached { sqlite3_finalize(statement.handle) } }
 
     /// Removes and returns the cached statement for `sql`, if any.
     func take(_ sql: String) -> OpaquePointer? {
         guard
-            let index = waiting.indices.last(where: {
-                waiting[$0].sql.utf8.count == sql.utf8.count && waiting[$0].sql == sql
+            let index = cached.indices.last(where: {
+                cached[$0].sql.utf8.count == sql.utf8.count && cached[$0].sql == sql
             })
         else { return nil }
-        return waiting.remove(at: index).handle
+        return cached.remove(at: index).handle
     }
 
     func put(_ handle: OpaquePointer, _ sql: String) {
         sqlite3_reset(handle)
         // Bindings hold users' names.
         sqlite3_clear_bindings(handle)
-        guard waiting.count < Self.limit else {
+        guard cached.count < Self.limit else {
             sqlite3_finalize(handle)
             return
         }
-        waiting.append((sql, handle))
+        cached.append((sql, handle))
     }
 }

@@ -1,3 +1,4 @@
+import Base
 import CSQLite
 import Glibc
 
@@ -17,20 +18,20 @@ public enum DatabaseFile {
         let isNew = access(path, F_OK) != 0
         defer { if isNew, isEmpty(path) { unlink(path) } }
         do throws(StorageError) {
-            try refuseEmpty(path)
-            try prepare(path)
-            return try checked(path, migrations, nowSeconds)
+            try rejectEmpty(path)
+            try ensurePrivateFile(path)
+            return try openAndMigrate(path, migrations, nowSeconds)
         } catch {
             guard error.code == .damaged else { throw error }
         }
-        let aside = try setAside(path, nowSeconds: nowSeconds)
-        var database = try checked(path, migrations, nowSeconds)
-        database.damagedFile = aside
+        let damagedPath = try moveAside(path, nowSeconds: nowSeconds)
+        var database = try openAndMigrate(path, migrations, nowSeconds)
+        database.damagedFile = damagedPath
         return database
     }
 
     /// SQLite would treat an empty file as a new database.
-    static func refuseEmpty(_ path: String) throws(StorageError) {
+    static func rejectEmpty(_ path: String) throws(StorageError) {
         if isEmpty(path) { throw StorageError(.damaged, "\(path) is empty") }
     }
 
@@ -40,7 +41,7 @@ public enum DatabaseFile {
     }
 
     /// Ensures that the path is a regular file that only its owner can access. SQLite gives its auxiliary files the same mode.
-    private static func prepare(_ path: String) throws(StorageError) {
+    private static func ensurePrivateFile(_ path: String) throws(StorageError) {
         var status = stat()
         if lstat(path, &status) == 0 {
             switch status.st_mode & S_IFMT {
@@ -49,21 +50,21 @@ public enum DatabaseFile {
             default: throw StorageError(.file, "\(path) is not a regular file; expected a database file")
             }
             guard status.st_mode & 0o077 != 0 else { return }
-            guard chmod(path, 0o600) == 0 else { throw failure("protect", path) }
+            guard chmod(path, 0o600) == 0 else { throw .ofFile("protect", path) }
             return
         }
         let descriptor = Glibc.open(path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw failure("make", path) }
+        guard descriptor >= 0 else { throw .ofFile("make", path) }
         close(descriptor)
     }
 
-    private static func checked(
+    private static func openAndMigrate(
         _ path: String, _ migrations: [String], _ nowSeconds: UInt64
     ) throws(StorageError) -> Database {
         let database = try Database(path: path)
         let found = try database.integer("PRAGMA user_version") ?? 0
         guard found >= 0 else { throw StorageError(.damaged, "\(path): its version is \(found)") }
-        guard found <= migrations.count else { throw newer(path, version: found, than: migrations.count) }
+        guard found <= migrations.count else { throw newerSchemaError(path, version: found, than: migrations.count) }
         try quickCheck(database)
         // Readers and the writer do not block each other, and a crash loses at most the latest writes. Deleted content is overwritten, not just
         // freed.
@@ -76,7 +77,7 @@ public enum DatabaseFile {
         }
         for version in Int(found)..<migrations.count {
             try database.transaction { (database) throws(StorageError) in
-                try database.execute(understood(migrations[version], by: sqlite3_libversion_number()))
+                try database.execute(compatibleSQL(migrations[version], for: sqlite3_libversion_number()))
                 try database.execute("PRAGMA user_version=\(version + 1)")
             }
         }
@@ -85,21 +86,21 @@ public enum DatabaseFile {
 
     /// Removes `STRICT` for SQLite before 3.37 (RHEL 9 has 3.34), which does not support it. The stored data is the same: values are always bound
     /// with their column's type, and `STRICT` only guards against bugs.
-    static func understood(_ sql: String, by library: Int32) -> String {
+    static func compatibleSQL(_ sql: String, for library: Int32) -> String {
         if library >= 3_037_000 { return sql }
         return sql.replacing(") STRICT, WITHOUT ROWID", with: ") WITHOUT ROWID").replacing(") STRICT", with: ")")
     }
 
     /// The error, with advice, for a file whose schema is newer than this program supports.
-    private static func newer(_ path: String, version: Int64, than known: Int) -> StorageError {
-        let back =
-            MigrationBackup.list(of: path).last(where: { $0.version <= known })
+    private static func newerSchemaError(_ path: String, version: Int64, than supported: Int) -> StorageError {
+        let advice =
+            MigrationBackup.list(of: path).last(where: { $0.version <= supported })
             .map { "restore the backup from before the upgrade: meshnode restore \($0.path)" }
             ?? "restore a backup (meshnode restore), or move the file away"
         return StorageError(
             .newer,
-            "\(path) was written by a later version of meshnode (its version is \(version), this program's \(known)): "
-                + "run that version, or \(back)")
+            "\(path) was written by a later version of meshnode (its version is \(version), this program's \(supported)): "
+                + "run that version, or \(advice)")
     }
 
     static func quickCheck(_ database: borrowing Database) throws(StorageError) {
@@ -109,21 +110,43 @@ public enum DatabaseFile {
         }
     }
 
-    private static func setAside(_ path: String, nowSeconds: UInt64) throws(StorageError) -> String {
-        var aside = "\(path).damaged-\(nowSeconds)"
+    private static func moveAside(_ path: String, nowSeconds: UInt64) throws(StorageError) -> String {
+        var damagedPath = "\(path).damaged-\(nowSeconds)"
         var number = 1
-        while access(aside, F_OK) == 0, number < 100 {
+        while access(damagedPath, F_OK) == 0, number < 100 {
             number += 1
-            aside = "\(path).damaged-\(nowSeconds)-\(number)"
+            damagedPath = "\(path).damaged-\(nowSeconds)-\(number)"
         }
-        guard rename(path, aside) == 0 else { throw failure("set aside", path) }
+        guard rename(path, damagedPath) == 0 else { throw .ofFile("set aside", path) }
         // These belong to the corrupt file and would corrupt the new one.
-        for side in ["-wal", "-shm", "-journal"] where access(path + side, F_OK) == 0 { rename(path + side, aside + side) }
-        try prepare(path)
-        return aside
+        for suffix in ["-wal", "-shm", "-journal"] where access(path + suffix, F_OK) == 0 {
+            rename(path + suffix, damagedPath + suffix)
+        }
+        try ensurePrivateFile(path)
+        return damagedPath
     }
 
-    private static func failure(_ verb: String, _ path: String) -> StorageError {
-        StorageError(.file, "cannot \(verb) \(path): \(String(cString: strerror(errno)))")
+}
+
+/// Accepts database writes without waiting for the disk, and buffers them while the disk is full or failing.
+public protocol DatabaseWriter: Sendable {
+    /// The file's name in the state directory.
+    var databaseName: String { get }
+    /// Number of rows, or of items that will become rows, waiting to be written.
+    var waitingCount: Int { get }
+}
+
+/// Counts file errors of all database connections since startup, such as a full disk or a lost file system. Used for metrics.
+public enum DatabaseFailures {
+    /// Keyed by file name; a node has only a few.
+    private static let counts = Locked<[String: Int]>([:])
+
+    static func record(_ path: String) {
+        let name = path.split(separator: "/").last.map(String.init) ?? path
+        counts.withLock { $0[name, default: 0] += 1 }
+    }
+
+    public static var all: [(file: String, count: Int)] {
+        counts.withLock { $0 }.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 }

@@ -1,5 +1,7 @@
 import Base
 import FoundationEssentials
+import Glibc
+import Synchronization
 import TestSupport
 import Testing
 import Trust
@@ -13,21 +15,21 @@ private let thread: StorageThread = {
     return thread
 }()
 
-/// Keeps what a log says and what it wrote.
-private final class Listener: AuditSink {
-    private let state = Locked<(entries: [AuditEntry], said: [String])>(([], []))
+/// Records an audit log's written entries and its log messages.
+private final class Recorder: AuditSink {
+    private let state = Locked<(entries: [AuditEntry], messages: [String])>(([], []))
     func take(_ entries: [AuditEntry]) { state.withLock { $0.entries += entries } }
-    func say(_ text: String) { state.withLock { $0.said.append(text) } }
+    func log(_ text: String) { state.withLock { $0.messages.append(text) } }
     var entries: [AuditEntry] { state.withLock { $0.entries } }
-    var said: [String] { state.withLock { $0.said } }
+    var messages: [String] { state.withLock { $0.messages } }
 }
 
 private func open(
-    _ folder: Folder, node: String = "a1", settings: AuditSettings = AuditSettings(), _ listener: Listener = Listener()
+    _ folder: Folder, node: String = "a1", settings: AuditSettings = AuditSettings(), _ recorder: Recorder = Recorder()
 ) throws(StorageError) -> AuditLog {
     try AuditLog(
         directory: folder.path, federation: "tests", site: "alpha", node: node, settings: settings, thread: thread,
-        sinks: [listener], log: listener.say)
+        sinks: [recorder], log: recorder.log)
 }
 
 private func check(_ folder: Folder, _ witnessed: [ChainHead] = []) throws -> AuditVerification {
@@ -53,16 +55,16 @@ private func alter(_ folder: Folder, _ sql: String, file: String = AuditFile.nam
     try database.execute(sql)
 }
 
-@Test func eachEntryHangsOnTheOneBefore() async throws {
+@Test func eachEntryIsChainedToThePreviousOne() async throws {
     let folder = try Folder()
-    let listener = Listener()
-    let log = try open(folder, listener)
+    let recorder = Recorder()
+    let log = try open(folder, recorder)
     for index in 1...20 { log.record(.operator, actor: "ops", subject: "node", detail: "step \(index)") }
     await log.flush()
     let entries = try await log.entries(after: 0, limit: 100)
     #expect(entries.map(\.sequence) == Array(1...21))
     #expect(entries.first?.detail == "the audit log begins")
-    #expect(entries == listener.entries)
+    #expect(entries == recorder.entries)
     var previous = AuditChain.genesis(federation: "tests", site: "alpha", node: "a1")
     for entry in entries {
         #expect(entry.hash == AuditChain.hash(of: entry, after: previous))
@@ -73,7 +75,7 @@ private func alter(_ folder: Folder, _ sql: String, file: String = AuditFile.nam
     #expect(report.fault == nil && report.head == log.head)
 }
 
-@Test func aHashIsAsTheDocumentSays() {
+@Test func hashMatchesTheDocumentation() {
     // Computed by an independent program: see docs/audit.md.
     let genesis = AuditChain.genesis(federation: "tests", site: "alpha", node: "a1")
     #expect(genesis.hex == "7f4c7c801990491091c19e911ca4849a8b7324736ea081f40a4d6275619ac677")
@@ -84,7 +86,7 @@ private func alter(_ folder: Folder, _ sql: String, file: String = AuditFile.nam
             == "1bcc7a9f02f0aeda027c864d65b604003305fae7703129cc6beb02d9d2b7f63d")
 }
 
-@Test func theChainGoesOnAfterARestart() async throws {
+@Test func chainContinuesAfterARestart() async throws {
     let folder = try Folder()
     var heads: [ChainHead] = []
     for index in 0..<3 {
@@ -123,7 +125,7 @@ private func alter(_ folder: Folder, _ sql: String, file: String = AuditFile.nam
         ("DELETE FROM entries", 1, "truncated"),
         ("UPDATE chain SET hash = '" + String(repeating: "0", count: 64) + "'", 1, "genesis hash"),
     ] as [(String, UInt64, String)])
-func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) async throws {
+func tamperingIsDetected(_ sql: String, _ sequence: UInt64, _ expected: String) async throws {
     let folder = try Folder()
     let log = try open(folder)
     for index in 1...9 { log.record(.policy, actor: "ops", detail: "\(index)") }
@@ -132,10 +134,10 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     try alter(folder, sql)
     let fault = try #require(try check(folder, [head]).fault)
     #expect(fault.sequence == sequence)
-    #expect(fault.message.contains(words), "\(fault.message)")
+    #expect(fault.message.contains(expected), "\(fault.message)")
 }
 
-@Test func aLogWrittenAnewIsFoundByItsWitnesses() async throws {
+@Test func witnessesDetectARewrittenLog() async throws {
     let folder = try Folder()
     let log = try open(folder)
     for index in 1...9 { log.record(.policy, actor: "ops", detail: "\(index)") }
@@ -159,13 +161,13 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     #expect(try check(folder, [witnessed[1]]).fault?.message.contains("truncated") == true)
 }
 
-@Test func fullFilesAreSetAsideAndTheChainGoesOn() async throws {
+@Test func fullFilesAreArchivedAndTheChainContinues() async throws {
     let folder = try Folder()
     var settings = AuditSettings()
-    settings.entriesInFile = 10
+    settings.entriesPerFile = 10
     settings.retainedFiles = 3
-    let listener = Listener()
-    let log = try open(folder, settings: settings, listener)
+    let recorder = Recorder()
+    let log = try open(folder, settings: settings, recorder)
     log.witness(site: "beta", node: "b1", head: ChainHead(sequence: 3, hash: SHA256Digest.zero))
     for index in 1...95 {
         log.record(.policy, actor: "ops", detail: "\(index)")
@@ -173,8 +175,8 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     }
     let files = folder.names.filter { $0.hasPrefix("audit-") }
     #expect(files.count == 3)
-    #expect(listener.entries.map(\.sequence) == Array(1...UInt64(listener.entries.count)))
-    #expect(listener.entries.contains { $0.kind == "audit" && $0.detail.contains("removed") })
+    #expect(recorder.entries.map(\.sequence) == Array(1...UInt64(recorder.entries.count)))
+    #expect(recorder.entries.contains { $0.kind == "audit" && $0.detail.contains("removed") })
     let oldest = try #require(AuditArchive.list(folder.path).first)
     #expect(try await log.entries(after: 0, limit: 1).first?.sequence == oldest.first)
     let all = try await log.entries(after: 0, limit: 1000)
@@ -195,7 +197,7 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     #expect(try check(folder).fault?.message.contains("does not continue") == true)
 }
 
-@Test func aChangeOfFilesThatWasInterruptedIsCarriedOn() async throws {
+@Test func interruptedRotationIsCompleted() async throws {
     let folder = try Folder()
     do {
         let log = try open(folder)
@@ -214,7 +216,7 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     #expect(try check(folder).fault == nil)
 }
 
-@Test func aDamagedLogIsSetAsideAndSaidSo() async throws {
+@Test func damagedLogIsMovedAsideAndReported() async throws {
     let folder = try Folder()
     do {
         let log = try open(folder)
@@ -222,11 +224,11 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
         await log.flush()
     }
     try Data(repeating: 7, count: 8192).write(to: URL(filePath: "\(folder.path)/\(AuditFile.name)"))
-    let listener = Listener()
-    let log = try open(folder, listener)
+    let recorder = Recorder()
+    let log = try open(folder, recorder)
     await log.flush()
-    #expect(listener.said.contains { $0.contains("damaged") })
-    #expect(listener.entries.first?.detail.contains("damaged") == true)
+    #expect(recorder.messages.contains { $0.contains("damaged") })
+    #expect(recorder.entries.first?.detail.contains("damaged") == true)
 }
 
 @Test func theLogOfAnotherNodeIsNotTakenOver() async throws {
@@ -238,38 +240,69 @@ func whatIsAlteredIsFound(_ sql: String, _ sequence: UInt64, _ words: String) as
     } catch { #expect(error.message.contains("alpha/a1")) }
 }
 
-@Test func whatFindsNoRoomIsCounted() async throws {
+@Test func queueOverflowIsCounted() async throws {
     let folder = try Folder()
-    let listener = Listener()
-    let log = try open(folder, listener)
+    let recorder = Recorder()
+    let log = try open(folder, recorder)
     // The storage's thread is held, so that nothing is written meanwhile.
-    let gate = DispatchGate()
-    let holder = Holder(thread: thread)
-    let held = Task { await holder.hold(gate) }
+    let gate = ThreadGate()
+    let blocker = ThreadBlocker(thread: thread)
+    let held = Task { await blocker.hold(gate) }
     gate.waitUntilHeld()
-    for index in 0..<(AuditLog.queueLimit * 3) { log.record(.policy, actor: "ops", detail: "\(index)") }
+    for index in 0..<(AuditLog.maxQueuedEvents * 3) { log.record(.policy, actor: "ops", detail: "\(index)") }
     gate.open()
     await held.value
     await log.flush()
-    let written = listener.entries.filter { $0.kind == "policy" }.count
-    let lost = listener.entries.filter { $0.kind == "audit" && $0.detail.contains("were lost") }
+    let written = recorder.entries.filter { $0.kind == "policy" }.count
+    let lost = recorder.entries.filter { $0.kind == "audit" && $0.detail.contains("were lost") }
         .compactMap { UInt64($0.detail.split(separator: " ")[0]) }.reduce(0, +)
     #expect(lost > 0)
-    #expect(UInt64(written) + lost == UInt64(AuditLog.queueLimit * 3))
+    #expect(UInt64(written) + lost == UInt64(AuditLog.maxQueuedEvents * 3))
     #expect(try check(folder).fault == nil)
 }
 
-@Test func whatLooksLikeASecretIsLeftOut() async throws {
+@Test func secretsAreRedacted() async throws {
     let folder = try Folder()
-    let listener = Listener()
-    let log = try open(folder, listener)
+    let recorder = Recorder()
+    let log = try open(folder, recorder)
     log.record(
         .operator, actor: "a\nb\u{1b}[31m", subject: "mk_alpha_0123456789ab_verysecretindeed",
         detail: "shown eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJib2IifQ.c2lnbmF0dXJl and " + String(repeating: "é", count: 2000))
     await log.flush()
-    let entry = try #require(listener.entries.last)
+    let entry = try #require(recorder.entries.last)
     #expect(entry.actor == "a b [31m")
     #expect(entry.subject == "mk_alpha_0123456789ab_(hidden)")
     #expect(entry.detail.hasPrefix("shown (hidden) and éé") && entry.detail.hasSuffix("…"))
-    #expect(entry.detail.utf8.count <= AuditText.detailBytes)
+    #expect(entry.detail.utf8.count <= AuditText.maxDetailBytes)
+}
+
+extension SHA256Digest {
+    /// The all-zero digest.
+    static var zero: SHA256Digest {
+        SHA256Digest(hex: String(repeating: "0", count: 64)) ?? Digest.sha256(UnsafeRawBufferPointer(start: nil, count: 0))
+    }
+}
+
+/// Holds a thread until it is opened.
+final class ThreadGate: Sendable {
+    private let isHeld = Atomic<Bool>(false)
+    private let isOpen = Atomic<Bool>(false)
+
+    func hold() {
+        isHeld.store(true, ordering: .releasing)
+        while !isOpen.load(ordering: .acquiring) { usleep(1000) }
+    }
+
+    func waitUntilHeld() { while !isHeld.load(ordering: .acquiring) { usleep(1000) } }
+    func open() { isOpen.store(true, ordering: .releasing) }
+}
+
+/// Occupies the storage thread until a gate opens.
+actor ThreadBlocker {
+    private let thread: StorageThread
+    nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
+
+    init(thread: StorageThread) { self.thread = thread }
+
+    func hold(_ gate: ThreadGate) { gate.hold() }
 }

@@ -13,18 +13,18 @@ private func witness(_ sequence: UInt64, _ mark: Character = "0", at: UInt64 = 0
     arguments: [
         (witness(5), nil), (witness(9), nil), (witness(3), "cut or set back"), (witness(5, "f"), "written anew"),
     ] as [(AuditWitness, String?)])
-func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ reported: AuditWitness, _ words: String?) {
+func headMustNotContradictEarlierHeads(_ reported: AuditWitness, _ expected: String?) {
     let found = reported.contradiction(to: [witness(2), witness(5)])
-    if let words { #expect(found?.contains(words) == true) } else { #expect(found == nil) }
+    if let expected { #expect(found?.contains(expected) == true) } else { #expect(found == nil) }
 }
 
 @Test func oldWitnessesGrowSparse() {
-    var kept: [AuditWitness] = []
+    var heads: [AuditWitness] = []
     for sequence in 1...20_000 {
-        kept.append(witness(UInt64(sequence)))
-        if kept.count > AuditWitness.maxHeadsPerNode { kept.remove(at: AuditWitness.evictionIndex(kept)) }
+        heads.append(witness(UInt64(sequence)))
+        if heads.count > AuditWitness.maxHeadsPerNode { heads.remove(at: AuditWitness.evictionIndex(heads)) }
     }
-    let sequences = kept.map(\.head.sequence)
+    let sequences = heads.map(\.head.sequence)
     #expect(sequences.count == AuditWitness.maxHeadsPerNode)
     #expect(sequences.first == 1 && sequences.last == 20_000)
     #expect(sequences.filter { $0 < 10_000 }.count > 8, "\(sequences)")
@@ -32,14 +32,14 @@ func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ reported: AuditWitness, _ wo
 }
 
 @Test func manyHeadsOfOneEntryAreBounded() {
-    let kept = (0..<10).map { witness(5, Character("\($0)")) }
-    #expect(AuditWitness.evictionIndex(kept) == 1)
-    // Two words on one entry are evidence: another goes first.
+    let heads = (0..<10).map { witness(5, Character("\($0)")) }
+    #expect(AuditWitness.evictionIndex(heads) == 1)
+    // Two hashes for one entry are evidence of tampering, so another head is evicted first.
     let reported = [witness(1), witness(2), witness(2, "f"), witness(3), witness(4), witness(5)]
     #expect(reported[AuditWitness.evictionIndex(reported)].head.sequence != 2)
 }
 
-@Test func aDatabaseKeepsNoMoreThanItShould() throws {
+@Test func witnessesAreInsertedDeletedAndListed() throws {
     let folder = try Folder()
     let database = try DatabaseFile.open(folder.file, migrations: AuditFile.migrations, nowSeconds: 1)
     for sequence in 1...3 { try witness(UInt64(sequence)).insert(database) }
@@ -48,7 +48,7 @@ func whatANodeSaysOfItsLogMustFitWhatItSaidBefore(_ reported: AuditWitness, _ wo
     #expect(try AuditWitness.all(database, limit: 1).map(\.head.sequence) == [1])
 }
 
-@Test func aHeadIsTakenOnceASecond() {
+@Test func atMostOneHeadIsStoredPerSecond() {
     var heads = WitnessedHeads()
     let reported = [witness(1, at: 1000), witness(1, at: 9000), witness(2, at: 1500), witness(2, at: 2000)]
     #expect(reported.map { heads.admit($0) } == [true, false, false, true])

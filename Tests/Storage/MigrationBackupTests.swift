@@ -12,7 +12,7 @@ private func open(_ folder: Folder, _ migrations: [String], _ now: UInt64) throw
     try DatabaseFile.open(folder.file, migrations: migrations, nowSeconds: now)
 }
 
-@Test func aCopyIsKeptBeforeTablesAreChanged() throws {
+@Test func backupIsMadeBeforeAMigration() throws {
     let folder = try Folder()
     do {
         let database = try open(folder, first, 1000)
@@ -22,7 +22,7 @@ private func open(_ folder: Folder, _ migrations: [String], _ now: UInt64) throw
     do { _ = try open(folder, second, 2000) }
     let copy = folder.file + ".version1-2000"
     #expect(folder.mode(copy) == 0o600)
-    // The way back is said by whoever cannot read what is there now, and works.
+    // An older version names the backup in its error, and can open that backup.
     let error = #expect(throws: StorageError.self) { _ = try open(folder, first, 2500) }
     #expect(error?.code == .newer)
     #expect(error?.message.contains("meshnode restore \(copy)") == true, "\(error?.message ?? "")")
@@ -30,19 +30,19 @@ private func open(_ folder: Folder, _ migrations: [String], _ now: UInt64) throw
     #expect(try old.integer("SELECT count(*) FROM fruit WHERE name = 'pear'") == 1)
 }
 
-@Test func oneCopyIsKeptAndNotForEver() throws {
+@Test func onlyTheNewestBackupIsRetainedUntilItExpires() throws {
     let folder = try Folder()
     do { _ = try open(folder, first, 1000) }
     do { _ = try open(folder, second, 2000) }
     do { _ = try open(folder, third, 3000) }
     #expect(folder.names.filter { $0.contains(".version") } == ["keys.db.version2-3000"])
-    do { _ = try open(folder, third, 3000 + MigrationBackup.keptSeconds) }
+    do { _ = try open(folder, third, 3000 + MigrationBackup.retentionSeconds) }
     #expect(folder.names.contains("keys.db.version2-3000"))
-    do { _ = try open(folder, third, 3001 + MigrationBackup.keptSeconds) }
+    do { _ = try open(folder, third, 3001 + MigrationBackup.retentionSeconds) }
     #expect(folder.names.allSatisfy { !$0.contains(".version") })
 }
 
-@Test func whatIsForgottenIsInNoCopy() throws {
+@Test func scrubbingRemovesBackups() throws {
     let folder = try Folder()
     do { _ = try open(folder, first, 1000) }
     let database = try open(folder, second, 2000)
@@ -51,7 +51,7 @@ private func open(_ folder: Folder, _ migrations: [String], _ now: UInt64) throw
     #expect(folder.names.allSatisfy { !$0.contains(".version") })
 }
 
-@Test func aCopyIsWholeWhileOthersWrite() throws {
+@Test func copyIsConsistentWhileOthersWrite() throws {
     let folder = try Folder()
     let database = try open(folder, first, 1000)
     try database.execute("INSERT INTO fruit VALUES ('pear')")
@@ -69,8 +69,8 @@ private func open(_ folder: Folder, _ migrations: [String], _ now: UInt64) throw
     ("keys.db.version1-1766083678", true), ("keys.db.version1-", false), ("keys.db.version0-5", false), ("keys.db", false),
     ("keys.db.version1-2-3", false), ("keys.db.damaged-5", false),
 ])
-func theNameOfACopy(_ name: String, _ isOne: Bool) {
+func backupNamesAreParsed(_ name: String, _ isOne: Bool) {
     let copy = MigrationBackup(path: "/state/\(name)")
     #expect((copy != nil) == isOne)
-    #expect(copy == nil || copy?.original == "/state/keys.db" && copy?.version == 1 && copy?.madeAt == 1_766_083_678)
+    #expect(copy == nil || copy?.original == "/state/keys.db" && copy?.version == 1 && copy?.createdAt == 1_766_083_678)
 }

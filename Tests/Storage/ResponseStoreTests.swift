@@ -19,7 +19,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
 }
 
 @Suite struct ResponseStoreTests {
-    @Test func whatIsKeptIsThereUntilItIsDeleted() async throws {
+    @Test func responseIsStoredUntilDeleted() async throws {
         let folder = try Folder()
         let store = try open(folder)
         #expect(try await store.save(response("a"), now: 1_000_000))
@@ -32,7 +32,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         #expect(folder.mode(folder.path + "/responses.db") == 0o600)
     }
 
-    @Test func anIDIsKeptOnce() async throws {
+    @Test func duplicateIDIsRejected() async throws {
         let folder = try Folder()
         let store = try open(folder)
         #expect(try await store.save(response("a"), now: 1_000_000))
@@ -40,7 +40,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         #expect(try await store.find("a", now: 1_000_000)?.owner.subject == "u")
     }
 
-    @Test func eachUserHasRoomForSome() async throws {
+    @Test func perUserLimitsEvictTheOldest() async throws {
         let folder = try Folder()
         let store = try open(folder)
         for id in ["a", "b", "c", "d"] { #expect(try await store.save(response(id), now: 1_000_000)) }
@@ -55,7 +55,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         #expect(try await store.find("f", now: 1_000_000) != nil)
     }
 
-    @Test func aFullFileTakesNothingMore() async throws {
+    @Test func fullFileRejectsNewResponses() async throws {
         let folder = try Folder()
         let store = try open(
             folder, ResponseStore.Limits(days: 2, countPerUser: 9, bytesPerUser: 1 << 20, bytes: 200_000))
@@ -67,7 +67,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         #expect(try await store.save(response("b", of: "v", text: large), now: 1_000_000))
     }
 
-    @Test func whatIsTooOldIsNotThere() async throws {
+    @Test func expiredResponseIsNotFound() async throws {
         let folder = try Folder()
         let store = try open(folder)
         #expect(try await store.save(response("a"), now: 1_000_000))
@@ -79,7 +79,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
     }
 
     @Test(arguments: ["u", "u@x.org"])
-    func allOfAUserGo(_ name: String) async throws {
+    func purgeDeletesAllResponsesOfAUser(_ name: String) async throws {
         let folder = try Folder()
         let store = try open(folder)
         for (id, user) in [("a", "u"), ("b", "u"), ("c", "v")] {

@@ -12,7 +12,7 @@ func databasesAreNotSafeOn(_ magic: UInt32, _ name: String) {
     #expect(SharedFileSystem.of(magic: magic) { nil }?.name == name)
 }
 
-/// ext4, XFS, Btrfs, tmpfs, overlayfs, ZFS, and what cannot be told.
+/// ext4, XFS, Btrfs, tmpfs, overlayfs, ZFS, and an unknown type.
 @Test(arguments: [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0] as [UInt32])
 func databasesAreSafeOn(_ magic: UInt32) {
     #expect(SharedFileSystem.of(magic: magic) { "fuse.sshfs" } == nil)
@@ -30,12 +30,12 @@ private let mounts = """
     arguments: [
         ("0:52", "sshfs"), ("0:53", nil), ("254:0", nil), ("0:54", nil), ("9:9", nil),
     ] as [(String, String?)])
-func behindFUSEItIsTheTypeThatTells(_ device: String, _ name: String?) {
+func fuseIsClassifiedByMountType(_ device: String, _ name: String?) {
     let found = SharedFileSystem.of(magic: 0x6573_5546) { SharedFileSystem.mountedType(of: device, in: mounts) }
     #expect(found?.name == name)
 }
 
-@Test func aFolderThatIsNotThereYetIsJudgedByWhereItWillBe() throws {
+@Test func missingDirectoryIsClassifiedByItsAncestor() throws {
     let folder = try Folder()
     #expect(SharedFileSystem.under(folder.path + "/a/b/c") == SharedFileSystem.under(folder.path))
     #expect(SharedFileSystem.under("/proc/self") == nil)

@@ -17,7 +17,7 @@ struct StatementReuseTests {
         for name in texts {
             for colour in texts { rows.append((name, colour, rows.count.isMultiple(of: 3) ? nil : Int64(rows.count))) }
         }
-        // The second time with a statement that waited.
+        // The second half uses the cached statement.
         for half in [rows[..<20], rows[20...]] {
             var writer = try database.statement("INSERT INTO fruit VALUES (?, ?, ?, ?)")
             for index in half.indices {
@@ -39,8 +39,8 @@ struct StatementReuseTests {
         #expect(try !statement.step())
     }
 
-    /// A statement that is used while another with the same text is under way is one of its own.
-    @Test func keptStatementsDoNotDisturbEachOther() throws {
+    /// A nested use of the same SQL gets a separate statement.
+    @Test func cachedStatementsAreIndependent() throws {
         let folder = try Folder()
         let database = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1)
         try database.execute("INSERT INTO fruit (number) VALUES (1), (2), (3)")

@@ -20,7 +20,7 @@ private func names(_ database: borrowing Database) throws(StorageError) -> [Stri
     return found
 }
 
-@Test func whatIsWrittenIsThereAfterwards() throws {
+@Test func dataSurvivesReopening() throws {
     let folder = try Folder()
     do {
         let database = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1)
@@ -46,7 +46,7 @@ private func names(_ database: borrowing Database) throws(StorageError) -> [Stri
     for name in folder.names { #expect(folder.mode(folder.path + "/" + name) == 0o600, "\(name)") }
 }
 
-@Test func versionsAreBroughtUpToDateOnce() throws {
+@Test func migrationsRunOnce() throws {
     let folder = try Folder()
     do {
         let database = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1)
@@ -59,7 +59,7 @@ private func names(_ database: borrowing Database) throws(StorageError) -> [Stri
         #expect(try statement.step())
         #expect(statement.text(0) == "green")
     }
-    // The program of before must not touch what it does not know.
+    // An older version must not touch a newer schema.
     let error = #expect(throws: StorageError.self) {
         _ = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 3)
     }
@@ -110,7 +110,7 @@ func aDamagedFileIsSetAside(_ kind: String) throws {
     #expect(folder.names == ["keys.db"])
 }
 
-@Test func aBrokenTransactionLeavesNothing() throws {
+@Test func failedTransactionIsRolledBack() throws {
     let folder = try Folder()
     let database = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1)
     let error = #expect(throws: StorageError.self) {
@@ -137,7 +137,7 @@ private actor Store {
     }
 }
 
-@Test func aStorageThreadRunsWhatIsAskedOfIt() async throws {
+@Test func storageThreadRunsActorJobs() async throws {
     let folder = try Folder()
     let thread = StorageThread()
     try thread.start()

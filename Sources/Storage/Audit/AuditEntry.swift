@@ -19,9 +19,9 @@ public struct AuditEvent: Sendable, Equatable {
 
     init(_ kind: AuditKind, actor: String, subject: String, detail: String, at: UInt64) {
         self.kind = kind
-        self.actor = AuditText.clean(actor, bytes: AuditText.nameBytes)
-        self.subject = AuditText.clean(subject, bytes: AuditText.nameBytes)
-        self.detail = AuditText.clean(detail, bytes: AuditText.detailBytes)
+        self.actor = AuditText.clean(actor, bytes: AuditText.maxNameBytes)
+        self.subject = AuditText.clean(subject, bytes: AuditText.maxNameBytes)
+        self.detail = AuditText.clean(detail, bytes: AuditText.maxDetailBytes)
         self.at = at
         firstAt = at
         count = 1
@@ -112,7 +112,7 @@ public enum AuditKind: String, Sendable, CaseIterable {
     case audit
 
     /// Whether unauthenticated parties can trigger such entries at will. Repeats are then coalesced into a count.
-    var isCounted: Bool { self == .refusal || self == .joinRefused }
+    var isCoalesced: Bool { self == .refusal || self == .joinRefused }
 }
 
 /// The audit log's hash chain. Each hash is SHA-256 over the previous hash and the entry, so changing, removing or inserting an entry changes all
@@ -121,17 +121,17 @@ public enum AuditKind: String, Sendable, CaseIterable {
 /// Canonical bytes of an entry (integers are big-endian, strings are UTF-8 with a 4-byte length prefix):
 /// `"meshnode-audit/1" ‖ previous hash (32) ‖ sequence (8) ‖ at (8) ‖ firstAt (8) ‖ count (8) ‖ kind ‖ actor ‖ subject ‖ detail`.
 public enum AuditChain {
-    private static let mark = "meshnode-audit/1"
+    private static let formatTag = "meshnode-audit/1"
 
     /// The hash that precedes a node's first entry: `"meshnode-audit/1 genesis" ‖ federation ‖ site ‖ node`.
     public static func genesis(federation: String, site: String, node: String) -> SHA256Digest {
-        var bytes = Array("\(mark) genesis".utf8)
+        var bytes = Array("\(formatTag) genesis".utf8)
         for text in [federation, site, node] { append(text, to: &bytes) }
         return bytes.withUnsafeBytes { Digest.sha256($0) }
     }
 
     static func hash(of entry: AuditEntry, after previous: SHA256Digest) -> SHA256Digest {
-        var bytes = Array(mark.utf8) + previous.bytes
+        var bytes = Array(formatTag.utf8) + previous.bytes
         bytes.reserveCapacity(
             160 + entry.kind.utf8.count + entry.actor.utf8.count + entry.subject.utf8.count + entry.detail.utf8.count)
         for number in [entry.sequence, entry.at, entry.firstAt, entry.count] { append(number, width: 8, to: &bytes) }
@@ -153,20 +153,20 @@ public enum AuditChain {
 
 /// Sanitizes text for the audit log: a single line of bounded length, with apparent secrets redacted.
 enum AuditText {
-    static let nameBytes = 256
-    static let detailBytes = 1024
+    static let maxNameBytes = 256
+    static let maxDetailBytes = 1024
 
     /// Replaces control characters with spaces, redacts secrets, and truncates at a character boundary.
     static func clean(_ text: String, bytes limit: Int) -> String {
         // Bound the work done on very long input.
         let bounded = text.utf8.count > limit * 4 ? String(text.prefix(limit * 4)) : text
-        let words = bounded.split(separator: " ", omittingEmptySubsequences: false).map(hidden)
+        let words = bounded.split(separator: " ", omittingEmptySubsequences: false).map(redacted)
         let clean = words.joined(separator: " ").withoutControlCharacters
-        return clean.utf8.count > limit ? cut(clean, limit) : clean
+        return clean.utf8.count > limit ? truncated(clean, limit) : clean
     }
 
     /// A safety net for callers that pass a secret by mistake. Recognizes API keys, signed tokens and PEM by their format.
-    private static func hidden(_ word: Substring) -> String {
+    private static func redacted(_ word: Substring) -> String {
         if word.hasPrefix("mk_") {
             let parts = word.split(separator: "_", maxSplits: 3)
             if parts.count == 4 { return parts[0...2].joined(separator: "_") + "_(hidden)" }
@@ -176,12 +176,12 @@ enum AuditText {
         return String(word)
     }
 
-    private static func cut(_ text: String, _ limit: Int) -> String {
-        var out = ""
+    private static func truncated(_ text: String, _ limit: Int) -> String {
+        var prefix = ""
         for character in text {
-            guard out.utf8.count + character.utf8.count <= limit - 3 else { break }
-            out.append(character)
+            guard prefix.utf8.count + character.utf8.count <= limit - 3 else { break }
+            prefix.append(character)
         }
-        return out + "…"
+        return prefix + "…"
     }
 }

@@ -10,7 +10,7 @@ public protocol AuditSink: Sendable {
 /// Rotation and retention settings of the audit log.
 public struct AuditSettings: Sendable, Equatable {
     /// Entries per file. A full file is archived as `audit-FIRST-LAST.db`, and the chain continues in a new one.
-    public var entriesInFile: UInt64 = 100_000
+    public var entriesPerFile: UInt64 = 100_000
     /// Number of archives to retain. Older ones are deleted, and the deletion is itself logged.
     public var retainedFiles = 50
 
@@ -24,20 +24,20 @@ public struct AuditSettings: Sendable, Equatable {
 public final class AuditLog: Sendable {
     private struct State {
         var refusals = RefusalCounter()
-        /// Events that did not fit into the queue, with all that a coalesced one stands for.
+        /// Events that did not fit into the queue; a coalesced event counts with all its repeats.
         var lost: UInt64 = 0
         var isTicking = false
         var head: ChainHead
     }
 
     /// Maximum number of events waiting to be written.
-    static let queueLimit = 4096
+    static let maxQueuedEvents = 4096
 
     let store: AuditStore
     let witnessed = Locked(WitnessedHeads())
     let log: @Sendable (String) -> Void
     private let state: Locked<State>
-    private let queue = WriteQueue<AuditEvent>(limit: queueLimit)
+    private let queue = WriteQueue<AuditEvent>(limit: maxQueuedEvents)
     private let sinks: [any AuditSink]
 
     /// Opens or creates the log.
@@ -77,7 +77,7 @@ public final class AuditLog: Sendable {
     func record(_ kind: AuditKind, actor: String, subject: String, detail: String, at now: UInt64) {
         let event = AuditEvent(kind, actor: actor, subject: subject, detail: detail, at: now)
         let (drain, tick): (Bool, Bool) = state.withLock { state in
-            let due = kind.isCounted ? state.refusals.take(event) : [event]
+            let due = kind.isCoalesced ? state.refusals.take(event) : [event]
             let drain = add(due, &state)
             let tick = !state.refusals.isEmpty && !state.isTicking
             if tick { state.isTicking = true }
@@ -89,7 +89,7 @@ public final class AuditLog: Sendable {
 
     /// Queues events, and returns true if the caller must start a writer.
     private func add(_ events: [AuditEvent], _ state: inout State) -> Bool {
-        let room = Self.queueLimit - queue.counts.held
+        let room = Self.maxQueuedEvents - queue.counts.held
         for event in events.dropFirst(room) { state.lost += event.count }
         return queue.put(Array(events.prefix(room)))
     }
@@ -99,9 +99,9 @@ public final class AuditLog: Sendable {
 
     /// Writes all queued and coalesced events, for shutdown and tests. Gives up after 2 s.
     public func flush() async {
-        settle(now: .max)
-        for _ in 0..<400 where hasWork {
-            await store.pass()
+        closeWindows(now: .max)
+        for _ in 0..<400 where queue.hasWriter {
+            await store.barrier()
             try? await Task.sleep(for: .milliseconds(5))
         }
     }
@@ -111,7 +111,7 @@ public final class AuditLog: Sendable {
     /// Writes until the queue is empty.
     private func drain() async {
         repeat {
-            let groups = queue.first(about: Self.queueLimit)
+            let groups = queue.first(about: Self.maxQueuedEvents)
             if handleOutcome(await store.append(Array(groups.joined()))) {
                 state.withLock { state in
                     queue.wrote(groups: groups.count)
@@ -154,23 +154,18 @@ public final class AuditLog: Sendable {
         }
     }
 
-    private var hasWork: Bool { queue.hasWriter }
-
-    /// Number of events waiting to be written.
-    var waiting: Int { queue.counts.held }
-
     // MARK: Coalesced refusals
 
     /// Flushes coalesced refusals when their one-minute window ends.
     private func tick() async {
         repeat {
             try? await Task.sleep(for: .milliseconds(RefusalCounter.windowMilliseconds + 100))
-            settle(now: mesh_realtime_ns() / 1_000_000)
+            closeWindows(now: mesh_realtime_ns() / 1_000_000)
         } while keepsTicking
     }
 
-    func settle(now: UInt64) {
-        let drain = state.withLock { state in add(state.refusals.settle(now: now), &state) }
+    func closeWindows(now: UInt64) {
+        let drain = state.withLock { state in add(state.refusals.closeWindows(now: now), &state) }
         if drain { Task { await self.drain() } }
     }
 
@@ -184,13 +179,13 @@ public final class AuditLog: Sendable {
 
 extension AuditLog: DatabaseWriter {
     public var databaseName: String { AuditFile.name }
-    public var waitingCount: Int { waiting }
+    public var waitingCount: Int { queue.counts.held }
 }
 
 /// Coalesces repeated refusals so that a persistent attacker cannot fill the disk. The first refusal of a kind is written at once, and repeats
-/// within the next minute become one entry with a count. Only a few kinds are tracked separately; the rest share one window.
+/// within the next minute become one entry with a count. Only a few sources are tracked separately; the rest share one window.
 ///
-/// It produces at most `2 * (kindsToldApart + 1)` entries a minute, whatever the input.
+/// It produces at most `2 * (maxDistinctKeys + 1)` entries a minute, whatever the input.
 struct RefusalCounter: Sendable {
     private struct Key: Hashable, Sendable {
         let kind: AuditKind
@@ -201,7 +196,7 @@ struct RefusalCounter: Sendable {
     private struct Window: Sendable {
         var until: UInt64
         /// The coalesced repeats after the first event.
-        var later: AuditEvent?
+        var repeats: AuditEvent?
     }
 
     static let windowMilliseconds: UInt64 = 60_000
@@ -217,7 +212,7 @@ struct RefusalCounter: Sendable {
     ///
     /// - Returns: the events to write now.
     mutating func take(_ event: AuditEvent) -> [AuditEvent] {
-        var due = settle(now: event.at)
+        var due = closeWindows(now: event.at)
         let key = Key(kind: event.kind, actor: event.actor, subject: event.subject)
         if var window = windows[key] {
             Self.count(event, in: &window)
@@ -227,8 +222,8 @@ struct RefusalCounter: Sendable {
             due.append(event)
         } else if var window = others {
             Self.count(event, in: &window)
-            window.later?.actor = "others"
-            window.later?.subject = ""
+            window.repeats?.actor = "others"
+            window.repeats?.subject = ""
             others = window
         } else {
             others = Window(until: event.at + Self.windowMilliseconds)
@@ -241,29 +236,29 @@ struct RefusalCounter: Sendable {
     ///
     /// - Parameter now: milliseconds since 1970; `.max` closes all windows.
     /// - Returns: the events to write, in a deterministic order.
-    mutating func settle(now: UInt64) -> [AuditEvent] {
+    mutating func closeWindows(now: UInt64) -> [AuditEvent] {
         var due: [AuditEvent] = []
         // A window also expires if the clock was set back, so that none stays open too long.
-        func isOver(_ window: Window) -> Bool { now >= window.until || window.until - now > Self.windowMilliseconds }
-        for (key, window) in windows where isOver(window) {
+        func hasExpired(_ window: Window) -> Bool { now >= window.until || window.until - now > Self.windowMilliseconds }
+        for (key, window) in windows where hasExpired(window) {
             windows[key] = nil
-            if let later = window.later { due.append(later) }
+            if let repeats = window.repeats { due.append(repeats) }
         }
-        if let window = others, isOver(window) {
+        if let window = others, hasExpired(window) {
             others = nil
-            if let later = window.later { due.append(later) }
+            if let repeats = window.repeats { due.append(repeats) }
         }
         return due.sorted { ($0.firstAt, $0.actor) < ($1.firstAt, $1.actor) }
     }
 
     private static func count(_ event: AuditEvent, in window: inout Window) {
-        guard var later = window.later else {
-            window.later = event
+        guard var repeats = window.repeats else {
+            window.repeats = event
             return
         }
-        later.count += 1
-        later.at = max(later.at, event.at)
-        later.detail = event.detail
-        window.later = later
+        repeats.count += 1
+        repeats.at = max(repeats.at, event.at)
+        repeats.detail = event.detail
+        window.repeats = repeats
     }
 }

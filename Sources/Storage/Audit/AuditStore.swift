@@ -35,12 +35,12 @@ actor AuditStore {
     }
 
     /// A barrier: returns once all earlier calls have finished.
-    func pass() {}
+    func barrier() {}
 
     func append(_ events: [AuditEvent]) -> Outcome {
         do throws(StorageError) {
             var notices: [String] = []
-            if mustReopen || head.sequence - start.sequence >= settings.entriesInFile { notices = try rotate() }
+            if mustReopen || head.sequence - start.sequence >= settings.entriesPerFile { notices = try rotate() }
             var last = head
             var entries: [AuditEntry] = []
             for event in events {
@@ -64,11 +64,11 @@ actor AuditStore {
             try makeNext()
             // Checkpoint the WAL into the main file, which is read-only from now on.
             try database.execute("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA journal_mode=DELETE")
-            let aside = AuditArchive.path(directory, first: start.sequence + 1, last: head.sequence)
-            guard rename(path, aside) == 0 else {
+            let archivePath = AuditArchive.path(directory, first: start.sequence + 1, last: head.sequence)
+            guard rename(path, archivePath) == 0 else {
                 throw StorageError(.file, "cannot archive \(path): \(String(cString: strerror(errno)))")
             }
-            chmod(aside, 0o400)
+            chmod(archivePath, 0o400)
             mustReopen = true
         }
         let opened = try AuditFile.open(directory, owner, nowSeconds: mesh_realtime_ns() / 1_000_000_000)

@@ -42,10 +42,10 @@ public struct AuditVerification: Sendable, Equatable {
             report.fault = Fault(
                 sequence: 1, message: "the log does not start with the genesis hash of \(owner.site)/\(owner.node)")
         }
-        var wanted = Dictionary(grouping: witnessed, by: \.sequence)
+        var unmatchedHeads = Dictionary(grouping: witnessed, by: \.sequence)
         report.witnesses = witnessed.count
-        for file in files where report.fault == nil { try report.walk(file, owner, &wanted) }
-        guard report.fault == nil, let missing = wanted.keys.filter({ $0 > report.head.sequence }).min() else {
+        for file in files where report.fault == nil { try report.verifyFile(file, owner, &unmatchedHeads) }
+        guard report.fault == nil, let missing = unmatchedHeads.keys.filter({ $0 > report.head.sequence }).min() else {
             return report
         }
         report.fault = Fault(
@@ -55,19 +55,19 @@ public struct AuditVerification: Sendable, Equatable {
         return report
     }
 
-    private mutating func walk(
-        _ path: String, _ owner: AuditOwner, _ wanted: inout [UInt64: [ChainHead]]
+    private mutating func verifyFile(
+        _ path: String, _ owner: AuditOwner, _ unmatchedHeads: inout [UInt64: [ChainHead]]
     ) throws(StorageError) {
         let database = try Database(path: path, creates: false)
-        let (found, begins) = try AuditFile.chain(database)
-        guard found == owner, begins == head else {
+        let (found, fileStart) = try AuditFile.chain(database)
+        guard found == owner, fileStart == head else {
             fault = Fault(
                 sequence: head.sequence + 1, message: "\(path) does not continue from the end of the previous file")
             return
         }
         while true {
-            let piece = try AuditFile.entries(database, after: head.sequence, limit: Self.pageSize)
-            for entry in piece {
+            let page = try AuditFile.entries(database, after: head.sequence, limit: Self.pageSize)
+            for entry in page {
                 guard entry.sequence == head.sequence + 1 else {
                     fault = Fault(sequence: head.sequence + 1, message: "entry \(head.sequence + 1) is missing")
                     return
@@ -78,7 +78,7 @@ public struct AuditVerification: Sendable, Equatable {
                     return
                 }
                 head = ChainHead(sequence: entry.sequence, hash: entry.hash)
-                if wanted.removeValue(forKey: entry.sequence)?.contains(where: { $0.hash != entry.hash }) == true {
+                if unmatchedHeads.removeValue(forKey: entry.sequence)?.contains(where: { $0.hash != entry.hash }) == true {
                     fault = Fault(
                         sequence: entry.sequence,
                         message:
@@ -86,7 +86,7 @@ public struct AuditVerification: Sendable, Equatable {
                     return
                 }
             }
-            if piece.count < Self.pageSize { return }
+            if page.count < Self.pageSize { return }
         }
     }
 }

@@ -74,14 +74,14 @@ public struct AuditWitness: Sendable, Equatable {
     static func evictionIndex(_ heads: [AuditWitness]) -> Int {
         let last = heads[heads.count - 1].head.sequence
         var best = 1
-        var least = Double.infinity
+        var smallestGap = Double.infinity
         for index in 1..<heads.count - 1 {
-            let (before, own, after) = (
+            let (before, current, after) = (
                 heads[index - 1].head.sequence, heads[index].head.sequence, heads[index + 1].head.sequence
             )
-            guard before < own, own < after else { continue }
-            let gap = Double(after - before) / Double(last - own + 1)
-            if gap < least { (best, least) = (index, gap) }
+            guard before < current, current < after else { continue }
+            let gap = Double(after - before) / Double(last - current + 1)
+            if gap < smallestGap { (best, smallestGap) = (index, gap) }
         }
         return best
     }
@@ -107,13 +107,15 @@ struct WitnessedHeads: Sendable {
     private var heads: [String: Last] = [:]
 
     /// Minimum interval between two stored heads of one node.
-    static let pauseMilliseconds: UInt64 = 1000
+    static let minIntervalMilliseconds: UInt64 = 1000
 
     /// Whether the head is new and should be stored.
     mutating func admit(_ witness: AuditWitness) -> Bool {
         let name = "\(witness.site)/\(witness.node)"
         if let last = heads[name] {
-            guard last.head != witness.head, witness.lastContactAt >= last.at + Self.pauseMilliseconds else { return false }
+            guard last.head != witness.head, witness.lastContactAt >= last.at + Self.minIntervalMilliseconds else {
+                return false
+            }
         } else if heads.count >= AuditWitness.maxNodes {
             return false
         }

@@ -2,35 +2,35 @@ import Glibc
 
 /// A copy of a database made before a schema migration and stored next to it, to allow a downgrade.
 ///
-/// `keys.db.version1-1766083678` is schema version 1 of `keys.db`, copied at that Unix time. Only the newest copy is retained, for `keptSeconds`.
+/// `keys.db.version1-1766083678` is schema version 1 of `keys.db`, copied at that Unix time. Only the newest copy is retained, for `retentionSeconds`.
 public struct MigrationBackup: Sendable, Equatable {
     public let path: String
     /// Path of the database that was copied.
     public let original: String
     public let version: Int
     /// Seconds since 1970.
-    public let madeAt: UInt64
+    public let createdAt: UInt64
 
-    public static let keptSeconds: UInt64 = 30 * 86_400
+    public static let retentionSeconds: UInt64 = 30 * 86_400
 
     /// Fails if the file name is not that of a migration backup.
     public init?(path: String) {
         guard let mark = path.ranges(of: ".version").last else { return nil }
         let numbers = path[mark.upperBound...].split(separator: "-", omittingEmptySubsequences: false)
-        guard numbers.count == 2, let version = Int(numbers[0]), version > 0, let madeAt = UInt64(numbers[1]) else {
+        guard numbers.count == 2, let version = Int(numbers[0]), version > 0, let createdAt = UInt64(numbers[1]) else {
             return nil
         }
         self.path = path
         original = String(path[..<mark.lowerBound])
         self.version = version
-        self.madeAt = madeAt
+        self.createdAt = createdAt
     }
 
-    private init(of original: String, version: Int, madeAt: UInt64) {
-        path = "\(original).version\(version)-\(madeAt)"
+    private init(of original: String, version: Int, createdAt: UInt64) {
+        path = "\(original).version\(version)-\(createdAt)"
         self.original = original
         self.version = version
-        self.madeAt = madeAt
+        self.createdAt = createdAt
     }
 
     /// The backups of a database, oldest first.
@@ -38,15 +38,15 @@ public struct MigrationBackup: Sendable, Equatable {
         let directory = original.lastIndex(of: "/").map { String(original[...$0]) } ?? ""
         let prefix = "\(original.dropFirst(directory.count)).version"
         return DirectoryNames.all(in: directory.isEmpty ? "." : directory).filter { $0.hasPrefix(prefix) }
-            .compactMap { MigrationBackup(path: directory + $0) }.sorted { $0.madeAt < $1.madeAt }
+            .compactMap { MigrationBackup(path: directory + $0) }.sorted { $0.createdAt < $1.createdAt }
     }
 
     /// Backs up a database that is about to be migrated, replacing all earlier backups.
     static func create(
         _ database: borrowing Database, version: Int, nowSeconds: UInt64
     ) throws(StorageError) {
-        let before = list(of: database.path)
-        let copy = MigrationBackup(of: database.path, version: version, madeAt: nowSeconds)
+        let earlier = list(of: database.path)
+        let copy = MigrationBackup(of: database.path, version: version, createdAt: nowSeconds)
         // An interrupted upgrade may have left this file. Older backups stay until the copy is complete.
         unlink(copy.path)
         do throws(StorageError) { try database.copy(to: copy.path) } catch {
@@ -55,12 +55,12 @@ public struct MigrationBackup: Sendable, Equatable {
                 "\(database.path) needs a migration for this version of meshnode, but the backup failed: \(error.message)"
             )
         }
-        for old in before where old != copy { unlink(old.path) }
+        for old in earlier where old != copy { unlink(old.path) }
     }
 
     static func removeOld(of original: String, nowSeconds: UInt64) {
-        guard nowSeconds > keptSeconds else { return }
-        for copy in list(of: original) where copy.madeAt < nowSeconds - keptSeconds { unlink(copy.path) }
+        guard nowSeconds > retentionSeconds else { return }
+        for copy in list(of: original) where copy.createdAt < nowSeconds - retentionSeconds { unlink(copy.path) }
     }
 
     /// Deletes all backups, because data deleted from a database must not survive in them.
@@ -123,7 +123,7 @@ extension DatabaseFile {
     ///
     /// - Throws: `.damaged` with the problem found, or `.file`.
     public static func check(_ path: String) throws(StorageError) {
-        try refuseEmpty(path)
+        try rejectEmpty(path)
         try quickCheck(try Database(path: path, creates: false))
     }
 

@@ -38,14 +38,14 @@ public struct FilePart: Sendable, Equatable {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
         guard descriptor >= 0 else { throw .ofFile("read", path) }
         defer { close(descriptor) }
-        var pieces: [[UInt8]] = []
-        for range in ranges { pieces.append(try Self.read(descriptor, range, path)) }
-        return pieces
+        var chunks: [[UInt8]] = []
+        for range in ranges { chunks.append(try Self.read(descriptor, range, path)) }
+        return chunks
     }
 
     private static func read(_ descriptor: Int32, _ range: Range<Int>, _ path: String) throws(StorageError) -> [UInt8] {
         var failure: StorageError?
-        let piece = [UInt8](unsafeUninitializedCapacity: range.count) { buffer, count in
+        let chunk = [UInt8](unsafeUninitializedCapacity: range.count) { buffer, count in
             while count < range.count {
                 let bytesRead = pread(
                     descriptor, buffer.baseAddress?.advanced(by: count), range.count - count, off_t(range.lowerBound + count)
@@ -61,7 +61,7 @@ public struct FilePart: Sendable, Equatable {
             }
         }
         if let failure { throw failure }
-        return piece
+        return chunk
     }
 }
 
@@ -70,14 +70,14 @@ extension [FilePart] {
 
     /// Reads a byte range of the concatenated parts.
     public func read(_ range: Range<Int>) throws(StorageError) -> [UInt8] {
-        var piece: [UInt8] = []
+        var chunk: [UInt8] = []
         var start = 0
         for part in self {
-            let own = range.clamped(to: start..<start + part.bytes)
-            if !own.isEmpty { piece += try part.read(own.lowerBound - start..<own.upperBound - start) }
+            let overlap = range.clamped(to: start..<start + part.bytes)
+            if !overlap.isEmpty { chunk += try part.read(overlap.lowerBound - start..<overlap.upperBound - start) }
             start += part.bytes
         }
-        return piece
+        return chunk
     }
 }
 
@@ -107,12 +107,12 @@ public final class AppendFile {
     deinit { close(descriptor) }
 
     /// - Throws: `.file`, for example on a full disk. Nothing was appended, and the call can be retried.
-    public func append(_ piece: [UInt8]) throws(StorageError) {
-        guard !piece.isEmpty else { return }
+    public func append(_ chunk: [UInt8]) throws(StorageError) {
+        guard !chunk.isEmpty else { return }
         isSynced = false
         var written = 0
-        while written < piece.count {
-            let count = piece.withUnsafeBytes {
+        while written < chunk.count {
+            let count = chunk.withUnsafeBytes {
                 write(descriptor, $0.baseAddress?.advanced(by: written), $0.count - written)
             }
             if count < 0, errno == EINTR { continue }

@@ -10,12 +10,12 @@ public struct SharedFileSystem: Equatable, Sendable {
 
     /// The shared file system that holds a path, or its nearest existing ancestor; nil if it appears to be local.
     public static func under(_ path: String) -> SharedFileSystem? {
-        var place = path
-        while access(place, F_OK) != 0, let slash = place.lastIndex(of: "/") {
-            place = slash == place.startIndex ? "/" : String(place[..<slash])
-            if place == "/" { break }
+        var existing = path
+        while access(existing, F_OK) != 0, let slash = existing.lastIndex(of: "/") {
+            existing = slash == existing.startIndex ? "/" : String(existing[..<slash])
+            if existing == "/" { break }
         }
-        return of(magic: mesh_file_system(place)) { mountedType(of: place) }
+        return of(magic: mesh_file_system(existing)) { mountedType(of: existing) }
     }
 
     /// - Parameters:
@@ -23,7 +23,8 @@ public struct SharedFileSystem: Equatable, Sendable {
     ///   - mountedType: the type in /proc/self/mountinfo, such as `fuse.sshfs`; only called if `magic` is inconclusive.
     static func of(magic: UInt32, mountedType: () -> String?) -> SharedFileSystem? {
         if let name = names[magic] { return SharedFileSystem(name: name) }
-        guard magic == fuse, let type = mountedType(), overFUSE.contains(where: { type.hasPrefix("fuse.\($0)") }) else {
+        guard magic == fuse, let type = mountedType(), sharedFUSETypes.contains(where: { type.hasPrefix("fuse.\($0)") })
+        else {
             return nil
         }
         return SharedFileSystem(name: String(type.dropFirst("fuse.".count)))
@@ -37,7 +38,7 @@ public struct SharedFileSystem: Equatable, Sendable {
     ]
     private static let fuse: UInt32 = 0x6573_5546
     /// Type prefixes of shared FUSE file systems. Other FUSE mounts, such as the overlays of rootless containers, count as local.
-    private static let overFUSE = [
+    private static let sharedFUSETypes = [
         "sshfs", "nfs", "gluster", "ceph", "beegfs", "lustre", "daos", "dfuse", "s3fs", "gcsfuse", "rclone", "juicefs",
         "mfs",
         "lizardfs", "quobyte", "weka", "davfs", "cvmfs", "afs", "smb",

@@ -46,7 +46,7 @@ public actor ResponseStore {
     ) throws(StorageError) -> Opened {
         let database = try DatabaseFile.open(path, migrations: migrations, nowSeconds: now)
         try database.execute("PRAGMA secure_delete=ON")
-        try dropOld(database, limits, now)
+        try deleteExpired(database, limits, now)
         let damaged = database.damagedFile
         return Opened(store: ResponseStore(database, thread, limits), damagedFile: damaged)
     }
@@ -62,7 +62,7 @@ public actor ResponseStore {
     public func save(_ response: StoredResponse, now: UInt64) throws(StorageError) -> Bool {
         let limits = limits
         guard response.bytes <= limits.bytesPerUser, limits.countPerUser > 0 else { return false }
-        try Self.dropOld(database, limits, now)
+        try Self.deleteExpired(database, limits, now)
         guard try usedBytes() + response.bytes <= limits.bytes else { return false }
         try database.transaction { (database) throws(StorageError) in
             var insert = try database.prepare("INSERT INTO responses VALUES(?1,?2,?3,?4,?5,?6,?7,?8,?9)")
@@ -148,7 +148,7 @@ public actor ResponseStore {
     /// Deletes expired responses.
     ///
     /// - Parameter now: seconds since 1970.
-    public func expire(now: UInt64) throws(StorageError) { try Self.dropOld(database, limits, now) }
+    public func expire(now: UInt64) throws(StorageError) { try Self.deleteExpired(database, limits, now) }
 
     // MARK: Deletion
 
@@ -156,7 +156,7 @@ public actor ResponseStore {
         Int64(clamping: now) - Int64(limits.days) * 86_400
     }
 
-    private static func dropOld(_ database: borrowing Database, _ limits: Limits, _ now: UInt64) throws(StorageError) {
+    private static func deleteExpired(_ database: borrowing Database, _ limits: Limits, _ now: UInt64) throws(StorageError) {
         try database.execute("DELETE FROM responses WHERE createdAt < \(oldest(limits, now))")
         _ = try checkpointAfterDelete(database)
     }
@@ -195,4 +195,18 @@ public struct StoredResponse: Sendable, Equatable {
     }
 
     var bytes: Int { input.utf8.count + response.utf8.count }
+}
+
+/// The user who owns a stored resource.
+public struct ResourceOwner: Codable, Sendable, Equatable {
+    public var subject: String
+    public var username: String
+    /// Proves a static token holder's ownership at another site; nil for other users, whose identity is sufficient.
+    public var proof: [UInt8]?
+
+    public init(subject: String, username: String, proof: [UInt8]? = nil) {
+        self.subject = subject
+        self.username = username
+        self.proof = proof
+    }
 }
