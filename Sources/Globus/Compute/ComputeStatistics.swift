@@ -7,8 +7,6 @@ public struct ComputeStatistics: Sendable, Equatable {
     /// Requests of any kind in the current rate limit window, and the number allowed.
     public var windowUsed = 0
     public var windowAllowed = 0
-    /// Remaining seconds for which all requests are paused after a 429.
-    public var blockedSeconds = 0.0
 
 }
 

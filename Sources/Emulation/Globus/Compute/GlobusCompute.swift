@@ -1,5 +1,4 @@
 import Base
-import Glibc
 import Transport
 
 /// The state of the emulated Globus Compute: functions, endpoints and tasks. Confined to one worker.

@@ -9,8 +9,6 @@ public struct LoginOptions: Sendable {
     public var requiredDomains: [String] = []
     /// Policies that the session must meet.
     public var requiredPolicies: [String] = []
-    /// Text shown to the user on the login page.
-    public var message: String?
     /// Whether to also request a refresh token.
     public var offline = false
 
@@ -39,7 +37,6 @@ struct LoginFlow: Sendable {
         if !options.requiredPolicies.isEmpty {
             query.append(("session_required_policies", options.requiredPolicies.joined(separator: ",")))
         }
-        if let message = options.message { query.append(("session_message", message)) }
         return "\(service.services.auth)/v2/oauth2/authorize?\(FormBody.encode(query))"
     }
 

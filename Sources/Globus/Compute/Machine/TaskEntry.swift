@@ -124,7 +124,6 @@ extension ComputeMachine {
         statistics.counters = counters
         statistics.windowUsed = window.used
         statistics.windowAllowed = window.limit
-        statistics.blockedSeconds = blockedUntil.seconds(since: now)
         for (id, activity) in endpoints {
             var endpoint = EndpointStatistics()
             endpoint.queued = activity.queued
