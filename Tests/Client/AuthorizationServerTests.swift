@@ -5,13 +5,13 @@ import Testing
 
 @Suite struct AuthorizationServerTests {
     @Test("RFC 7636, Appendix B")
-    func vector() {
+    func challengeTestVector() {
         let challenge = LoginChallenge.challenge("dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk")
         #expect(challenge == "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM")
     }
 
-    @Test("a verifier is of the form of RFC 7636 §4.1, and no two are the same")
-    func form() {
+    @Test("verifiers are unique and follow RFC 7636 §4.1")
+    func verifierFormat() {
         let verifiers = (0..<20).map { _ in LoginChallenge.verifier() }
         #expect(Set(verifiers).count == 20)
         for verifier in verifiers {
@@ -20,16 +20,16 @@ import Testing
         }
     }
 
-    @Test("the page to open asks for every scope at once, by PKCE, and for refresh tokens")
-    func page() {
+    @Test("the authorization URL requests all scopes and refresh tokens, with PKCE")
+    func authorizationURL() {
         let server = AuthorizationServer(origin: "https://auth.example", clientID: "app")
         let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk"
-        func url(anew: Bool) -> String {
+        func url(signInAnew: Bool) -> String {
             server.authorizationURL(
-                scopes: ["https://x/a", "https://x/b"], redirect: server.pageForCode, state: "st", verifier: verifier,
-                signInAnew: anew)
+                scopes: ["https://x/a", "https://x/b"], redirect: server.codePageURL, state: "st", verifier: verifier,
+                signInAnew: signInAnew)
         }
-        let page = url(anew: false)
+        let page = url(signInAnew: false)
         #expect(page.hasPrefix("https://auth.example/v2/oauth2/authorize?"))
         for field in [
             "client_id=app", "redirect_uri=https%3A%2F%2Fauth.example%2Fv2%2Fweb%2Fauth-code", "response_type=code",
@@ -39,11 +39,11 @@ import Testing
             #expect(page.split(whereSeparator: { "?&".contains($0) }).contains(Substring(field)), "\(field)")
         }
         #expect(!page.contains(verifier) && !page.contains("prompt="))
-        #expect(url(anew: true).contains("prompt=login"))
+        #expect(url(signInAnew: true).contains("prompt=login"))
     }
 
     @Test(
-        "a no is a no, and everything else is for later",
+        "rejections are permanent and other errors are transient",
         arguments: [
             (.badRequest, true), (.unauthorized, true), (.forbidden, true), (.notFound, true), (.rateLimited, false),
             (.unavailable, false), (.unreachable, false), (.protocolViolation, false),
@@ -52,4 +52,31 @@ import Testing
         let failure = AuthorizationServer.Failure(GlobusError(code, "why"))
         #expect(failure == (isRefusal ? .refused("why") : .unavailable("why")))
     }
+}
+
+@Suite struct RedirectTests {
+    private static let long = String(repeating: "c", count: 2049)
+
+    @Test(
+        "parses the query of a redirect",
+        arguments: [
+            ("code=abc&state=s", Redirect.code("abc")), ("state=s&code=a%2Bb", .code("a+b")),
+            ("code=abc&state=t", .invalid), ("code=abc", .invalid), ("", .invalid), ("state=s", .invalid),
+            ("code=&state=s", .invalid), ("code=a%0ab&state=s", .invalid), ("code=%ff&state=s", .invalid),
+            ("code=%+1&state=s", .invalid), ("code=%4&state=s", .invalid), ("code=\(long)&state=s", .invalid),
+            ("error=access_denied&state=s", .refused("access_denied")),
+            ("error=access_denied&error_description=not+you%21&state=s", .refused("access_denied: not you!")),
+            ("error=access_denied&state=t", .invalid),
+        ])
+    func query(text: String, expected: Redirect) { #expect(Redirect.read(query: text, state: "s") == expected) }
+
+    @Test(
+        "parses a pasted code or URL",
+        arguments: [
+            ("abc", Redirect.code("abc")), ("", .invalid), ("two words", .invalid), ("\u{1B}[2J", .invalid),
+            ("https://auth.globus.org/v2/web/auth-code?code=abc&state=s", .code("abc")),
+            ("https://auth.globus.org/v2/web/auth-code?code=abc&state=s#top", .code("abc")),
+            ("https://auth.globus.org/v2/web/auth-code?code=abc&state=t", .invalid),
+        ])
+    func pasted(text: String, expected: Redirect) { #expect(Redirect.read(pasted: text, state: "s") == expected) }
 }

@@ -13,7 +13,7 @@ private func invocation(_ line: String) throws -> Invocation {
 
 @Suite struct CommandLineParserTests {
     @Test(
-        "what is taken",
+        "parses valid command lines",
         arguments: [
             ("demo", Invocation(command: .demo)),
             ("up t.json5", Invocation(command: .up, positionals: ["TOPOLOGY": "t.json5"])),
@@ -81,10 +81,10 @@ private func invocation(_ line: String) throws -> Invocation {
             ),
             ("check f --json", Invocation(command: .check, flags: ["--json"], positionals: ["FILE": "f"])),
         ])
-    func takes(line: String, expected: Invocation) throws { #expect(try parse(line) == .run(expected)) }
+    func accepts(line: String, expected: Invocation) throws { #expect(try parse(line) == .run(expected)) }
 
     @Test(
-        "one clear line for what is not",
+        "rejects invalid command lines with a one-line message",
         arguments: [
             (
                 "",
@@ -132,13 +132,13 @@ private func invocation(_ line: String) throws -> Invocation {
             ("emulate inference --port 0 --model m --first-state up", "allowed: running, starting"),
             ("help upp", "unknown command \"upp\"; did you mean up?"), ("help up x", "help: found \"x\" after the command"),
         ])
-    func refuses(line: String, expected: String) {
+    func rejects(line: String, expected: String) {
         let error = #expect(throws: UsageError.self) { try parse(line) }
         #expect(error?.description.contains(expected) == true, "\(error?.description ?? "")")
         #expect(error?.description.contains("\n") == false)
     }
 
-    @Test("arguments are limited, and none breaks the line")
+    @Test("arguments are limited in number and size, and escaped in messages")
     func limits() {
         for arguments in [Array(repeating: "a", count: 257), ["check", String(repeating: "a", count: 8193)]] {
             #expect(throws: UsageError.self) { try CommandLineParser.parse(arguments) }
@@ -148,7 +148,7 @@ private func invocation(_ line: String) throws -> Invocation {
         #expect(throws: UsageError.self) { try CommandLineParser.parse(["check", ""]) }
     }
 
-    @Test("help at every level", arguments: CommandSpecification.all)
+    @Test("every command has help", arguments: CommandSpecification.all)
     func help(command: CommandSpecification) throws {
         for line in [
             "\(command.name.rawValue) --help", "\(command.name.rawValue) x -h --bogus", "help \(command.name.rawValue)",
@@ -174,14 +174,14 @@ private func invocation(_ line: String) throws -> Invocation {
     }
 
     @Test("version, and help of a group")
-    func others() throws {
+    func versionAndGroupHelp() throws {
         #expect(try parse("--version") == .version)
         guard case .help(let text) = try parse("emulate --help") else { throw UsageError(description: "no help") }
         #expect(text.contains("inference"))
     }
 
-    @Test("values come typed")
-    func typed() throws {
+    @Test("option values are converted to their types")
+    func typedValues() throws {
         let server = SimulatedServerOptions(
             timeToFirstTokenSeconds: 0.05, tokensPerSecond: 12.5, slots: 3, startupSeconds: 1, failureRate: 0.5,
             contextTokens: 100)
@@ -194,15 +194,25 @@ private func invocation(_ line: String) throws -> Invocation {
         #expect(route.positional(CommandSpecification.model) == "m" && route.flag(.json) && route.text(.tokenFile) == nil)
     }
 
-    @Test("the table is sound")
+    @Test("the command table is consistent")
     func table() {
         #expect(CommandSpecification.all.map(\.name) == CommandName.allCases)
         for command in CommandSpecification.all {
             #expect(Set(command.options.map(\.name)).count == command.options.count)
             for option in command.options {
                 #expect(option.name.hasPrefix("--") && (option.value == .flag) == option.placeholder.isEmpty)
-                if let fallback = option.fallback { #expect(option.value.validate(fallback).fits) }
+                if let fallback = option.fallback { #expect(option.value.validate(fallback).isValid) }
             }
         }
     }
+}
+
+@Test(
+    arguments: [
+        ("90s", 90), ("30m", 1800), ("2h", 7200), ("7d", 604_800), ("1s", 1), ("3650d", 315_360_000), ("0s", nil), ("", nil),
+        ("h", nil), ("2", nil), ("-2h", nil), ("2 h", nil), ("1.5h", nil), ("2h30m", nil), ("3651d", nil),
+        ("9999999999s", nil), ("٢h", nil), ("2H", nil),
+    ] as [(String, Int?)])
+func parsesDurationArguments(_ text: String, _ seconds: Int?) {
+    #expect(DurationArgument.seconds(text) == seconds)
 }

@@ -4,7 +4,7 @@ import Testing
 @testable import Client
 
 @Suite struct DrawingTests {
-    @Test func coloursAreForTerminals() {
+    @Test func usesColourOnlyOnTerminals() {
         func palette(_ isTerminal: Bool, _ environment: [String: String]) -> Bool {
             Palette(isTerminal: isTerminal, environment: { environment[$0] }).isOn
         }
@@ -13,7 +13,7 @@ import Testing
         #expect(Palette(isOn: true).paint("x", .bad) == "\u{1B}[31mx\u{1B}[0m" && Palette.plain.paint("x", .bad) == "x")
     }
 
-    @Test func columnsStandInLineWithColoursToo() {
+    @Test func colouredColumnsStayAligned() {
         var table = Table(["A", "B"])
         table.add(["wide", "x"], [0: .bad])
         table.add(["w\u{1B}[1m\u{9B}", ""])
@@ -28,19 +28,20 @@ import Testing
             (.nan, "████", "####"),
         ]
             as [(Double, String, String)])
-    func bars(share: Double, fine: String, plain: String) {
+    func bars(share: Double, unicode: String, plain: String) {
         #expect(
-            Bar.text(share, width: 4, usesUnicode: true) == fine && Bar.text(share, width: 4, usesUnicode: false) == plain)
+            Bar.text(share, width: 4, usesUnicode: true) == unicode && Bar.text(share, width: 4, usesUnicode: false) == plain
+        )
     }
 
-    @Test func aPictureIsCutWithItsColours() {
+    @Test func truncationKeepsColourSequences() {
         #expect(Screen.cut("\u{1B}[31mabc\u{1B}[0mdef", to: 4) == "\u{1B}[31mabc\u{1B}[0md")
         #expect(Screen.cut("\u{1B}[31mabc\u{1B}[0m", to: 2) == "\u{1B}[31mab\u{1B}[0m")
     }
 
-    @Test func candidatesAreDrawn() throws {
+    @Test func drawsCandidatesAsBars() throws {
         let route = try JSONDecoder().decode(
-            RouteAnswer.self,
+            RouteResponse.self,
             from: Data(
                 """
                 {"model":"m","chosen":"b","node":"b1","reason":"spill","candidates":[
@@ -49,7 +50,7 @@ import Testing
                 {"site":"c","node":"c1","state":"stopped","excluded":"it does not run there"}]}
                 """.utf8))
         #expect(
-            route.drawing(.plain, usesUnicode: false) == """
+            route.barChart(.plain, usesUnicode: false) == """
                    SITE  EXPECTED WAIT
                 >  b/b1  500 ms         ########                          spill
                    a/a1  2.00 s         ################################
@@ -58,22 +59,22 @@ import Testing
                 """)
     }
 
-    /// What ended between two samples, by the time between them; busy places first.
-    @Test func ratesOfAFrame() throws {
+    /// A rate is the increase of a counter divided by the time between the samples. The busiest rows come first.
+    @Test func computesRatesBetweenSamples() throws {
         let load = try JSONDecoder().decode(
-            LoadAnswer.self,
+            LoadResponse.self,
             from: Data(
                 """
                 {"sites":[{"site":"a","node":"a1","models":[{"id":"m","slots":4,"running":1,"waiting":0,"timeToFirstTokenSeconds":0.25}]},
                 {"site":"a","node":"a2","models":[{"id":"m","slots":4,"running":3,"waiting":2}]},
                 {"site":"b","node":"b1","models":[{"id":"m","slots":4,"running":0,"waiting":0}]}]}
                 """.utf8))
-        let place = TopSample.Place(model: "m", site: "a")
-        let gone = TopSample.Place(model: "m", site: "gone")
-        let before = TopSample(at: 10, load: load, sums: [place: .init(requests: 5, failures: 0, tokens: 100)])
+        let key = TopSample.ModelSite(model: "m", site: "a")
+        let gone = TopSample.ModelSite(model: "m", site: "gone")
+        let before = TopSample(at: 10, load: load, counters: [key: .init(requests: 5, failures: 0, tokens: 100)])
         let now = TopSample(
             at: 12, load: load,
-            sums: [place: .init(requests: 9, failures: 1, tokens: 300), gone: .init(requests: 1, failures: 0, tokens: 8)])
+            counters: [key: .init(requests: 9, failures: 1, tokens: 300), gone: .init(requests: 1, failures: 0, tokens: 8)])
         let rows = TopFrame(before, now).rows
         #expect(rows.map(\.site) == ["a", "gone", "b"])
         #expect(rows[0].requestsPerSecond == 2 && rows[0].tokensPerSecond == 100 && rows[0].failuresPerSecond == 0.5)

@@ -7,46 +7,46 @@ import Transport
 @testable import Client
 @testable import Host
 
-/// What an authorization server answers to refresh tokens, and which it was shown.
+/// A fake authorization server that records the refresh tokens it receives.
 final class ScriptedServer: Sendable {
-    private let asked = Locked<[String]>([])
-    private let answer: @Sendable (Int) throws(AuthorizationServer.Failure) -> [String: StoredToken]
+    private let received = Locked<[String]>([])
+    private let respond: @Sendable (Int) throws(AuthorizationServer.Failure) -> [String: StoredToken]
 
-    /// - Parameter answer: to the question of that number, from 0.
-    init(_ answer: @escaping @Sendable (Int) throws(AuthorizationServer.Failure) -> [String: StoredToken]) {
-        self.answer = answer
+    /// - Parameter respond: returns the result of the request with this index.
+    init(_ respond: @escaping @Sendable (Int) throws(AuthorizationServer.Failure) -> [String: StoredToken]) {
+        self.respond = respond
     }
 
     convenience init(_ tokens: [String: StoredToken]) {
         self.init { (_) throws(AuthorizationServer.Failure) in tokens }
     }
 
-    /// One that nobody should ask.
-    static var silent: ScriptedServer {
+    /// A server that the test expects to receive no request.
+    static var unused: ScriptedServer {
         ScriptedServer { (_) throws(AuthorizationServer.Failure) in throw .refused("asked without need") }
     }
 
-    var shown: [String] { asked.withLock { $0 } }
+    var receivedTokens: [String] { received.withLock { $0 } }
 
     func refresh(_ token: String) throws(AuthorizationServer.Failure) -> [String: StoredToken] {
-        let number = asked.withLock { asked in
-            asked.append(token)
-            return asked.count - 1
+        let number = received.withLock { received in
+            received.append(token)
+            return received.count - 1
         }
-        return try answer(number)
+        return try respond(number)
     }
 }
 
-/// Counts over threads.
+/// A thread-safe counter.
 private final class Counter: Sendable {
     private let count = Atomic<Int>(0)
 
     func add() { count.add(1, ordering: .sequentiallyConsistent) }
 
-    /// Blocks until that many are counted; false if they are not within half a minute.
-    func reaches(_ wanted: Int) -> Bool {
+    /// Blocks until the count reaches `target`. Returns false after 30 s.
+    func reaches(_ target: Int) -> Bool {
         for _ in 0..<30_000 {
-            if count.load(ordering: .sequentiallyConsistent) >= wanted { return true }
+            if count.load(ordering: .sequentiallyConsistent) >= target { return true }
             usleep(1000)
         }
         return false
@@ -58,11 +58,11 @@ private final class Counter: Sendable {
         "server-a": StoredToken(accessToken: "A2", refreshToken: "RA2", scope: "scope-a", expires: 272_201)
     ]
 
-    private let scratch: StoreScratch
+    private let scratch: TemporaryTokenStore
 
     init() throws {
-        scratch = try StoreScratch()
-        try scratch.keep(["f": .twoSites(expires: 100_000)])
+        scratch = try TemporaryTokenStore()
+        try scratch.save(["f": .twoSites(expires: 100_000)])
     }
 
     private func provider(_ server: ScriptedServer, now: Int64) -> LoginTokenProvider {
@@ -76,14 +76,14 @@ private final class Counter: Sendable {
         try scratch.store.read().federations["f"]?.tokens[resource]
     }
 
-    @Test("while there is time the stored one is given, and nobody is asked")
+    @Test("a fresh token is returned without a request")
     func fresh() throws {
-        let server = ScriptedServer.silent
+        let server = ScriptedServer.unused
         let issued = try provider(server, now: 99_400).token(node: "https://b.example", federation: nil)
-        #expect(issued.token.accessToken == "B" && issued.warning == nil && server.shown.isEmpty)
+        #expect(issued.token.accessToken == "B" && issued.warning == nil && server.receivedTokens.isEmpty)
     }
 
-    @Test("near its end it is renewed, stored, and the other site's left alone")
+    @Test("an expiring token is renewed and stored; other tokens are unchanged")
     func renews() throws {
         let server = ScriptedServer(Self.renewed)
         let provider = provider(server, now: 99_401)
@@ -91,22 +91,22 @@ private final class Counter: Sendable {
         #expect(issued.token == StoredToken(accessToken: "A2", refreshToken: "RA2", scope: "scope-a", expires: 272_201))
         #expect(try stored() == issued.token && stored("server-b")?.accessToken == "B")
         #expect(try provider.token(node: nil, federation: nil).token.accessToken == "A2")
-        #expect(server.shown == ["RA"])
+        #expect(server.receivedTokens == ["RA"])
     }
 
     @Test("renewed on demand")
     func forced() throws {
         let server = ScriptedServer(Self.renewed)
-        #expect(try provider(server, now: 0).token(node: nil, federation: nil, renewed: true).token.accessToken == "A2")
+        #expect(try provider(server, now: 0).token(node: nil, federation: nil, forceRenewal: true).token.accessToken == "A2")
     }
 
-    @Test("many at once renew once")
-    func oneFlight() async throws {
+    @Test("concurrent commands renew only once")
+    func concurrentRenewal() async throws {
         let commands = 6
-        let decided = Counter()
+        let readyToRenew = Counter()
         let server = ScriptedServer { (number) throws(AuthorizationServer.Failure) in
-            // Answered once all have read the old token and look at the clock: each means to renew it.
-            guard number == 0, decided.reaches(commands) else { throw .refused("used twice, or asked alone") }
+            // Respond only after every command has read the old token and the clock, so that all of them want to renew it.
+            guard number == 0, readyToRenew.reaches(commands) else { throw .refused("used twice, or asked alone") }
             return Self.renewed
         }
         let store = scratch.store
@@ -114,11 +114,11 @@ private final class Counter: Sendable {
             for _ in 0..<commands {
                 group.addTask {
                     await withCheckedContinuation { continuation in
-                        // A thread each: who waits for the lock of the file blocks.
+                        // One thread per command, because waiting for the file lock blocks.
                         startThread(name: "command") {
                             var isFirst = true
                             let now = {
-                                if isFirst { decided.add() }
+                                if isFirst { readyToRenew.add() }
                                 isFirst = false
                                 return Int64(99_500)
                             }
@@ -133,11 +133,11 @@ private final class Counter: Sendable {
             }
             return await group.reduce(into: Set()) { $0.insert($1) }
         }
-        #expect(tokens == ["A2"] && server.shown.count == 1)
+        #expect(tokens == ["A2"] && server.receivedTokens.count == 1)
     }
 
-    @Test("a refresh token that is not replaced goes on, and so does the scope")
-    func kept() throws {
+    @Test("the refresh token and scope are kept if the response omits them")
+    func omittedFields() throws {
         let server = ScriptedServer([
             "server-a": StoredToken(accessToken: "A2", refreshToken: nil, scope: "", expires: 100_500)
         ])
@@ -151,7 +151,7 @@ private final class Counter: Sendable {
             (nil, "invalid_grant"),
             (StoredToken(accessToken: "A2", refreshToken: nil, scope: "less", expires: 200_000), "was revoked"),
         ])
-    func ended(token: StoredToken?, words: String) throws {
+    func ended(token: StoredToken?, message: String) throws {
         let server = ScriptedServer { (_) throws(AuthorizationServer.Failure) in
             guard let token else { throw .refused("invalid_grant") }
             return ["server-a": token]
@@ -160,40 +160,40 @@ private final class Counter: Sendable {
             try provider(server, now: 99_500).token(node: nil, federation: nil)
         }
         #expect(failure?.message.contains("run: meshnode login --node https://a.example") == true)
-        #expect(failure?.message.contains(words) == true && failure?.exitCode == 1)
+        #expect(failure?.message.contains(message) == true && failure?.exitCode == 1)
         #expect(try stored()?.accessToken == "A")
     }
 
     @Test(
-        "while the authorization server is away the old one does, to its end", arguments: [(99_999, true), (100_000, false)])
-    func away(now: Int64, isGiven: Bool) throws {
+        "the old token is used until expiry if the server is unavailable", arguments: [(99_999, true), (100_000, false)])
+    func serverUnavailable(now: Int64, isReturned: Bool) throws {
         let server = ScriptedServer { (_) throws(AuthorizationServer.Failure) in throw .unavailable("no route") }
         let issued = try? provider(server, now: now).token(node: nil, federation: nil)
-        #expect((issued != nil) == isGiven)
-        #expect(issued?.warning?.contains("no route") ?? !isGiven)
+        #expect((issued != nil) == isReturned)
+        #expect(issued?.warning?.contains("no route") ?? !isReturned)
     }
 
-    @Test("without a refresh token it is given to its end", arguments: [(99_999, true), (100_000, false)])
-    func unrenewable(now: Int64, isGiven: Bool) throws {
+    @Test("a token without a refresh token is used until expiry", arguments: [(99_999, true), (100_000, false)])
+    func unrenewable(now: Int64, isReturned: Bool) throws {
         var login = FederationLogin.twoSites(expires: 100_000)
         login.tokens["server-a"]?.refreshToken = nil
-        try scratch.keep(["f": login])
-        let issued = try? provider(ScriptedServer.silent, now: now).token(node: nil, federation: nil)
-        #expect((issued != nil) == isGiven)
+        try scratch.save(["f": login])
+        let issued = try? provider(ScriptedServer.unused, now: now).token(node: nil, federation: nil)
+        #expect((issued != nil) == isReturned)
     }
 
-    @Test("no consent for a site is said")
+    @Test("missing consent for a site is reported")
     func withoutConsent() throws {
         var login = FederationLogin.twoSites()
         login.tokens["server-b"] = nil
-        try scratch.keep(["f": login])
+        try scratch.save(["f": login])
         let failure = #expect(throws: CommandFailure.self) {
-            try provider(ScriptedServer.silent, now: 0).token(node: "https://b.example", federation: nil)
+            try provider(ScriptedServer.unused, now: 0).token(node: "https://b.example", federation: nil)
         }
         #expect(failure?.message.contains("not for site b") == true)
     }
 
-    // MARK: Nodes that are not known
+    // MARK: Unknown nodes
 
     private func discovery(_ apis: [String], server: String = "https://auth.example", federation: String = "f")
         -> NodeDiscovery
@@ -205,9 +205,9 @@ private final class Counter: Sendable {
                 scopes: [SiteScope(site: "a", scope: "scope-a", apis: apis)]))
     }
 
-    @Test("a new node is learnt from a known one")
-    func learns() throws {
-        var provider = provider(ScriptedServer.silent, now: 0)
+    @Test("a new node is discovered through a known one")
+    func discoversNode() throws {
+        var provider = provider(ScriptedServer.unused, now: 0)
         let discovered = discovery(["https://a.example", "https://new.example"])
         provider.discover = { (node) throws(CommandFailure) in
             guard node == "https://a.example" else { throw CommandFailure(exitCode: 1, message: "asked \(node)") }
@@ -217,13 +217,13 @@ private final class Counter: Sendable {
         #expect(try scratch.store.read().federations["f"]?.site(of: "https://new.example") != nil)
     }
 
-    @Test("a node is not believed about itself: it could ask for another site's token")
+    @Test("an unknown node cannot vouch for itself to obtain a site's token")
     func impostor() throws {
-        var provider = provider(ScriptedServer.silent, now: 0)
-        let lie = discovery(["https://evil.example"])
+        var provider = provider(ScriptedServer.unused, now: 0)
+        let forged = discovery(["https://evil.example"])
         provider.discover = { (node) throws(CommandFailure) in
             guard node == "https://evil.example" else { throw CommandFailure(exitCode: 1, message: "away") }
-            return lie
+            return forged
         }
         let failure = #expect(throws: CommandFailure.self) {
             try provider.token(node: "https://evil.example", federation: nil)
@@ -232,10 +232,10 @@ private final class Counter: Sendable {
     }
 
     @Test(
-        "a known node that speaks of another federation or login teaches nothing",
+        "discovery data of another federation or authorization server is ignored",
         arguments: [("https://auth.example", "g"), ("https://other.example", "f")])
     func changed(server: String, federation: String) throws {
-        var provider = provider(ScriptedServer.silent, now: 0)
+        var provider = provider(ScriptedServer.unused, now: 0)
         let discovered = discovery(["https://new.example"], server: server, federation: federation)
         provider.discover = { (_) throws(CommandFailure) in discovered }
         #expect(throws: CommandFailure.self) { try provider.token(node: "https://new.example", federation: nil) }

@@ -13,7 +13,7 @@ import Testing
         }
     }
 
-    @Test func pagesSayWhatHelpSays() throws {
+    @Test func pagesMatchTheHelp() throws {
         let pages = Dictionary(uniqueKeysWithValues: ManualPage.all.map { ($0.name, $0.text) })
         #expect(pages.count == CommandSpecification.all.count + 1)
         let status = try #require(pages["meshnode-status"])
@@ -22,7 +22,7 @@ import Testing
         #expect(report.contains("(required)"))
     }
 
-    @Test func textIsNothingButText() {
+    @Test func escapesRoffSyntax() {
         #expect(ManualPage.escaped(".\\-'") == "\\&.\\e\\-\\(aq")
     }
 }

@@ -5,7 +5,7 @@ import Testing
 @testable import Client
 @testable import Host
 
-/// A federation in which nothing is wrong, to be broken at one place.
+/// A healthy federation. Each test changes one detail.
 private let mesh = """
     {"federation":"f","self":{"site":"a","node":"a1"},"at":"2026-12-19T12:00:00Z","sites":[
     {"site":"a","nodes":[{"node":"a1","state":"alive","draining":false,"version":"1.0","certificateExpires":"2026-12-23T12:00:00Z"}],
@@ -23,8 +23,8 @@ private let health = """
     {"site":"b","node":"b1","clockAheadSeconds":0.2,"stateFreeBytes":99999999999,"heldEntries":3}]}
     """
 
-private func read<Answer: Decodable>(_ text: String) throws -> Answer {
-    try JSONDecoder().decode(Answer.self, from: Data(text.utf8))
+private func read<Value: Decodable>(_ text: String) throws -> Value {
+    try JSONDecoder().decode(Value.self, from: Data(text.utf8))
 }
 
 private func findings(replacing old: String = "", with new: String = "") throws -> [Finding] {
@@ -36,10 +36,10 @@ private func findings(replacing old: String = "", with new: String = "") throws 
 }
 
 @Suite struct MeshFindingsTests {
-    @Test func nothingIsWrong() throws { #expect(try findings().isEmpty) }
+    @Test func healthyMeshHasNoFindings() throws { #expect(try findings().isEmpty) }
 
     @Test(
-        "each thing that is wrong is said, with what to do",
+        "each problem is reported with advice",
         arguments: [
             (#""b1","state":"alive""#, #""b1","state":"dead""#, .fail, "node", "b/b1 is dead"),
             (#""b1","state":"alive""#, #""b1","state":"unreachable""#, .fail, "node", "b/b1 is unreachable"),
@@ -81,19 +81,21 @@ private func findings(replacing old: String = "", with new: String = "") throws 
                 .warn, "version", "1.0 at a/a1; 1.1 at b/b1"
             ),
         ] as [(String, String, Finding.Level, String, String)])
-    func wrong(old: String, new: String, level: Finding.Level, name: String, what: String) throws {
+    func reportsProblem(old: String, new: String, level: Finding.Level, name: String, what: String) throws {
         let found = try findings(replacing: old, with: new)
         let finding = try #require(found.first { $0.what.contains(what) }, "\(found)")
         #expect(finding.level == level && finding.name == name && finding.advice?.isEmpty == false)
     }
 
-    /// With `m` at both sites, where each has answered 50 requests.
-    private func judge(failedAttempts: [Int], seen: Int = 0, mesh text: String = mesh) throws -> [Finding] {
-        var health: HealthAnswer = try read(health)
+    /// The findings if both sites offer `m` and each has answered 50 requests.
+    private func findingsWithFailures(failedAttempts: [Int], failedRequests: Int = 0, mesh text: String = mesh) throws
+        -> [Finding]
+    {
+        var health: HealthResponse = try read(health)
         var catalog: CatalogAnswer = try read(catalog)
         catalog.models = [.init(id: "m", sites: catalog.models.flatMap(\.sites))]
         var total = RequestCounts(model: "m")
-        (total.answered, total.failures, total.users, total.reason) = (100, seen, 2, "it is full")
+        (total.answered, total.failures, total.users, total.reason) = (100, failedRequests, 2, "it is full")
         health.outcomes =
             [total]
             + zip(["a", "b"], failedAttempts).map { site, failed in
@@ -106,13 +108,17 @@ private func findings(replacing old: String = "", with new: String = "") throws 
 
     @Test(arguments: [([0, 50], ["b"]), ([50, 6], ["a"]), ([0, 4], []), ([50, 50], [])] as [([Int], [String])])
     func aSiteIsNamedIfItFailsMuchMoreThanOthers(failed: [Int], named: [String]) throws {
-        #expect(try judge(failedAttempts: failed).compactMap(\.site) == named)
+        #expect(try findingsWithFailures(failedAttempts: failed).compactMap(\.site) == named)
     }
 
-    @Test func whatHarmsUsersComesFirst() throws {
+    @Test func sortsByImpactOnUsers() throws {
         let dead = mesh.replacing(#""b1","state":"alive""#, with: #""b1","state":"dead""#)
-        #expect(try judge(failedAttempts: [], seen: 100, mesh: dead).map(\.alert) == ["requestsFail", "nodeLost"])
-        #expect(try judge(failedAttempts: [], seen: 1, mesh: dead).map(\.alert) == ["nodeLost", nil])
+        #expect(
+            try findingsWithFailures(failedAttempts: [], failedRequests: 100, mesh: dead).map(\.alert) == [
+                "requestsFail", "nodeLost",
+            ])
+        #expect(
+            try findingsWithFailures(failedAttempts: [], failedRequests: 1, mesh: dead).map(\.alert) == ["nodeLost", nil])
     }
 
     @Test(arguments: [("dead", 1), ("left", 0)])
@@ -128,11 +134,11 @@ private func findings(replacing old: String = "", with new: String = "") throws 
         #expect(found.count == count && found.allSatisfy { $0.site == "c" && $0.since == "2026-12-19T09:00:00Z" })
     }
 
-    @Test func aDrainedSiteIsNoReserve() throws {
+    @Test func drainedSiteDoesNotCountAsAvailable() throws {
         let drained = mesh.replacing(
             #""b1","state":"alive","draining":false"#, with: #""b1","state":"alive","draining":true"#)
         #expect(
-            try judge(failedAttempts: [], mesh: drained).map(\.what) == [
+            try findingsWithFailures(failedAttempts: [], mesh: drained).map(\.what) == [
                 "b/b1 is draining", "m is down to its last site, a",
             ])
     }
@@ -148,15 +154,14 @@ private func findings(replacing old: String = "", with new: String = "") throws 
         #expect(table.text(.plain, columns: 40).hasSuffix("twice\n--wide adds ADDRESS\n"))
     }
 
-    /// What a node sends must not draw on the terminal.
-    @Test func theScreenIsText() throws {
-        let answer: TopologyAnswer = try read(mesh.replacing(#""id":"n""#, with: #""id":"n\u001b[2J\u009b1m""#))
-        let text = StatusCommand.text(answer, [.fail("node", "x\u{1B}[2J")], .plain)
+    @Test func statusStripsControlCharacters() throws {
+        let topology: TopologyAnswer = try read(mesh.replacing(#""id":"n""#, with: #""id":"n\u001b[2J\u009b1m""#))
+        let text = StatusCommand.text(topology, [.fail("node", "x\u{1B}[2J")], .plain)
         #expect(!text.unicodeScalars.contains { $0.value == 0x1B || $0.value == 0x9B })
         #expect(text.contains("2 sites, 2 nodes alive, 3 of 6 slots busy"))
     }
 
-    @Test func whatGoesWithASite() throws {
+    @Test func computesTheImpactOfLosingASite() throws {
         let loss = try SiteLoss(
             try read(mesh.replacing(#""node":"a1","state""#, with: #""node":"a1","via":["b/b1"],"state""#)), "b")
         #expect(loss.models == [SiteLoss.Model(id: "n", sites: [], slotsBefore: 2, slotsAfter: 0)])

@@ -4,14 +4,14 @@ import Testing
 @testable import Configuration
 @testable import Host
 
-private func answer(_ authentication: String) -> [UInt8] {
+private func document(_ authentication: String) -> [UInt8] {
     Array(#"{"federation":"f","site":"a","node":"n","version":"1","authentication":\#(authentication)}"#.utf8)
 }
 
 @Suite struct NodeDiscoveryTests {
-    @Test("where to log in")
+    @Test("reads the login parameters")
     func login() throws {
-        let body = answer(
+        let body = document(
             #"""
             {"methods":["globus"],"authorizationServer":"https://Auth.globus.org/","nativeClientId":"app",
              "scopes":[{"site":"a","scope":"s","apis":["https://a.example"]}],"more":1}
@@ -21,7 +21,7 @@ private func answer(_ authentication: String) -> [UInt8] {
         #expect(login.sites == [SiteScope(site: "a", scope: "s", apis: ["https://a.example"])])
     }
 
-    private static func naming(
+    private static func globusLogin(
         _ server: String = "https://x", client: String = "c", scope: String = "s", api: String = "http://a"
     )
         -> String
@@ -30,40 +30,40 @@ private func answer(_ authentication: String) -> [UInt8] {
     }
 
     @Test(
-        "what is not followed",
+        "rejects missing or unsafe login parameters",
         arguments: [
             (#"{"methods":["static"]}"#, "has no login"),
             (#"{"methods":[],"authorizationServer":"https://x","nativeClientId":"c","scopes":[]}"#, "has no login"),
-            (naming("http://auth.example"), "not https"), (naming("https://u@auth.example"), "not https"),
-            (naming("https://auth.example/path"), "not https"), (naming("file:///etc/passwd"), "not https"),
-            (naming(client: "a b"), "cannot be used"), (naming(scope: "a b"), "cannot be used"),
-            (naming(scope: "a\\u001b"), "cannot be used"), (naming(scope: ""), "cannot be used"),
+            (globusLogin("http://auth.example"), "not https"), (globusLogin("https://u@auth.example"), "not https"),
+            (globusLogin("https://auth.example/path"), "not https"), (globusLogin("file:///etc/passwd"), "not https"),
+            (globusLogin(client: "a b"), "cannot be used"), (globusLogin(scope: "a b"), "cannot be used"),
+            (globusLogin(scope: "a\\u001b"), "cannot be used"), (globusLogin(scope: ""), "cannot be used"),
         ])
-    func refused(authentication: String, words: String) throws {
-        let discovery = try NodeDiscovery.read(answer(authentication), from: "http://n")
+    func refused(authentication: String, message: String) throws {
+        let discovery = try NodeDiscovery.read(document(authentication), from: "http://n")
         let failure = #expect(throws: CommandFailure.self) { try discovery.login(at: "http://n") }
-        #expect(failure?.message.contains(words) == true && failure?.exitCode == 1, "\(failure?.message ?? "")")
+        #expect(failure?.message.contains(message) == true && failure?.exitCode == 1, "\(failure?.message ?? "")")
     }
 
     @Test(
-        "without TLS on this machine alone",
+        "allows plain HTTP on loopback addresses",
         arguments: ["http://127.0.0.1:80", "http://127.9.9.9", "http://[::1]:1", "http://localhost"])
     func loopback(server: String) throws {
         #expect(throws: Never.self) {
-            try NodeDiscovery.read(answer(Self.naming(server)), from: "http://n").login(at: "http://n")
+            try NodeDiscovery.read(document(Self.globusLogin(server)), from: "http://n").login(at: "http://n")
         }
     }
 
     @Test(
-        "what is no node's answer",
+        "rejects a body that is not a discovery document",
         arguments: ["", "<html>", "[]", "{}", #"{"federation":"f\u001b","site":"a","node":"n","authentication":{}}"#])
-    func strange(body: String) {
+    func invalidDocument(body: String) {
         #expect(throws: CommandFailure.self) { try NodeDiscovery.read(Array(body.utf8), from: "http://n") }
     }
 
-    @Test("what one site says wrongly does not shut the others out")
-    func partly() throws {
-        let body = answer(
+    @Test("skips the invalid entries of other sites")
+    func invalidEntries() throws {
+        let body = document(
             #"""
             {"authorizationServer":"https://x","nativeClientId":"c","scopes":[
              {"site":"b","scope":"two words","apis":[]},{"site":"a","scope":"s","apis":["javascript:1","http://a"]}]}
@@ -73,7 +73,7 @@ private func answer(_ authentication: String) -> [UInt8] {
     }
 
     @Test(
-        "addresses are compared by what they mean",
+        "origins are normalized",
         arguments: [
             ("https://A.example", "https://a.example"), ("https://a.example:443/", "https://a.example"),
             ("http://a.example:80", "http://a.example"), ("http://a.example:443", "http://a.example:443"),

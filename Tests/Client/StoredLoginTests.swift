@@ -4,7 +4,7 @@ import Testing
 @testable import Host
 
 extension FederationLogin {
-    /// A login at two sites, each with a token of its own, renewable, until `expires`.
+    /// A login at two sites, each with its own renewable token.
     static func twoSites(expires: Int64 = 100_000) -> FederationLogin {
         FederationLogin(
             node: "https://a.example", site: "a", authorizationServer: "https://auth.example", clientID: "app",
@@ -42,33 +42,33 @@ extension FederationLogin {
     }
 
     @Test(
-        "a node that no login knows gets none, however near its name is",
+        "an unknown node gets no token, even if its name is similar",
         arguments: [
             "http://a.example", "https://a.example:8443", "https://a.example.evil", "https://evil.example", "nonsense",
         ])
     func unknown(node: String) throws { #expect(try two.choose(node: node, federation: nil) == nil) }
 
-    @Test("no node named: the one that the login was made by")
+    @Test("the default node is the one used to log in")
     func byLogin() throws {
         #expect(try one.choose(node: nil, federation: nil)?.token?.1.accessToken == "A")
         #expect(try two.choose(node: nil, federation: "g")?.login.node == "https://c.example")
         #expect(try two.choose(node: "https://b.example", federation: "g") == nil)
     }
 
-    @Test("what is not clear is said")
-    func unclear() {
+    @Test("a missing or ambiguous login is reported")
+    func missingOrAmbiguous() {
         let cases: [(StoredLogins, String?, String?, String)] = [
             (StoredLogins(), nil, nil, "not logged in; run: meshnode login"),
             (StoredLogins(), "https://a.example", nil, "run: meshnode login --node https://a.example"),
             (two, nil, nil, "several federations (f, g)"), (two, nil, "h", "logged in at: f, g"),
         ]
-        for (logins, node, federation, words) in cases {
+        for (logins, node, federation, message) in cases {
             let failure = #expect(throws: CommandFailure.self) { try logins.choose(node: node, federation: federation) }
-            #expect(failure?.message.contains(words) == true && failure?.exitCode == 1, "\(failure?.message ?? "")")
+            #expect(failure?.message.contains(message) == true && failure?.exitCode == 1, "\(failure?.message ?? "")")
         }
     }
 
-    @Test("a scope is a word, not a part of one")
+    @Test("scopes match only as whole words")
     func scopes() {
         let token = StoredToken(accessToken: "A", refreshToken: nil, scope: "x scope-a/all", expires: 1)
         #expect(token.covers("x") && token.covers("scope-a/all"))
@@ -79,7 +79,7 @@ extension FederationLogin {
     }
 
     @Test(
-        "ten minutes before its end a token is renewed",
+        "a token is renewed ten minutes before it expires",
         arguments: [(0, false), (99_399, false), (99_400, false), (99_401, true), (99_999, true), (100_000, true)])
     func renewal(now: Int64, needed: Bool) {
         let token = StoredToken(accessToken: "A", refreshToken: nil, scope: "", expires: 100_000)
@@ -87,17 +87,17 @@ extension FederationLogin {
         #expect(token.isValid(now: now) == (now < 100_000))
     }
 
-    @Test("the address that a login was made by stays known")
+    @Test("the address used to log in survives an update of the sites")
     func tunnel() {
         var login = FederationLogin.twoSites()
         login.node = "http://127.0.0.1:9000"
-        login.learn([SiteScope(site: "a", scope: "scope-a", apis: ["https://new.example"])])
-        #expect(login.ownSite?.site == "a" && login.site(of: "https://new.example")?.scope == "scope-a")
+        login.updateSites([SiteScope(site: "a", scope: "scope-a", apis: ["https://new.example"])])
+        #expect(login.homeSite?.site == "a" && login.site(of: "https://new.example")?.scope == "scope-a")
         #expect(login.site(of: "https://b.example") == nil)
     }
 
     @Test(
-        "how long it lasts",
+        "formats lifetimes",
         arguments: [(0, "no time"), (59, "59 s"), (60, "1 min"), (3599, "59 min"), (169_979, "47 h 12 min")])
-    func words(seconds: Int64, text: String) { #expect(Lifetime.text(seconds: seconds) == text) }
+    func lifetimeText(seconds: Int64, text: String) { #expect(Lifetime.text(seconds: seconds) == text) }
 }

@@ -5,8 +5,7 @@ import Testing
 @testable import Client
 @testable import Host
 
-/// A store in a directory of the test's own.
-final class StoreScratch {
+final class TemporaryTokenStore {
     private let directory: TemporaryDirectory
     let store: TokenStore
 
@@ -15,7 +14,7 @@ final class StoreScratch {
         store = TokenStore(directory: directory.path)
     }
 
-    func keep(_ logins: [String: FederationLogin]) throws {
+    func save(_ logins: [String: FederationLogin]) throws {
         try store.update { (stored) throws(CommandFailure) in stored.federations = logins }
     }
 
@@ -28,19 +27,19 @@ final class StoreScratch {
 }
 
 @Suite struct TokenStoreTests {
-    @Test("what is written is read, by its owner alone")
+    @Test("logins round-trip through a file that only its owner can read")
     func roundTrip() throws {
-        let scratch = try StoreScratch()
+        let scratch = try TemporaryTokenStore()
         #expect(try scratch.store.read() == StoredLogins())
-        try scratch.keep(["f": .twoSites(), "g": .other])
+        try scratch.save(["f": .twoSites(), "g": .other])
         #expect(try scratch.store.read() == StoredLogins(federations: ["f": .twoSites(), "g": .other]))
         #expect(scratch.mode(scratch.store.path) == 0o600)
         #expect(scratch.mode("\(scratch.store.directory)/tokens.lock") == 0o600)
-        try scratch.keep([:])
+        try scratch.save([:])
         #expect(access(scratch.store.path, F_OK) != 0)
     }
 
-    @Test("the directory is made for its owner alone")
+    @Test("the directory is created with mode 0700")
     func directory() throws {
         let scratch = try TemporaryDirectory()
         let store = TokenStore(directory: "\(scratch.path)/meshnode")
@@ -53,46 +52,46 @@ final class StoreScratch {
 
     @Test("a directory that others may write to is refused")
     func openDirectory() throws {
-        let scratch = try StoreScratch()
+        let scratch = try TemporaryTokenStore()
         chmod(scratch.store.directory, 0o777)
-        let failure = #expect(throws: CommandFailure.self) { try scratch.keep(["f": .twoSites()]) }
+        let failure = #expect(throws: CommandFailure.self) { try scratch.save(["f": .twoSites()]) }
         #expect(failure?.message.contains("run: chmod go-w \(scratch.store.directory)") == true)
     }
 
     @Test("a file that others may read is refused, with what to run", arguments: [0o604, 0o640, 0o602, 0o677] as [mode_t])
     func exposed(mode: mode_t) throws {
-        let scratch = try StoreScratch()
-        try scratch.keep(["f": .twoSites()])
+        let scratch = try TemporaryTokenStore()
+        try scratch.save(["f": .twoSites()])
         chmod(scratch.store.path, mode)
         let failure = #expect(throws: CommandFailure.self) { try scratch.store.read() }
         #expect(failure?.message.contains("run: chmod 600 \(scratch.store.path)") == true)
-        // Neither may it be replaced in silence: somebody may have the tokens.
-        #expect(throws: CommandFailure.self) { try scratch.keep([:]) }
+        // It must not be replaced silently either, because the tokens may have leaked.
+        #expect(throws: CommandFailure.self) { try scratch.save([:]) }
     }
 
     @Test("somebody else's file is refused", .enabled(if: geteuid() == 0, "only root can give a file away"))
     func owner() throws {
-        let scratch = try StoreScratch()
-        try scratch.keep(["f": .twoSites()])
+        let scratch = try TemporaryTokenStore()
+        try scratch.save(["f": .twoSites()])
         #expect(chown(scratch.store.path, 12345, 12345) == 0)
         let failure = #expect(throws: CommandFailure.self) { try scratch.store.read() }
         #expect(failure?.message.contains("belongs to user 12345") == true)
     }
 
     @Test(
-        "a damaged file is said, not overwritten",
+        "a damaged file is reported and not overwritten",
         arguments: ["", "{", "[]", #"{"version":1}"#, #"{"version":1,"federations":{"f":{}}}"#, "\u{0}\u{1}"])
     func damaged(text: String) throws {
-        let scratch = try StoreScratch()
+        let scratch = try TemporaryTokenStore()
         try scratch.write(text)
         let failure = #expect(throws: CommandFailure.self) { try scratch.store.read() }
         #expect(failure?.message.contains("is damaged") == true && failure?.message.contains("\n") == false)
-        #expect(throws: CommandFailure.self) { try scratch.keep(["f": .twoSites()]) }
+        #expect(throws: CommandFailure.self) { try scratch.save(["f": .twoSites()]) }
     }
 
-    @Test("a newer program's file is left to it")
+    @Test("a file of a newer version is refused")
     func newer() throws {
-        let scratch = try StoreScratch()
+        let scratch = try TemporaryTokenStore()
         try scratch.write(#"{"version":2,"else":[]}"#)
         let failure = #expect(throws: CommandFailure.self) { try scratch.store.read() }
         #expect(failure?.message.contains("newer meshnode") == true)
@@ -100,8 +99,8 @@ final class StoreScratch {
 
     @Test("a change that fails changes nothing")
     func failing() throws {
-        let scratch = try StoreScratch()
-        try scratch.keep(["f": .twoSites()])
+        let scratch = try TemporaryTokenStore()
+        try scratch.save(["f": .twoSites()])
         #expect(throws: CommandFailure.self) {
             try scratch.store.update { (stored) throws(CommandFailure) in
                 stored.federations = [:]
@@ -111,9 +110,9 @@ final class StoreScratch {
         #expect(try scratch.store.read().federations.count == 1)
     }
 
-    @Test("changes at the same time are made one after the other")
+    @Test("concurrent updates are serialized")
     func exclusive() async throws {
-        let scratch = try StoreScratch()
+        let scratch = try TemporaryTokenStore()
         let store = scratch.store
         try await withThrowingTaskGroup(of: Void.self) { group in
             for number in 0..<8 {
@@ -126,8 +125,8 @@ final class StoreScratch {
         #expect(try scratch.store.read().federations.count == 8)
     }
 
-    @Test("a lock that stays taken is said")
-    func stuck() throws {
+    @Test("a lock timeout is reported")
+    func lockTimeout() throws {
         let scratch = try TemporaryDirectory()
         let path = "\(scratch.path)/lock"
         let failure = #expect(throws: CommandFailure.self) {
@@ -139,12 +138,12 @@ final class StoreScratch {
     }
 
     @Test(
-        "where it is",
+        "the location follows XDG_CONFIG_HOME and HOME",
         arguments: [
             (["HOME": "/h"], "/h/.config/meshnode"), (["HOME": "/h", "XDG_CONFIG_HOME": "/x"], "/x/meshnode"),
             (["HOME": "/h", "XDG_CONFIG_HOME": "relative"], "/h/.config/meshnode"),
         ])
-    func place(variables: [String: String], directory: String) throws {
+    func location(variables: [String: String], directory: String) throws {
         #expect(try TokenStore { variables[$0] }.directory == directory)
         #expect(throws: CommandFailure.self) { try TokenStore { _ in nil } }
     }

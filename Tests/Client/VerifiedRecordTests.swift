@@ -8,7 +8,7 @@ import Testing
 @testable import Trust
 
 /// What a signed record proves, and that it proves nothing once anything is changed.
-@Suite struct ProvenRecordTests {
+@Suite struct VerifiedRecordTests {
     private static let day: Int64 = 86_400
     private let directory: TemporaryDirectory
     private let authority: FederationAuthority
@@ -51,22 +51,22 @@ import Testing
         try VerifiedRecord.check(Array(text.utf8), roots: [authority.root], now: UInt64(seconds ?? now))
     }
 
-    /// The fault that a file has; nil: none.
+    /// The verification error, or nil if the record is valid.
     private func fault(_ text: String, at seconds: Int64? = nil) -> String? {
         do throws(RecordFault) {
             _ = try check(text, at: seconds)
             return nil
         } catch {
             switch error {
-            case .wrong(let why): return why
-            case .noRecord(let why): return "no record: \(why)"
+            case .wrong(let problem): return problem
+            case .noRecord(let problem): return "no record: \(problem)"
             }
         }
     }
 
     private func signed() throws -> String { try SignedRecord.sign(record(), by: try identity(), now: UInt64(now)) }
 
-    @Test func itProvesWhatItSays() throws {
+    @Test func verifiesASignedRecord() throws {
         let text = try signed()
         let proven = try #require(try check(text).first)
         #expect(proven.signer.uri == "spiffe://demo/site/beta/node/b1" && proven.requestID == "req_7")
@@ -76,25 +76,24 @@ import Testing
         let line = VerifyCommand.line(proven)
         #expect(line.hasPrefix("proven: org/llama (revision=abc; dtype=unknown) answered the request req_7 of "))
         #expect(line.contains("at site beta; signed by beta/b1 of the federation demo"))
-        // Laid out anew, with members in another order, it says the same.
+        // Formatting and the order of members do not matter.
         guard case .dictionary(let pairs) = try WireJSON.parse(text) else { return #expect(Bool(false)) }
-        let turned = WireValue.dictionary(pairs.reversed())
-        #expect(try check(WireJSON.write(turned, style: .python, ascii: false)).count == 1)
+        let reordered = WireValue.dictionary(pairs.reversed())
+        #expect(try check(WireJSON.write(reordered, style: .python, ascii: false)).count == 1)
     }
 
-    /// Each value that stands in the readable record, wherever, is another one in turn.
-    @Test func eachFieldCounts() throws {
+    @Test func detectsAChangeToAnyField() throws {
         let document = try WireJSON.parse(try signed())
-        let changed = try #require(document["record"]).changes
+        let changed = try #require(document["record"]).mutations
         #expect(changed.count > 25)
         for record in changed {
             let forged = document.with("record", record)
-            let why = fault(WireJSON.write(forged, style: .compact))
-            #expect(why?.hasSuffix("was changed: it is not what was signed") == true, "\(why ?? "accepted")")
+            let problem = fault(WireJSON.write(forged, style: .compact))
+            #expect(problem?.hasSuffix("was changed: it is not what was signed") == true, "\(problem ?? "accepted")")
         }
     }
 
-    @Test func whatWasSignedCannotBeChanged() throws {
+    @Test func detectsAChangedPayload() throws {
         let document = try WireJSON.parse(try signed())
         let token = try #require(document["jws"]?.text)
         let parts = token.split(separator: ".").map(String.init)
@@ -106,7 +105,7 @@ import Testing
         #expect(fault(WireJSON.write(both, style: .compact))?.hasPrefix("the signature is invalid") == true)
     }
 
-    @Test func onlyItsNodeCanSignIt() throws {
+    @Test func rejectsOtherSigners() throws {
         let one = try WireJSON.parse(try signed())
         // The right certificate beside another key's signature.
         let other = try WireJSON.parse(try SignedRecord.sign(record(), by: try identity(), now: UInt64(now)))
@@ -128,8 +127,8 @@ import Testing
         #expect(fault(WireJSON.write(statement, style: .compact))?.contains("another kind") == true)
     }
 
-    /// A certificate lasts days, a paper years: what counts is the time of the signature.
-    @Test func theCertificateHadToBeGoodThen() throws {
+    /// Certificates last days, but records are checked years later.
+    @Test func certificateMustBeValidAtSigningTime() throws {
         let then = now - 50 * Self.day
         let old = try identity(from: then)
         let text = try SignedRecord.sign(record(at: then), by: old, now: UInt64(then + Self.day))
@@ -139,15 +138,15 @@ import Testing
         let early = try SignedRecord.sign(record(at: then - Self.day), by: old, now: UInt64(then - Self.day))
         #expect(fault(early)?.contains("the certificate is not valid before") == true)
         #expect(fault(try signed(), at: now - 3600)?.contains("in the future") == true)
-        let unasked = try SignedRecord.sign(record(at: now), by: try identity(), now: UInt64(now - 3600))
-        #expect(fault(unasked) != nil, "signed before the request came")
+        let premature = try SignedRecord.sign(record(at: now), by: try identity(), now: UInt64(now - 3600))
+        #expect(fault(premature) != nil, "signed before the request came")
     }
 
-    @Test func anotherFederationsWordIsNone() throws {
+    @Test func rejectsOtherFederations() throws {
         let foreign = try FederationAuthority.create(federation: "other", directory: directory.path + "/other")
         let theirs = try SignedRecord.sign(record(federation: "other"), by: try identity(foreign), now: UInt64(now))
         #expect(fault(theirs)?.contains("not trusted") == true)
-        // One that calls itself by our name.
+        // Another federation with the same name.
         let twin = try FederationAuthority.create(federation: "demo", directory: directory.path + "/twin")
         let forged = try SignedRecord.sign(record(), by: try identity(twin), now: UInt64(now))
         #expect(fault(forged)?.contains("not trusted") == true)
@@ -168,29 +167,29 @@ import Testing
         "", "{", "[]", "{}", "null", #"{"record":{},"jws":"a.b.c"}"#, #"{"record":1,"jws":"a.b.c","chain":["AA=="]}"#,
         #"{"record":{},"jws":7,"chain":[]}"#,
     ])
-    func whatIsNoRecord(text: String) { #expect(fault(text)?.hasPrefix("no record: ") == true) }
+    func rejectsInputThatIsNotARecord(text: String) { #expect(fault(text)?.hasPrefix("no record: ") == true) }
 
     @Test(arguments: [
         #"{"record":{},"jws":"a.b.c","chain":[]}"#, #"{"record":{},"jws":"a.b.c","chain":["AAAA"]}"#,
         #"{"record":{},"jws":"a.b.c","chain":[7]}"#,
     ])
-    func whatIsABadOne(text: String) { #expect(fault(text)?.contains("its chain") == true) }
+    func rejectsAnInvalidChain(text: String) { #expect(fault(text)?.contains("its chain") == true) }
 }
 
 extension WireValue {
-    /// With another value for a member.
+    /// Returns a copy with one member replaced.
     fileprivate func with(_ name: String, _ value: WireValue) -> WireValue {
         .dictionary((pairs ?? []).map { $0.key.text == name ? WirePair(name, value) : $0 })
     }
 
-    /// All that it becomes by changing or leaving out one value in it.
-    fileprivate var changes: [WireValue] {
+    /// Every copy in which exactly one nested value is changed or removed.
+    fileprivate var mutations: [WireValue] {
         guard let pairs else { return [self == .string("x") ? .string("y") : .string("x")] }
         return pairs.indices.flatMap { index -> [WireValue] in
             var without = pairs
             without.remove(at: index)
             return [.dictionary(without)]
-                + pairs[index].value.changes.map { value in
+                + pairs[index].value.mutations.map { value in
                     var changed = pairs
                     changed[index].value = value
                     return .dictionary(changed)

@@ -7,14 +7,14 @@ import Host
 /// Options are `--name VALUE` or `--name=VALUE`, anywhere after the command; `--` ends them.
 package struct CommandLineParser: Sendable {
     /// Maximum number of arguments, and maximum length of one, in bytes.
-    static let argumentsAllowed = 256
-    static let argumentBytesAllowed = 8192
+    static let maxArguments = 256
+    static let maxArgumentBytes = 8192
 
     /// - Parameter arguments: without the program's own name.
     package static func parse(_ arguments: [String]) throws(UsageError) -> ParsedCommand {
-        guard arguments.count <= argumentsAllowed, arguments.allSatisfy({ $0.utf8.count <= argumentBytesAllowed }) else {
+        guard arguments.count <= maxArguments, arguments.allSatisfy({ $0.utf8.count <= maxArgumentBytes }) else {
             throw UsageError(
-                description: "at most \(argumentsAllowed) arguments of \(argumentBytesAllowed) bytes are allowed")
+                description: "at most \(maxArguments) arguments of \(maxArgumentBytes) bytes are allowed")
         }
         guard let first = arguments.first else {
             throw UsageError(description: "a command is missing; allowed: \(names.joined(separator: ", ")), --help")
@@ -31,8 +31,8 @@ package struct CommandLineParser: Sendable {
         }
         let (specification, rest) = try command(arguments)
         guard let specification else { return .help(HelpText.group(first)) }
-        var parsing = Parsing(specification)
-        return try parsing.read(rest)
+        var reader = ArgumentReader(specification)
+        return try reader.read(rest)
     }
 
     private static var names: [String] {
@@ -43,25 +43,25 @@ package struct CommandLineParser: Sendable {
     /// group.
     private static func command(_ arguments: [String]) throws(UsageError) -> (CommandSpecification?, ArraySlice<String>) {
         // The longest match wins: `usage report` over `usage`.
-        let found = CommandSpecification.all.filter { arguments.starts(with: $0.name.words) }
-        if let specification = found.max(by: { $0.name.words.count < $1.name.words.count }) {
+        let matches = CommandSpecification.all.filter { arguments.starts(with: $0.name.words) }
+        if let specification = matches.max(by: { $0.name.words.count < $1.name.words.count }) {
             return (specification, arguments.dropFirst(specification.name.words.count))
         }
         let word = arguments[0]
-        let seconds = CommandSpecification.all.map(\.name.words).filter { $0.count > 1 && $0[0] == word }.map { $0[1] }
-        guard seconds.isEmpty else {
+        let subcommands = CommandSpecification.all.map(\.name.words).filter { $0.count > 1 && $0[0] == word }.map { $0[1] }
+        guard subcommands.isEmpty else {
             switch arguments.dropFirst().first {
             case "--help", "-h": return (nil, [])
-            case nil: throw UsageError(description: "\(word): a command is missing; allowed: \(list(seconds))")
+            case nil: throw UsageError(description: "\(word): a command is missing; allowed: \(list(subcommands))")
             case .some(let other):
                 throw UsageError(
-                    description: "\(word): unknown command \(Quoting.excerpt(other)); allowed: \(list(seconds))")
+                    description: "\(word): unknown command \(Quoting.excerpt(other)); allowed: \(list(subcommands))")
             }
         }
         let known = names + Set(CommandSpecification.all.map(\.name.words[0])).subtracting(names).sorted()
-        var guess = NearMisses.question(word, among: known, quote: "")
-        if guess.isEmpty { guess = "; allowed: \(list(names))" }
-        throw UsageError(description: "unknown command \(Quoting.excerpt(word))\(guess)")
+        var suggestion = NearMisses.question(word, among: known, quote: "")
+        if suggestion.isEmpty { suggestion = "; allowed: \(list(names))" }
+        throw UsageError(description: "unknown command \(Quoting.excerpt(word))\(suggestion)")
     }
 
     private static func help(about words: [String]) throws(UsageError) -> String {
@@ -78,7 +78,7 @@ package struct CommandLineParser: Sendable {
 
 extension CommandLineParser {
     /// Reads the arguments of one command.
-    struct Parsing {
+    struct ArgumentReader {
         private let specification: CommandSpecification
         private var invocation: Invocation
 
@@ -121,14 +121,14 @@ extension CommandLineParser {
                 invocation.flags.insert(option.name)
                 return
             }
-            let wanted = "\(option.name) needs a value: \(option.name) \(option.placeholder)"
+            let problem = "\(option.name) needs a value: \(option.name) \(option.placeholder)"
             if parts.count == 2 {
                 take(try check(parts[1], for: option), option)
             } else if let value = rest.first, !value.hasPrefix("--") {
                 rest.removeFirst()
                 take(try check(value, for: option), option)
             } else {
-                throw failure(rest.first.map { "\(wanted); found \(Quoting.excerpt($0))" } ?? wanted)
+                throw failure(rest.first.map { "\(problem); found \(Quoting.excerpt($0))" } ?? problem)
             }
         }
 
@@ -178,16 +178,16 @@ extension CommandLineParser {
         }
 
         private func check(_ value: String, for option: OptionSpecification) throws(UsageError) -> String {
-            let (fits, allowed) = option.value.validate(value)
-            guard fits else { throw failure("\(option.name): found \(Quoting.excerpt(value)); allowed: \(allowed)") }
+            let (isValid, allowed) = option.value.validate(value)
+            guard isValid else { throw failure("\(option.name): found \(Quoting.excerpt(value)); allowed: \(allowed)") }
             return value
         }
 
         private func unknownOption(_ name: String) -> UsageError {
             let names = specification.options.map(\.name) + ["--help"]
-            var guess = NearMisses.question(name, among: names, quote: "")
-            if guess.isEmpty { guess = "; allowed: \(names.joined(separator: ", "))" }
-            return failure("unknown option \(Quoting.excerpt(name))\(guess)")
+            var suggestion = NearMisses.question(name, among: names, quote: "")
+            if suggestion.isEmpty { suggestion = "; allowed: \(names.joined(separator: ", "))" }
+            return failure("unknown option \(Quoting.excerpt(name))\(suggestion)")
         }
 
         private func failure(_ message: String) -> UsageError {
@@ -198,7 +198,7 @@ extension CommandLineParser {
 
 extension OptionSpecification.Value {
     /// Returns whether `text` is a valid value of this kind, and a description of the allowed values.
-    package func validate(_ text: String) -> (fits: Bool, allowed: String) {
+    package func validate(_ text: String) -> (isValid: Bool, allowed: String) {
         switch self {
         case .flag:
             return (false, "nothing")
@@ -232,7 +232,7 @@ extension OptionSpecification.Value {
         case .hostAndPort:
             return (HostAndPort(text).map { $0.port > 0 } ?? false, "HOST:PORT, such as mesh.example.org:8201")
         case .range:
-            return (SeedRange(text) != nil, "two whole numbers such as 1..200, at most \(SeedRange.countAllowed) in all")
+            return (SeedRange(text) != nil, "two whole numbers such as 1..200, at most \(SeedRange.maxCount) in all")
         case .choice(let names):
             return (names.contains(text), names.joined(separator: ", "))
         }
@@ -265,12 +265,13 @@ package struct Invocation: Equatable, Sendable {
 
     /// The simulated server that the options of `emulate inference` describe.
     package var simulatedServer: SimulatedServerOptions {
-        let own = SimulatedServerOptions()
+        let defaults = SimulatedServerOptions()
         return SimulatedServerOptions(
-            timeToFirstTokenSeconds: number(.timeToFirstToken) ?? own.timeToFirstTokenSeconds,
-            tokensPerSecond: number(.tokensPerSecond) ?? own.tokensPerSecond, slots: integer(.slots) ?? own.slots,
-            startupSeconds: number(.startup) ?? own.startupSeconds, failureRate: number(.failureRate) ?? own.failureRate,
-            contextTokens: integer(.contextTokens) ?? own.contextTokens)
+            timeToFirstTokenSeconds: number(.timeToFirstToken) ?? defaults.timeToFirstTokenSeconds,
+            tokensPerSecond: number(.tokensPerSecond) ?? defaults.tokensPerSecond, slots: integer(.slots) ?? defaults.slots,
+            startupSeconds: number(.startup) ?? defaults.startupSeconds,
+            failureRate: number(.failureRate) ?? defaults.failureRate,
+            contextTokens: integer(.contextTokens) ?? defaults.contextTokens)
     }
 }
 
@@ -292,7 +293,7 @@ package struct UsageError: Error, Equatable, Sendable, CustomStringConvertible {
 /// Determines a node's name. The default is the host name, if that is a valid node name.
 package enum NodeName {
     package static func of(_ invocation: Invocation) throws(CommandFailure) -> String {
-        if let given = invocation.text(.nodeName) { return given }
+        if let name = invocation.text(.nodeName) { return name }
         guard let label = machine?.lowercased() else { return "n1" }
         guard Names.isLabel(label) else {
             throw CommandFailure(

@@ -325,7 +325,7 @@ extension CommandSpecification {
         CommandSpecification(
             name: .drain, summary: "stop other nodes from sending requests to a node",
             discussion: "Other sites serve its users until you run meshnode undrain. \(needsOperator)",
-            options: [.waitForEnd, .drainTimeout] + clientOptions),
+            options: [.waitUntilDrained, .drainTimeout] + clientOptions),
         CommandSpecification(
             name: .undrain, summary: "let a node accept requests again", discussion: needsOperator, options: clientOptions),
         CommandSpecification(

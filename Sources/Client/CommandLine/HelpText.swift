@@ -3,7 +3,7 @@ enum HelpText {
     /// What `meshnode --help` shows.
     static var program: String {
         let commands = CommandSpecification.all.filter { !$0.isEmulator }
-        let standIns = CommandSpecification.all.filter(\.isEmulator)
+        let emulators = CommandSpecification.all.filter(\.isEmulator)
         return """
             meshnode: every site of a federation runs it; any node answers for all of them
 
@@ -13,7 +13,7 @@ enum HelpText {
             \(table(commands.map { (usage($0), $0.summary) }))
 
             Emulators, which demo and up start automatically:
-            \(table(standIns.map { ($0.name.rawValue, $0.summary) }))
+            \(table(emulators.map { ($0.name.rawValue, $0.summary) }))
 
             Options:
             \(table([OptionSpecification.help, .version].map { ($0.name, $0.summary) }))
@@ -66,8 +66,7 @@ enum HelpText {
         return rows.map { row in
             let gap =
                 row.name.count + 2 > width
-                ? "\n" + String(repeating: " ", count: width + 2)
-                : String(repeating: " ", count: width - row.name.count)
+                ? "\n" + "".padded(to: width + 2) : "".padded(to: width - row.name.count)
             return "  \(row.name)\(gap)\(wrap(row.summary, indent: width + 2))"
         }.joined(separator: "\n")
     }

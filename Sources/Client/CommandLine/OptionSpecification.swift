@@ -1,4 +1,5 @@
 import Configuration
+import Globus
 import Routing
 import Storage
 
@@ -17,7 +18,6 @@ package struct OptionSpecification: Hashable, Sendable {
         case choice([String])
         /// A block of IP addresses (CIDR), or one address.
         case network
-        /// A UUID.
         case uuid
         /// A Globus or OpenID provider group.
         case group
@@ -70,7 +70,7 @@ extension OptionSpecification {
         name: "--config", value: .text, placeholder: "FILE", summary: "the node's configuration", isRequired: true)
     package static let node = OptionSpecification(
         name: "--node", value: .nodeAddress, placeholder: "URL",
-        summary: "the node (default: from your login, or \(CallerCredential.ownNode))")
+        summary: "the node (default: from your login, or \(CallerCredential.defaultNode))")
     package static let tokenFile = OptionSpecification(
         name: "--token-file", value: .text, placeholder: "FILE",
         summary: "a file with the token (default: MESHNODE_TOKEN, or your login)")
@@ -364,7 +364,7 @@ extension OptionSpecification {
         name: "--timeout-seconds", value: .number(1...86400), placeholder: "SECONDS",
         summary: "time limit per task, including its node's startup", fallback: "300")
 
-    // The stand-in inference server's options: where it listens, and a `SimulatedServerOptions`'s fields.
+    // MARK: Options of `emulate inference`
 
     package static let address = OptionSpecification(
         name: "--address", value: .address, placeholder: "ADDRESS", summary: "the IP address to listen on",
@@ -397,7 +397,7 @@ extension OptionSpecification {
         name: "--context-tokens", value: .integer(ModelDescription.contextTokensAllowed), placeholder: "N",
         summary: "maximum context length", fallback: "8192")
 
-    // MARK: The options of the emulation of Globus
+    // MARK: Options of `emulate globus`
 
     package static let emulationConfig = OptionSpecification(
         name: "--config", value: .text, placeholder: "FILE",
@@ -426,7 +426,7 @@ extension OptionSpecification {
         name: "--after", value: .integer(0...Int.max), placeholder: "ID",
         summary: "only events after this id, as shown by --json")
 
-    static let waitForEnd = OptionSpecification(
+    static let waitUntilDrained = OptionSpecification(
         name: "--wait", value: .flag, summary: "wait until the node has no requests in flight")
     static let drainTimeout = OptionSpecification(
         name: "--timeout-seconds", value: .number(1...86_400), placeholder: "SECONDS",
@@ -436,4 +436,45 @@ extension OptionSpecification {
     static let manualDirectory = OptionSpecification(
         name: "--directory", value: .text, placeholder: "DIR",
         summary: "write all pages here, such as /usr/local/share/man/man1")
+}
+
+/// The options of `meshnode globus setup`.
+package enum GlobusSetupOptions {
+    package static let clientID = OptionSpecification(
+        name: "--client-id", value: .uuid, placeholder: "UUID", summary: "the site's confidential client", isRequired: true)
+    package static let secretFile = OptionSpecification(
+        name: "--secret-file", value: .text, placeholder: "FILE", summary: "its secret", isRequired: true)
+    package static let nativeClientID = OptionSpecification(
+        name: "--native-client-id", value: .uuid, placeholder: "UUID", summary: "the client for logins, if there is one")
+    package static let scheduler = OptionSpecification(
+        name: "--scheduler", value: .choice(["slurm", "pbs"]), placeholder: "NAME", summary: "write an endpoint for it")
+    package static let model = OptionSpecification(
+        name: "--model", value: .text, placeholder: "ID", summary: "the model's name for users")
+    package static let weights = OptionSpecification(
+        name: "--weights", value: .text, placeholder: "NAME", summary: "what vLLM loads (default: the model's name)")
+    package static let account = OptionSpecification(
+        name: "--account", value: .text, placeholder: "NAME", summary: "the account that jobs are charged to")
+    package static let queue = OptionSpecification(
+        name: "--queue", value: .text, placeholder: "NAME", summary: "the partition or queue")
+    package static let environment = OptionSpecification(
+        name: "--environment", value: .text, placeholder: "DIR", summary: "the Python environment with vLLM and the endpoint"
+    )
+    package static let gpus = OptionSpecification(
+        name: "--gpus", value: .integer(1...64), placeholder: "N", summary: "GPUs per job", fallback: "4")
+    package static let walltime = OptionSpecification(
+        name: "--walltime-hours", value: .integer(1...720), placeholder: "N", summary: "a job's walltime", fallback: "12")
+    package static let directory = OptionSpecification(
+        name: "--directory", value: .text, placeholder: "DIR", summary: "where files are written", fallback: "globus")
+    package static let authURL = OptionSpecification(
+        name: "--auth-url", value: .nodeAddress, placeholder: "URL", summary: "Globus Auth", fallback: GlobusServices().auth)
+
+    static let specification = CommandSpecification(
+        name: .globusSetup, summary: "prepare Globus Auth and an endpoint for this site",
+        discussion:
+            "Creates the scope and the client for logins, writes the endpoints' templates, and prints the remaining steps. "
+            + "In a terminal it asks for what an endpoint needs. It can be run again, for example for another model.",
+        options: [
+            clientID, secretFile, nativeClientID, scheduler, model, weights, account, queue, environment, gpus, walltime,
+            directory, authURL,
+        ])
 }

@@ -1,6 +1,5 @@
 import Base
 import Configuration
-import FoundationEssentials
 import Host
 
 /// `meshnode keys create|list|revoke`: manages API keys, for tools that need a fixed key.
@@ -8,7 +7,7 @@ package enum KeysCommand {
     static let path = "/v1/keys"
     private static let daySeconds = 86400
 
-    struct Wanted: Encodable {
+    struct CreateKeyRequest: Encodable {
         var name: String
         var expiresInSeconds: Int?
         var models: [String]?
@@ -35,12 +34,12 @@ package enum KeysCommand {
     struct Keys: Decodable { var data: [Key] }
 
     package static func create(_ invocation: Invocation) throws(CommandFailure) {
-        let wanted = Wanted(
+        let request = CreateKeyRequest(
             name: invocation.positional(CommandSpecification.keyName) ?? "",
             expiresInSeconds: invocation.integer(.days).map { $0 * daySeconds }, models: invocation.list(.keyModel),
             project: invocation.text(.project), tokensPerDay: invocation.integer(.tokensPerDay),
             networks: invocation.list(.network))
-        let body = try NodeClient(invocation).post(path, wanted)
+        let body = try NodeClient(invocation).post(path, request)
         if invocation.flag(.json) { return Output.writeLine(body) }
         let (created, key) = try secret(body)
         Output.note(
@@ -65,10 +64,10 @@ package enum KeysCommand {
             "ID", "NAME", "OWNER", "CREATED", "EXPIRES", "LAST USED", "MODELS", "TOKENS TODAY", "NETWORKS",
         ])
         for key in try decode(Keys.self, body).data {
-            let allowed = key.tokensPerDay.map { " of \($0)" } ?? ""
+            let limit = key.tokensPerDay.map { " of \($0)" } ?? ""
             table.add([
                 key.id, key.name, key.owner ?? "-", key.createdAt ?? "-", key.expiresAt ?? "-", key.lastUsedAt ?? "never",
-                listText(key.models), short(key.tokensToday) + allowed, listText(key.networks),
+                listText(key.models), short(key.tokensToday) + limit, listText(key.networks),
             ])
         }
         Output.write(table.isEmpty ? "no keys\n" : table.text)

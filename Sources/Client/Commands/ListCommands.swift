@@ -1,4 +1,3 @@
-import API
 import Base
 import Host
 
@@ -9,9 +8,9 @@ package enum ModelsCommand {
         let body = try client.get(invocation.flag(.json) ? "/v1/models" : "/v1/models?all=true")
         if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["MODEL", "STATE", "CONTEXT", "SITES", "CAPABILITIES"])
-        let answer = try decode(ModelsAnswer.self, body)
-        for model in answer.data.leading({ TextStyle(state: $0.state) == .bad }) {
-            let sites = model.sites.leading { TextStyle(state: $0.state) == .bad }.map {
+        let response = try decode(ModelsResponse.self, body)
+        for model in response.data.movingToFront({ TextStyle(state: $0.state) == .bad }) {
+            let sites = model.sites.movingToFront { TextStyle(state: $0.state) == .bad }.map {
                 $0.state == "running" ? $0.site : "\($0.site) (\($0.state))"
             }
             table.add([
@@ -21,11 +20,11 @@ package enum ModelsCommand {
             ])
         }
         Output.write(table.isEmpty ? "no site currently offers a model\n" : table.text)
-        var notes = answer.data.compactMap { model in
+        var notes = response.data.compactMap { model in
             model.retires.map { Finding.warn("model", "\(model.id) retires on \($0)", model.successor.map { "use \($0)" }) }
         }
         // Without the required role, this request would be audited as a refusal.
-        if answer.role ?? "user" != "user" {
+        if response.role ?? "user" != "user" {
             notes = ((try? StatusCommand.findings(client)) ?? []).filter { $0.model != nil } + notes
         }
         if !notes.isEmpty { Output.write("\n" + notes.map { $0.text(.output) }.joined()) }
@@ -46,11 +45,11 @@ package enum PeersCommand {
         var table = Table([
             "NODE", "STATE", "LINK", "ROUND TRIP", "LAST EXCHANGE", "VERSION", "CERTIFICATE ENDS IN", "MESH",
         ])
-        for site in mesh.sites.leading({ $0.nodes.contains { $0.state != "alive" || $0.draining } }) {
+        for site in mesh.sites.movingToFront({ $0.nodes.contains { $0.state != "alive" || $0.draining } }) {
             for node in site.nodes {
                 let name = "\(site.site)/\(node.node)"
                 let link = mesh.links.first { $0.to == name }
-                let isSelf = site.site == mesh.own.site && node.node == mesh.own.node
+                let isSelf = site.site == mesh.responder.site && node.node == mesh.responder.node
                 let end = node.certificateExpires.flatMap { Timestamp.seconds($0) }
                 table.add(
                     [

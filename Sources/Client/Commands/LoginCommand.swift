@@ -8,7 +8,7 @@ import Trust
 /// `meshnode login`: obtains consent for all sites of a federation in the user's browser, and stores the tokens for later commands.
 package enum LoginCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let store = try TokenStore.own()
+        let store = try TokenStore.forCurrentUser()
         let node = try node(invocation, store)
         let discovery = try NodeDiscovery.fetch(node)
         let previous = try store.read().federations[discovery.federation]?.issuer
@@ -20,14 +20,14 @@ package enum LoginCommand {
         var login = FederationLogin(
             node: node, site: discovery.site, authorizationServer: server, clientID: client, sites: [], tokens: [:],
             issuer: issuer?.name)
-        login.learn(sites)
+        login.updateSites(sites)
         let provider = LoginTokenProvider(store: store)
-        if !invocation.flag(.force), let known = try reuseStoredLogin(login, discovery.federation, store) {
+        if !invocation.flag(.force), let siteCount = try reuseStoredLogin(login, discovery.federation, store) {
             let issued = try? provider.token(node: node, federation: discovery.federation)
             if let issued {
                 return Output.write(
-                    "already logged in at \(Quoting.cut(discovery.federation)), \(known) sites; the token is "
-                        + "\(Lifetime.sentence(of: issued.token, now: provider.now()))\n--force logs in again\n")
+                    "already logged in at \(Quoting.cut(discovery.federation)), \(siteCount) sites; the token is "
+                        + "\(Lifetime.validity(of: issued.token, now: provider.now()))\n--force logs in again\n")
             }
         }
         if let issuer {
@@ -47,7 +47,7 @@ package enum LoginCommand {
     private static func node(_ invocation: Invocation, _ store: TokenStore) throws(CommandFailure) -> String {
         if let node = invocation.text(.node) { return node }
         let known = try store.read().federations.values.map(\.node)
-        return known.count == 1 ? known[0] : CallerCredential.ownNode
+        return known.count == 1 ? known[0] : CallerCredential.defaultNode
     }
 
     /// Reuses a stored login that has tokens for every site, updating it with the latest discovery data.
@@ -89,7 +89,7 @@ package enum LoginCommand {
             Output.write("waiting for the browser on this machine; Ctrl-C cancels\n")
             code = try receiver.code(state: state)
         } else {
-            redirect = server.pageForCode
+            redirect = server.codePageURL
             show(url(redirect), invocation)
             Output.write("Then paste the code that the page shows: ")
             code = try pastedCode(state: state)
@@ -101,7 +101,7 @@ package enum LoginCommand {
 
     static func show(_ url: String, _ invocation: Invocation) {
         Output.write("Open this page, in any browser, and log in:\n\n\(url)\n\n")
-        if !invocation.flag(.noBrowser) && Browser.isHere && Browser.open(url) {
+        if !invocation.flag(.noBrowser) && Browser.isAvailable && Browser.open(url) {
             Output.write("(Opened in your browser.)\n\n")
         }
     }
@@ -110,7 +110,7 @@ package enum LoginCommand {
         var line: [UInt8] = []
         var byte: UInt8 = 0
         // Read byte by byte, so that input after the line is not consumed.
-        while line.count <= Redirect.pastedBytes {
+        while line.count <= Redirect.maxPastedBytes {
             let count = Glibc.read(0, &byte, 1)
             if count < 0 && errno == EINTR { continue }
             if count <= 0 || byte == UInt8(ascii: "\n") { break }
@@ -121,9 +121,9 @@ package enum LoginCommand {
         switch Redirect.read(pasted: text, state: state) {
         case .code(let code): return code
         case .refused(let reason): throw CommandFailure(exitCode: 1, message: "the login was refused: \(reason)")
-        case .foreign:
-            let what = text.isEmpty ? "no code was given" : "this code does not belong to this login"
-            throw CommandFailure(exitCode: 1, message: "\(what); run meshnode login again")
+        case .invalid:
+            let problem = text.isEmpty ? "no code was given" : "this code does not belong to this login"
+            throw CommandFailure(exitCode: 1, message: "\(problem); run meshnode login again")
         }
     }
 
@@ -133,7 +133,7 @@ package enum LoginCommand {
         var text =
             "logged in at \(Quoting.cut(federation)), for: \(sites.isEmpty ? "no site" : sites.joined(separator: ", "))\n"
         if let token = login.tokens.values.min(by: { $0.expires < $1.expires }) {
-            text += "the token is \(Lifetime.sentence(of: token, now: now))"
+            text += "the token is \(Lifetime.validity(of: token, now: now))"
             text += token.refreshToken == nil ? "\n" : ", and is renewed by meshnode token\n"
         }
         Output.write(text + "stored in \(store.path)\n")
@@ -145,7 +145,7 @@ package enum LoginCommand {
 
 /// `meshnode token`: one access token on standard output, for `OPENAI_API_KEY=$(meshnode token)`.
 package enum TokenCommand {
-    private struct Answer: Encodable {
+    private struct TokenOutput: Encodable {
         var token: String
         var federation: String
         var site: String
@@ -155,18 +155,18 @@ package enum TokenCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let provider = LoginTokenProvider(store: try TokenStore.own())
+        let provider = LoginTokenProvider(store: try TokenStore.forCurrentUser())
         let issued = try provider.token(
-            node: invocation.text(.node), federation: invocation.text(.federation), renewed: invocation.flag(.force))
+            node: invocation.text(.node), federation: invocation.text(.federation), forceRenewal: invocation.flag(.force))
         let now = provider.now()
         if let warning = issued.warning { Output.note(warning) }
         guard invocation.flag(.json) else {
-            Output.note(Lifetime.sentence(of: issued.token, now: now))
+            Output.note(Lifetime.validity(of: issued.token, now: now))
             return Output.write(issued.token.accessToken + "\n")
         }
         Output.write(
             try encode(
-                Answer(
+                TokenOutput(
                     token: issued.token.accessToken, federation: issued.choice.federation, site: issued.choice.site.site,
                     scope: issued.choice.site.scope, expires: Timestamp.text(seconds: issued.token.expires),
                     expiresInSeconds: issued.token.expires - now)))
@@ -176,16 +176,17 @@ package enum TokenCommand {
 /// `meshnode logout`: deletes the stored tokens and revokes them at the authorization server.
 package enum LogoutCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let wanted = invocation.text(.federation)
-        let ended = try TokenStore.own().update { (logins) throws(CommandFailure) -> [String: FederationLogin] in
-            let ended = logins.federations.filter { wanted ?? $0.key == $0.key }
-            for name in ended.keys { logins.federations[name] = nil }
-            return ended
+        let federation = invocation.text(.federation)
+        let removed = try TokenStore.forCurrentUser().update {
+            (logins) throws(CommandFailure) -> [String: FederationLogin] in
+            let removed = logins.federations.filter { federation ?? $0.key == $0.key }
+            for name in removed.keys { logins.federations[name] = nil }
+            return removed
         }
-        guard !ended.isEmpty else {
-            throw CommandFailure(exitCode: 1, message: "not logged in\(wanted.map { " at \($0)" } ?? "")")
+        guard !removed.isEmpty else {
+            throw CommandFailure(exitCode: 1, message: "not logged in\(federation.map { " at \($0)" } ?? "")")
         }
-        for (name, login) in ended.sorted(by: { $0.key < $1.key }) {
+        for (name, login) in removed.sorted(by: { $0.key < $1.key }) {
             // Revoke refresh tokens first, because they can be used to obtain new tokens.
             let secrets = login.tokens.values.compactMap(\.refreshToken) + login.tokens.values.map(\.accessToken)
             do throws(AuthorizationServer.Failure) {

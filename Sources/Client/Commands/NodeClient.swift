@@ -10,8 +10,7 @@ package struct NodeClient {
     package let node: String
     private let credential: CallerCredential?
 
-    /// Maximum size of a response, in bytes.
-    private static let answerBytes = 16 << 20
+    private static let maxResponseBytes = 16 << 20
     private let timeoutSeconds: Double
 
     /// - Parameters:
@@ -65,14 +64,15 @@ package struct NodeClient {
         var fields = [(name: "Accept", value: "application/json")]
         if let credential { fields.append((name: "Authorization", value: "Bearer \(credential.token)")) }
         return WebRequest(
-            method: method, url: node + path, fields: fields, timeoutSeconds: timeoutSeconds, answerBytes: Self.answerBytes)
+            method: method, url: node + path, fields: fields, timeoutSeconds: timeoutSeconds,
+            answerBytes: Self.maxResponseBytes)
     }
 
     /// Returns the body of a 2xx response. Throws a readable error for any other status.
     package func get(_ path: String, method: String = "GET", json: [UInt8]? = nil) throws(CommandFailure) -> [UInt8] {
-        let answer = try fetch(path, method: method, json: json)
-        if (200..<300).contains(answer.status) { return answer.body }
-        throw CommandFailure(exitCode: 1, message: explain(answer))
+        let response = try fetch(path, method: method, json: json)
+        if (200..<300).contains(response.status) { return response.body }
+        throw CommandFailure(exitCode: 1, message: explain(response))
     }
 
     /// Like `get`, for a POST of a value as JSON.
@@ -81,16 +81,18 @@ package struct NodeClient {
     }
 
     /// Describes a non-2xx response for the user.
-    func explain(_ answer: WebResponse) -> String {
-        let errorMessage = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 1000) }
-        switch answer.status {
+    func explain(_ response: WebResponse) -> String {
+        let errorMessage = ErrorBody.message(response.body).map { Quoting.cut($0, scalars: 1000) }
+        switch response.status {
         case 401:
-            let why = errorMessage.map { ": \($0)" } ?? ""
-            guard case .login(let federation)? = credential?.source else { return "\(node) does not know this token\(why)" }
-            return "\(node) rejected the token of the login at \(Quoting.cut(federation))\(why); "
+            let reason = errorMessage.map { ": \($0)" } ?? ""
+            guard case .login(let federation)? = credential?.source else {
+                return "\(node) does not know this token\(reason)"
+            }
+            return "\(node) rejected the token of the login at \(Quoting.cut(federation))\(reason); "
                 + "run: meshnode login --force --node \(node)"
         case 403: return errorMessage ?? "this token's role is too low"
-        default: return "\(node) answered \(answer.status)" + (errorMessage.map { ": \($0)" } ?? "")
+        default: return "\(node) answered \(response.status)" + (errorMessage.map { ": \($0)" } ?? "")
         }
     }
 }
@@ -103,7 +105,7 @@ package enum BlockingHTTP {
         return try Blocking.run { () async throws(WebError) in try await client.send(request) }
     }
 
-    /// The client for an address.
+    /// The shared client for the URL's scheme.
     package static func client(for url: String) -> WebClient { url.hasPrefix("https:") ? secure : plain }
 
     /// There is one client per URL scheme, because the proxy depends on the scheme and a client has only one proxy.
@@ -117,10 +119,11 @@ package enum BlockingHTTP {
         settings.userAgent = "meshnode/\(Version.text)"
         settings.caFile = Environment.value("MESHNODE_CA")
         settings.proxy = proxies.lazy.compactMap { Environment.value($0) }.first
-        let own = Environment.value("NO_PROXY") ?? Environment.value("no_proxy")
+        let bypass = Environment.value("NO_PROXY") ?? Environment.value("no_proxy")
         // Loopback addresses bypass the proxy.
         settings.noProxy =
-            own == "*" ? own : ((own.map { [$0] } ?? []) + ["localhost", "127.0.0.1", "::1"]).joined(separator: ",")
+            bypass == "*"
+            ? bypass : ((bypass.map { [$0] } ?? []) + ["localhost", "127.0.0.1", "::1"]).joined(separator: ",")
         return settings
     }
 }

@@ -40,13 +40,14 @@ package enum VerifyCommand {
             if let request = invocation.text(.requestBody) { try check(records, against: try read(request), request) }
         } catch {
             switch error {
-            case .noRecord(let why): throw CommandFailure(exitCode: 2, message: "verify: \(Quoting.cut(file)): \(why)")
-            case .wrong(let why):
-                if invocation.flag(.json) { Output.write(try encode(Result(ok: false, reason: why))) }
-                throw CommandFailure(exitCode: 1, message: "\(Quoting.cut(file)) proves nothing: \(why)")
+            case .noRecord(let problem):
+                throw CommandFailure(exitCode: 2, message: "verify: \(Quoting.cut(file)): \(problem)")
+            case .wrong(let problem):
+                if invocation.flag(.json) { Output.write(try encode(Result(ok: false, reason: problem))) }
+                throw CommandFailure(exitCode: 1, message: "\(Quoting.cut(file)) proves nothing: \(problem)")
             }
         }
-        if invocation.flag(.json) { return Output.write(try encode(Result(ok: true, proven: records.map(described)))) }
+        if invocation.flag(.json) { return Output.write(try encode(Result(ok: true, proven: records.map(provenRecord)))) }
         for record in records { Output.write(line(record) + "\n") }
     }
 
@@ -59,7 +60,7 @@ package enum VerifyCommand {
             + "federation \(record.signer.federation) at \(record.signedAt)"
     }
 
-    private static func described(_ record: VerifiedRecord) -> Result.ProvenRecord {
+    private static func provenRecord(_ record: VerifiedRecord) -> Result.ProvenRecord {
         Result.ProvenRecord(
             requestId: record.requestID, at: record.at, model: record.model, variant: record.variant,
             site: record.endpointSite ?? record.signer.site, signer: record.signer.uri, signedAt: record.signedAt)
@@ -80,12 +81,12 @@ package enum VerifyCommand {
     private static func read(_ file: String) throws(RecordFault) -> [UInt8] {
         if file == "-" { return StandardInput.read(atMost: SignedRecord.fileBytes) }
         do throws(TrustError) {
-            return try PublicFile.read(file, maximumBytes: requestBytes)
+            return try PublicFile.read(file, maximumBytes: maxFileBytes)
         } catch { throw .noRecord(error.message) }
     }
 
     /// Maximum size of an input file, in bytes. A request body may be larger than any record.
-    private static let requestBytes = 64 << 20
+    private static let maxFileBytes = 64 << 20
 
     private static func check(_ records: [VerifiedRecord], against body: [UInt8], _ file: String) throws(RecordFault) {
         guard let parameters = body.withUnsafeBytes({ RequestParameters(body: $0) }) else {

@@ -23,11 +23,11 @@ package enum ReceiptsCommand {
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         guard let id = invocation.positional(CommandSpecification.receipt) else { return try list(invocation) }
-        let given = filters.compactMap { invocation.text($0.option) == nil ? nil : $0.option.name }
-        guard given.isEmpty else {
+        let usedFilters = filters.compactMap { invocation.text($0.option) == nil ? nil : $0.option.name }
+        guard usedFilters.isEmpty else {
             throw CommandFailure(
                 exitCode: 2,
-                message: "receipts: ID and \(given.joined(separator: ", ")) are both given; allowed: one of them")
+                message: "receipts: ID and \(usedFilters.joined(separator: ", ")) are both given; allowed: one of them")
         }
         let body = try NodeClient(invocation).get("/mesh/receipts/\(percentEncoded(id))")
         if invocation.flag(.replay) { return try replay(body, invocation) }
@@ -89,30 +89,31 @@ package enum ReceiptsCommand {
             throw CommandFailure(
                 exitCode: 1, message: "receipt \(receipt.id) holds no choices that this version can replay")
         }
-        let again = decision.replay()
-        let was = decision.steps.map(\.picked)
+        let replayed = decision.replay()
+        let original = decision.steps.map(\.picked)
         if invocation.flag(.json) {
             Output.write(
                 try encode(
                     Replayed(
-                        id: receipt.id, same: was == again, steps: was.count,
-                        picked: was.enumerated().map { decision.name($1, $0) },
-                        replayed: again.enumerated().map { decision.name($1, $0) })))
+                        id: receipt.id, same: original == replayed, steps: original.count,
+                        picked: original.enumerated().map { decision.name($1, $0) },
+                        replayed: replayed.enumerated().map { decision.name($1, $0) })))
         } else {
-            for (number, pair) in zip(was, again).enumerated() {
+            for (number, pair) in zip(original, replayed).enumerated() {
                 let (old, new) = (
                     decision.name(pair.0, number) ?? "nothing left", decision.name(pair.1, number) ?? "nothing left"
                 )
                 Output.write("\(number + 1). \(pair.0 == pair.1 ? "the same: \(old)" : "\(old); now it would be \(new)")\n")
             }
         }
-        guard was == again else {
+        guard original == replayed else {
             throw CommandFailure(
                 exitCode: 1, message: "receipt \(receipt.id) does not replay: the routing decision differs")
         }
         if !invocation.flag(.json) {
             Output.write(
-                "receipt \(receipt.id) replays: \(was.count == 1 ? "one choice" : "\(was.count) choices"), the same\n")
+                "receipt \(receipt.id) replays: \(original.count == 1 ? "one choice" : "\(original.count) choices"), the same\n"
+            )
         }
     }
 }
@@ -129,13 +130,13 @@ extension Decision {
 extension Receipt {
     /// A human-readable account of the request: its outcome, then each routing decision with its inputs.
     var narrative: String {
-        var text = "receipt \(id): request \(line(requestID))\n"
+        var text = "receipt \(id): request \(clean(requestID))\n"
         text +=
-            "\(user.isEmpty ? "nobody" : line(user)) asked \(line(entry)) for \(line(model)) at \(Timestamp.text(milliseconds: at))\n"
-        text += "\(end)\n"
+            "\(user.isEmpty ? "nobody" : clean(user)) asked \(clean(entry)) for \(clean(model)) at \(Timestamp.text(milliseconds: at))\n"
+        text += "\(outcomeSummary)\n"
         guard let decision else { return text }
         if let sites = decision.request.sites {
-            text += "only sites \(line(sites.joined(separator: ", "))) were allowed by the request\n"
+            text += "only sites \(clean(sites.joined(separator: ", "))) were allowed by the request\n"
         }
         if decision.steps.isEmpty { text += "\nNo site was chosen.\n" }
         for number in decision.steps.indices {
@@ -144,16 +145,16 @@ extension Receipt {
         return text
     }
 
-    private var end: String {
-        let place = site.map { " \(outcome == "answered" ? "by" : "last tried at") \(line($0))" } ?? ""
-        let why = reason.map { " (\($0.rawValue))" } ?? ""
-        return "\(line(outcome))\(place)\(why): \(tries == 1 ? "one try" : "\(tries) tries"), "
+    private var outcomeSummary: String {
+        let place = site.map { " \(outcome == "answered" ? "by" : "last tried at") \(clean($0))" } ?? ""
+        let reasonNote = reason.map { " (\($0.rawValue))" } ?? ""
+        return "\(clean(outcome))\(place)\(reasonNote): \(tries == 1 ? "one try" : "\(tries) tries"), "
             + "\(bounces == 1 ? "one refusal" : "\(bounces) refusals")"
     }
 }
 
 /// Sanitizes untrusted names and messages so that they cannot move the terminal's cursor.
-private func line(_ text: String) -> String { Quoting.cut(text, scalars: 1000) }
+private func clean(_ text: String) -> String { Quoting.cut(text, scalars: 1000) }
 
 extension Decision {
     fileprivate func narrative(_ number: Int) -> String {
@@ -161,11 +162,11 @@ extension Decision {
         let after = "after \(seconds(step.afterSeconds))"
         guard let picked = name(step.picked, number) else {
             guard let direct = step.direct else { return "\(after): no candidate was left" }
-            return "\(after): no candidate was left but the endpoint of \(line(direct)): \(line(step.ended)), "
+            return "\(after): no candidate was left but the endpoint of \(clean(direct)): \(clean(step.ended)), "
                 + "which took \(seconds(step.tookSeconds))"
         }
         let hedgeNote = step.hedge == true ? " as a hedge" : ""
-        return "\(after)\(hedgeNote) to \(line(picked)): \(step.ended.isEmpty ? "outcome unknown" : line(step.ended)), "
+        return "\(after)\(hedgeNote) to \(clean(picked)): \(step.ended.isEmpty ? "outcome unknown" : clean(step.ended)), "
             + "which took \(seconds(step.tookSeconds))"
     }
 
@@ -184,15 +185,15 @@ extension Decision {
         let scores = isInRange ? scores(step) : []
         for (index, place) in places.enumerated() where step.loads.indices.contains(index) {
             let load = step.loads[index]
-            let heard: String
+            let loadAge: String
             switch load?.heard {
-            case nil, 0?: heard = "-"
-            case let at? where at >= step.now: heard = "now"
-            case let at?: heard = short(Double(step.now - at) / 1e9, unit: " s ago")
+            case nil, 0?: loadAge = "-"
+            case let at? where at >= step.now: loadAge = "now"
+            case let at?: loadAge = short(Double(step.now - at) / 1e9, unit: " s ago")
             }
             table.add([
                 step.picked?.index == index ? ">" : "", place.name, hundredths(scores.isEmpty ? nil : scores[index]),
-                short(load?.slots), short(load?.running), short(load?.waiting), short(load?.sentSince), heard,
+                short(load?.slots), short(load?.running), short(load?.waiting), short(load?.sentSince), loadAge,
                 place.isLocal
                     ? "here"
                     : short(load.flatMap { $0.roundTripSeconds > 0 ? $0.roundTripSeconds * 1000 : nil }, unit: " ms"),

@@ -11,15 +11,15 @@ package enum RouteCommand {
         if let tokens = invocation.integer(.routedTokens) { query += "&tokens=\(tokens)" }
         let body = try NodeClient(invocation).get("/mesh/route?\(query)")
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let route = try decode(RouteAnswer.self, body)
+        let route = try decode(RouteResponse.self, body)
         let palette = Palette.output
-        let candidates = invocation.flag(.explain) ? route.explained(palette) : route.table.text(palette)
-        Output.write("\(Quoting.cut(route.model, scalars: 200)): \(route.sentence)\n\n\(candidates)")
+        let candidates = invocation.flag(.explain) ? route.explanation(palette) : route.table.text(palette)
+        Output.write("\(Quoting.cut(route.model, scalars: 200)): \(route.summary)\n\n\(candidates)")
     }
 }
 
-extension RouteAnswer {
-    fileprivate var sentence: String {
+extension RouteResponse {
+    fileprivate var summary: String {
         guard let chosen else {
             guard let start else { return "no site can accept a request now" }
             let expected = start.etaSeconds.map { $0 > 0 ? ", expected in \(Int($0.rounded(.up))) s" : "" } ?? ""
@@ -27,8 +27,8 @@ extension RouteAnswer {
                 ? "it is not running anywhere, and is being started at \(Quoting.cut(start.site))\(expected): a request would wait for that"
                 : "it is not running anywhere: a request now would start it at \(Quoting.cut(start.site))\(expected)"
         }
-        let waits = queues == true ? ", and be queued there: no free slot is known" : ""
-        return "a request now would go to \(Quoting.cut(chosen)) (\(Quoting.cut(reason ?? "")))\(waits)"
+        let queueNote = queues == true ? ", and be queued there: no free slot is known" : ""
+        return "a request now would go to \(Quoting.cut(chosen)) (\(Quoting.cut(reason ?? "")))\(queueNote)"
     }
 
     fileprivate var table: Table {
@@ -48,7 +48,7 @@ extension RouteAnswer {
     private static let minimumScaleSeconds = 1.0
 
     /// Draws each candidate's expected wait as a bar, shortest first, followed by the excluded candidates and their reasons.
-    func drawing(_ palette: Palette, usesUnicode: Bool = Bar.supportsUnicode(Environment.value)) -> String {
+    func barChart(_ palette: Palette, usesUnicode: Bool = Bar.supportsUnicode(Environment.value)) -> String {
         let eligible = candidates.filter { $0.excluded == nil && $0.expectedSeconds != nil }
             .sorted { ($0.expectedSeconds ?? 0) < ($1.expectedSeconds ?? 0) }
         let longest = max(eligible.last?.expectedSeconds ?? 0, Self.minimumScaleSeconds)
@@ -72,7 +72,7 @@ extension RouteAnswer {
     }
 
     /// The bar chart, followed by the underlying numbers.
-    fileprivate func explained(_ palette: Palette) -> String {
+    fileprivate func explanation(_ palette: Palette) -> String {
         var table = Table([
             "SITE", "NODE", "STATE", "CHANCE", "SLOTS", "RUNNING", "WAITING", "SENT SINCE", "LOAD HEARD", "ROUND TRIP",
             "LAST FAILED", "EXCLUDED",
@@ -86,7 +86,7 @@ extension RouteAnswer {
             ])
         }
         return """
-            \(drawing(palette))
+            \(barChart(palette))
             \(table.text(palette))
             CHANCE: of a free slot, from the last reported load, what this node sent since, and their age. A site with a free slot of its own
             comes first; else the one that is expected to answer the soonest: round trip, and what a refusal would cost.
@@ -95,14 +95,14 @@ extension RouteAnswer {
     }
 }
 
-extension RouteAnswer.Candidate {
+extension RouteResponse.Candidate {
     fileprivate var loadAgeText: String { local == true ? "now" : short(ageSeconds, unit: " s ago") }
 }
 
 /// Formats a number with two decimal places, or as a dash if it is unknown.
 func hundredths(_ number: Double?) -> String {
     guard let number, number.isFinite, number.magnitude < 1e12 else { return "-" }
-    let whole = Int((number.magnitude * 100).rounded())
-    let rest = whole % 100
-    return "\(number < 0 && whole > 0 ? "-" : "")\(whole / 100).\(rest < 10 ? "0" : "")\(rest)"
+    let scaled = Int((number.magnitude * 100).rounded())
+    let rest = scaled % 100
+    return "\(number < 0 && scaled > 0 ? "-" : "")\(scaled / 100).\(rest < 10 ? "0" : "")\(rest)"
 }

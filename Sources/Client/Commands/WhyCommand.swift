@@ -37,7 +37,7 @@ package enum WhyCommand {
         }
     }
 
-    struct Answer: Decodable {
+    struct Response: Decodable {
         var requestId: String
         var parts: [Part]
     }
@@ -46,17 +46,17 @@ package enum WhyCommand {
         let id = invocation.positional(CommandSpecification.requestID) ?? ""
         let body = try NodeClient(invocation).get("/mesh/requests/\(percentEncoded(id))")
         if invocation.flag(.json) { return Output.writeLine(body) }
-        Output.write(text(try decode(Answer.self, body), .output))
+        Output.write(text(try decode(Response.self, body), .output))
     }
 
-    static func text(_ answer: Answer, _ palette: Palette) -> String {
-        let parts = answer.parts
+    static func text(_ response: Response, _ palette: Palette) -> String {
+        let parts = response.parts
         var text = ""
         if let receipt = parts.lazy.compactMap(\.receipt).first {
             text += receipt.narrative
         } else {
             text +=
-                "request \(Quoting.cut(answer.requestId, scalars: 100)): the reason for its route is no longer available. "
+                "request \(Quoting.cut(response.requestId, scalars: 100)): the reason for its route is no longer available. "
             text +=
                 "Its entry node keeps receipts for a while, longer after a problem (docs/troubleshooting.md)\n"
         }

@@ -11,7 +11,7 @@ package enum ConnectCommand {
         let files = try ConnectFiles()
         try files.prepare()
         let explicitToken = try CallerCredential.explicitToken(invocation)
-        try checkAuthorities()
+        try checkCAFile()
         if invocation.flag(.background) {
             Signals.unblock()
             if files.isLocked {
@@ -20,7 +20,7 @@ package enum ConnectCommand {
                 try ConnectService(files: files).start(
                     node: federation(invocation, explicitToken, files).homeURL, token: explicitToken)
             }
-            let (address, status) = try ask(files)
+            let (address, status) = try fetchStatus(files)
             return try announce(address, status, invocation, files)
         }
         // Login nodes limit the size of files: a write then fails, as on a full disk.
@@ -33,7 +33,8 @@ package enum ConnectCommand {
         guard let worker = try? Worker(index: 0), worker.start() else {
             throw CommandFailure(exitCode: 1, message: "cannot start an event loop: check ulimit -u and -n")
         }
-        let tokens = ConnectTokens(explicitToken: explicitToken, store: try TokenStore.own(), federation: federation.name)
+        let tokens = ConnectTokens(
+            explicitToken: explicitToken, store: try TokenStore.forCurrentUser(), federation: federation.name)
         let connector = Connector(address, federation, tokens, files, on: worker)
         let status = Blocking.run {
             await worker.serve(socket, HTTPService(handler: connector))
@@ -44,12 +45,12 @@ package enum ConnectCommand {
     }
 
     /// A shared file system does not report what another machine writes, so the file is read this often.
-    private static let followMilliseconds = 3000
+    private static let addressPollMilliseconds = 3000
 
     /// Follows changes of the shared address until a signal ends the process. Old ports stay open, so that no other user can receive what running
     /// tools send to them.
     private static func followAddress(_ files: ConnectFiles, _ connector: Connector) {
-        while (Signals.wait(milliseconds: followMilliseconds) ?? SIGCHLD) == SIGCHLD {
+        while (Signals.wait(milliseconds: addressPollMilliseconds) ?? SIGCHLD) == SIGCHLD {
             guard let (address, socket) = files.follow(from: connector.address) else { continue }
             connector.address = address
             Blocking.run { await connector.worker.serve(socket, HTTPService(handler: connector)) }
@@ -58,7 +59,7 @@ package enum ConnectCommand {
     }
 
     /// Fails early if MESHNODE_CA cannot be loaded. Otherwise the proxy would start but could not use any HTTPS node.
-    private static func checkAuthorities() throws(CommandFailure) {
+    private static func checkCAFile() throws(CommandFailure) {
         guard let path = Environment.value("MESHNODE_CA") else { return }
         do throws(CommandFailure) { _ = try TLSContext.client(caFile: path) } catch {
             throw CommandFailure(exitCode: 1, message: "MESHNODE_CA: \(error.message)")
@@ -69,8 +70,8 @@ package enum ConnectCommand {
     private static func reportRunning(_ invocation: Invocation, _ files: ConnectFiles) throws(CommandFailure) {
         let message =
             "meshnode connect is already running; to change its first node or token, first run: meshnode connect stop"
-        if let named = invocation.text(.node) {
-            let url = try NodeClient(node: named, token: nil).node
+        if let firstNode = invocation.text(.node) {
+            let url = try NodeClient(node: firstNode, token: nil).node
             guard url == files.federation?.homeURL else { throw CommandFailure(exitCode: 1, message: message) }
         }
         Output.note(message)
@@ -82,22 +83,24 @@ package enum ConnectCommand {
         -> KnownFederation
     {
         let known = files.federation
-        let login = explicitToken == nil ? try? TokenStore.own().read().choose(node: nil, federation: nil) : nil
-        guard let named = invocation.text(.node) ?? login?.login.node ?? known?.homeURL else {
+        let login = explicitToken == nil ? try? TokenStore.forCurrentUser().read().choose(node: nil, federation: nil) : nil
+        guard let firstNode = invocation.text(.node) ?? login?.login.node ?? known?.homeURL else {
             throw CommandFailure(exitCode: 2, message: "connect: name a first node with --node URL, or run meshnode login")
         }
-        let url = try NodeClient(node: named, token: explicitToken).node
+        let url = try NodeClient(node: firstNode, token: explicitToken).node
         if let known, known.homeURL == url { return known }
-        let found = try NodeDiscovery.fetch(url)
+        let discovery = try NodeDiscovery.fetch(url)
         var token = explicitToken
-        if token == nil { token = try LoginTokenProvider(store: .own()).token(node: url, federation: nil).token.accessToken }
+        if token == nil {
+            token = try LoginTokenProvider(store: .forCurrentUser()).token(node: url, federation: nil).token.accessToken
+        }
         let client = try NodeClient(node: url, token: token)
-        let answer = try client.fetch("/v1/models")
-        guard answer.status != 401 else { throw CommandFailure(exitCode: 1, message: client.explain(answer)) }
+        let response = try client.fetch("/v1/models")
+        guard response.status != 401 else { throw CommandFailure(exitCode: 1, message: client.explain(response)) }
         let federation = KnownFederation(
-            name: found.federation, homeURL: url, homeSite: found.site, hasDataRules: found.dataRules ?? true,
-            nodes: [NodeDiscovery.Node(site: found.site, node: found.node, api: url)]
-                + (found.nodes ?? []).prefix(NodeChooser.nodesLimit))
+            name: discovery.federation, homeURL: url, homeSite: discovery.site, hasDataRules: discovery.dataRules ?? true,
+            nodes: [NodeDiscovery.Node(site: discovery.site, node: discovery.node, api: url)]
+                + (discovery.nodes ?? []).prefix(NodeChooser.maxNodes))
         try files.write(encode(federation), to: files.federationFile)
         return federation
     }
@@ -111,7 +114,7 @@ package enum ConnectCommand {
         try files.write(encode(["url": address.url, "key": address.key, "node": status.node]), to: path)
     }
 
-    static func ask(_ files: ConnectFiles) throws(CommandFailure) -> (LocalAddress, ConnectStatus) {
+    static func fetchStatus(_ files: ConnectFiles) throws(CommandFailure) -> (LocalAddress, ConnectStatus) {
         guard let address = files.running else {
             throw CommandFailure(
                 exitCode: 1, message: "meshnode connect is not running; start it: meshnode connect --background")
@@ -121,17 +124,18 @@ package enum ConnectCommand {
     }
 
     package static func status(_ invocation: Invocation) throws(CommandFailure) {
-        let (_, status) = try ask(ConnectFiles())
+        let (_, status) = try fetchStatus(ConnectFiles())
         if invocation.flag(.json) { return Output.write(try encode(status)) }
         var nodes = Table(["NODE", "ROUND TRIP", "STATE", "ADDRESS"])
         for node in status.nodes {
             nodes.add([node.node, short(node.roundTripMilliseconds, unit: " ms"), node.state, node.url])
         }
         var requests = Table(["TIME", "REQUEST", "NODE", "STATUS", "TRIES", "TOOK"])
-        for one in status.requests {
+        for request in status.requests {
             requests.add([
-                Timestamp.text(seconds: one.at), one.model ?? one.path, one.node ?? "-", "\(one.status)", "\(one.tries)",
-                "\(one.milliseconds) ms",
+                Timestamp.text(seconds: request.at), request.model ?? request.path, request.node ?? "-", "\(request.status)",
+                "\(request.tries)",
+                "\(request.milliseconds) ms",
             ])
         }
         Output.write(
@@ -144,7 +148,7 @@ package enum ConnectCommand {
         let wasRunning = files.isLocked
         ConnectService(files: files).remove()
         if files.isLocked {
-            kill(try ask(files).1.pid, SIGTERM)
+            kill(try fetchStatus(files).1.pid, SIGTERM)
             _ = try FileLock.take(
                 files.perMachinePath("lock"), seconds: 10, held: "meshnode connect did not stop within 10 s")
         }
@@ -191,7 +195,7 @@ struct ConnectService {
                 "connect", ChildProcess.ownPath, arguments, passing: Self.variables, output: log, isDetached: true)
         }
         for _ in 0..<300 {
-            if (try? ConnectCommand.ask(files)) != nil { return }
+            if (try? ConnectCommand.fetchStatus(files)) != nil { return }
             if let child, waitpid(child.pid, nil, WNOHANG) != 0 { break }
             usleep(100_000)
         }
@@ -214,10 +218,10 @@ struct ConnectService {
                     "\n", with: "\\n") + "\""
         }
         let environment = Self.variables.compactMap { name -> String? in
-            guard let explicitToken = Environment.value(name) else { return nil }
+            guard let value = Environment.value(name) else { return nil }
             // The service starts in the home directory.
-            let value = name == "MESHNODE_CA" ? ConfigurationFile.absolute(explicitToken) : explicitToken
-            return quoted("\(name)=\(value)")
+            let resolved = name == "MESHNODE_CA" ? ConfigurationFile.absolute(value) : value
+            return quoted("\(name)=\(resolved)")
         }
         let text = """
             [Unit]

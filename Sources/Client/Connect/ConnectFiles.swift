@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Glibc
 import Host
 import Transport
@@ -6,7 +5,7 @@ import Trust
 
 /// Where the user's tools find `meshnode connect`.
 struct LocalAddress: Codable, Sendable {
-    /// Below the ports that the kernel gives to outgoing connections.
+    /// A random port below the ports that the kernel gives to outgoing connections.
     var port = UInt16.random(in: 20_000..<32_000)
     var key = "mlocal_" + Digest.hex(Random.bytes(24))
     /// The files into which `meshnode setup` has written port or key.
@@ -15,7 +14,9 @@ struct LocalAddress: Codable, Sendable {
     var url: String { "http://127.0.0.1:\(port)" }
     var socket: SocketAddress { SocketAddress(bytes: [127, 0, 0, 1], port: port) }
     /// Whether another user listens on the port.
-    var isForeign: Bool { SocketOwner.isForeign(socket, remote: SocketAddress(bytes: [127, 0, 0, 1], port: 0)) }
+    var belongsToOtherUser: Bool {
+        SocketOwner.belongsToOtherUser(socket, remote: SocketAddress(bytes: [127, 0, 0, 1], port: 0))
+    }
 
     func isSame(as other: LocalAddress) -> Bool { port == other.port && key == other.key }
 }
@@ -35,12 +36,12 @@ struct KnownFederation: Codable, Equatable, Sendable {
 struct ConnectFiles: Sendable {
     let directory: String
 
-    init() throws(CommandFailure) { directory = try TokenStore.own().directory }
+    init() throws(CommandFailure) { directory = try TokenStore.forCurrentUser().directory }
 
     var addressFile: String { "\(directory)/connect.json" }
     var federationFile: String { "\(directory)/connect-nodes.json" }
     /// The path of a per-machine file. Login nodes share home directories, and each runs its own process.
-    func perMachinePath(_ ending: String) -> String { "\(directory)/connect-\(NodeName.machine ?? "here").\(ending)" }
+    func perMachinePath(_ suffix: String) -> String { "\(directory)/connect-\(NodeName.machine ?? "here").\(suffix)" }
 
     var address: LocalAddress? { read(addressFile) }
     var federation: KnownFederation? { read(federationFile) }
@@ -48,7 +49,7 @@ struct ConnectFiles: Sendable {
 
     /// The address of the user's running process.
     var running: LocalAddress? {
-        guard isLocked, let address = machineAddress ?? address, !address.isForeign else { return nil }
+        guard isLocked, let address = machineAddress ?? address, !address.belongsToOtherUser else { return nil }
         return address
     }
 
@@ -63,7 +64,7 @@ struct ConnectFiles: Sendable {
     }
 
     private func read<Value: Decodable>(_ path: String) -> Value? {
-        try? JSONDecoder().decode(Value.self, from: Data(SecretFile.readOwn(path)))
+        (try? SecretFile.readOwn(path)).flatMap { JSONCoding.decode(Value.self, $0) }
     }
 
     func prepare() throws(CommandFailure) {
@@ -103,7 +104,7 @@ struct ConnectFiles: Sendable {
         guard let shared = address, !shared.isSame(as: current) else { return nil }
         if let socket = bind(shared) { return (shared, socket) }
         // Two processes of this user in one network namespace must not force each other from port to port.
-        return shared.isForeign ? try? listen() : nil
+        return shared.belongsToOtherUser ? try? listen() : nil
     }
 
     private func bind(_ address: LocalAddress) -> ListeningSocket? {
@@ -126,9 +127,9 @@ struct ConnectFiles: Sendable {
 /// Asks the kernel which user owns a local TCP socket (`sock_diag(7)`).
 enum SocketOwner {
     /// Whether another user owns the IPv4 socket at `local` that is connected to `remote` or listens for it. False if the kernel gives no answer.
-    static func isForeign(_ local: SocketAddress, remote: SocketAddress) -> Bool {
-        let (socketDiagnosis, byFamily, isRequest) = (Int32(4), UInt16(20), UInt16(1))
-        let descriptor = socket(AF_NETLINK, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), socketDiagnosis)
+    static func belongsToOtherUser(_ local: SocketAddress, remote: SocketAddress) -> Bool {
+        let (sockDiagProtocol, byFamily, isRequest) = (Int32(4), UInt16(20), UInt16(1))
+        let descriptor = socket(AF_NETLINK, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), sockDiagProtocol)
         guard descriptor >= 0 else { return false }
         defer { close(descriptor) }
         var message: [UInt8] = []
@@ -141,12 +142,12 @@ enum SocketOwner {
         put(UInt8(AF_INET), UInt8(IPPROTO_TCP), UInt16(0), UInt32.max, local.port.bigEndian, remote.port.bigEndian)
         for address in [local, remote] { message += address.bytes.suffix(4) + [UInt8](repeating: 0, count: 12) }
         put(UInt32(0), UInt64.max)
-        var answer = [UInt8](repeating: 0, count: 512)
+        var reply = [UInt8](repeating: 0, count: 512)
         let userOffset = 80
         guard send(descriptor, message, message.count, 0) > 0,
-            recv(descriptor, &answer, answer.count, Int32(MSG_DONTWAIT)) >= userOffset + 4
+            recv(descriptor, &reply, reply.count, Int32(MSG_DONTWAIT)) >= userOffset + 4
         else { return false }
-        return answer.withUnsafeBytes {
+        return reply.withUnsafeBytes {
             $0.loadUnaligned(fromByteOffset: 4, as: UInt16.self) == byFamily
                 && $0.loadUnaligned(fromByteOffset: userOffset, as: uid_t.self) != geteuid()
         }

@@ -7,8 +7,8 @@ import Transport
 final class ConnectTokens: Sendable {
     private struct Entry {
         var result: Result<StoredToken, CommandFailure>
-        /// Monotonic nanoseconds.
-        var readAgainAt: UInt64
+        /// When to read the token file again, in monotonic nanoseconds.
+        var refreshAt: UInt64
         var mayRenewAt: UInt64 = 0
     }
 
@@ -28,12 +28,12 @@ final class ConnectTokens: Sendable {
     /// Returns the token for a node. Waits only if no valid token is cached.
     func token(for node: String) async throws(CommandFailure) -> String {
         if let explicitToken { return explicitToken }
-        let (known, isDue) = entries.withLock { entries in
-            let isDue = entries[node]?.readAgainAt ?? 0 <= mesh_monotonic_ns()
-            if isDue { entries[node]?.readAgainAt = .max }
+        let (cached, isDue) = entries.withLock { entries in
+            let isDue = entries[node]?.refreshAt ?? 0 <= mesh_monotonic_ns()
+            if isDue { entries[node]?.refreshAt = .max }
             return (entries[node]?.result, isDue)
         }
-        switch known {
+        switch cached {
         case .success(let token) where token.isValid(now: Int64(wallSeconds())):
             if isDue { Task.detached { _ = await self.read(node, renewing: false) } }
             return token.accessToken
@@ -45,9 +45,9 @@ final class ConnectTokens: Sendable {
     /// Replaces a token that a node rejected although it seems valid, which can happen with clock skew.
     ///
     /// - Returns: whether a retry with another token is possible.
-    func replace(_ refused: String, for node: String) async -> Bool {
+    func replace(_ rejected: String, for node: String) async -> Bool {
         guard explicitToken == nil, let entry = entries.withLock({ $0[node] }) else { return false }
-        guard (try? entry.result.get().accessToken) == refused else { return true }
+        guard (try? entry.result.get().accessToken) == rejected else { return true }
         guard entry.mayRenewAt <= mesh_monotonic_ns() else { return false }
         _ = await read(node, renewing: true)
         return true
@@ -68,7 +68,7 @@ final class ConnectTokens: Sendable {
         let now = mesh_monotonic_ns()
         entries.withLock {
             $0[node] = Entry(
-                result: result, readAgainAt: now + seconds * 1_000_000_000,
+                result: result, refreshAt: now + seconds * 1_000_000_000,
                 mayRenewAt: renewing ? now + 10_000_000_000 : $0[node]?.mayRenewAt ?? 0)
         }
         return result
@@ -86,7 +86,7 @@ final class ConnectTokens: Sendable {
         }
         provider.onRenewal = { unsaved = $0 }
         do {
-            return (.success(try provider.token(node: node, federation: federation, renewed: renewing).token), 30)
+            return (.success(try provider.token(node: node, federation: federation, forceRenewal: renewing).token), 30)
         } catch {
             // On a full disk the renewed token is kept in memory.
             if let unsaved { return (.success(unsaved), 3600) }

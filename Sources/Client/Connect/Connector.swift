@@ -15,7 +15,7 @@ struct ConnectStatus: Codable, Sendable {
         var state: String
     }
     struct Request: Codable, Sendable {
-        /// Seconds since 1970.
+        /// When the request ended, in seconds since 1970.
         var at: Int64
         var path: String
         var model: String?
@@ -49,8 +49,8 @@ final class Connector: HTTPHandler {
     private let recent = Locked<[ConnectStatus.Request]>([])
 
     /// Maximum request body size. Bodies are buffered so that they can be resent to another node, and batch files can have 200 MB.
-    private static let bodyBytes = 256 << 20
-    private static let requestsShown = 10
+    private static let maxBodyBytes = 256 << 20
+    private static let maxRecentRequests = 10
 
     init(
         _ address: LocalAddress, _ federation: KnownFederation, _ tokens: ConnectTokens, _ files: ConnectFiles,
@@ -72,7 +72,7 @@ final class Connector: HTTPHandler {
         context.attachment(NodeChooser.self) { NodeChooser(self, context) }
     }
 
-    func remember(_ federation: KnownFederation) {
+    func save(_ federation: KnownFederation) {
         startThread(name: "nodes") { [files, log] in
             do throws(CommandFailure) { try files.write(encode(federation), to: files.federationFile) } catch {
                 log.warnThrottled("nodes", "the list of nodes is kept in memory only: \(error.message)")
@@ -88,7 +88,7 @@ final class Connector: HTTPHandler {
             path.hasPrefix("/v1/messages") || exchange.text(named: "anthropic-version") != nil
             ? .anthropic : path.hasPrefix("/v1/responses") ? .responses : .openAI
         do throws(APIError) {
-            try admit(exchange)
+            try authenticate(exchange)
             if path == ConnectStatus.path {
                 let text = try? encode(await status(on: exchange.worker))
                 return await exchange.respond(status: 200, contentType: "application/json", body: text ?? "{}")
@@ -98,7 +98,7 @@ final class Connector: HTTPHandler {
                 throw APIError(404, code: "not_found", "meshnode connect serves \(address.url)/v1, except /v1/keys")
             }
             let body: Range<Int>
-            do throws(HTTPSyntaxError) { body = try await exchange.readBody(limit: Self.bodyBytes) } catch {
+            do throws(HTTPSyntaxError) { body = try await exchange.readBody(limit: Self.maxBodyBytes) } catch {
                 throw APIError(error)
             }
             let request = try ForwardedRequest(exchange, body: body, dialect, chooser(on: exchange.worker), tokens)
@@ -107,15 +107,15 @@ final class Connector: HTTPHandler {
                 at: Int64(wallSeconds()), path: String(path.prefix(100)), model: request.model,
                 node: request.tried.last?.name, status: exchange.status, tries: request.tried.count,
                 milliseconds: Int((exchange.stream.now - exchange.startedAt) / 1_000_000))
-            recent.withLock { $0 = [entry] + $0.prefix(Self.requestsShown - 1) }
+            recent.withLock { $0 = [entry] + $0.prefix(Self.maxRecentRequests - 1) }
         } catch { await error.send(exchange, dialect) { _ in } }
     }
 
     /// Authenticates the client. The key keeps web pages out; the socket owner check keeps out other users who have seen the key.
-    private func admit(_ exchange: HTTPExchange) throws(APIError) {
+    private func authenticate(_ exchange: HTTPExchange) throws(APIError) {
         if exchange.attachment == nil {
-            guard let client = exchange.stream.remoteAddress, let own = exchange.stream.localAddress,
-                !SocketOwner.isForeign(client, remote: own)
+            guard let client = exchange.stream.remoteAddress, let local = exchange.stream.localAddress,
+                !SocketOwner.belongsToOtherUser(client, remote: local)
             else {
                 exchange.closesAfter = true
                 throw APIError(
@@ -137,13 +137,13 @@ final class Connector: HTTPHandler {
 
     func status(on context: WorkerContext) async -> ConnectStatus {
         let chooser = chooser(on: context)
-        await chooser.survey()
+        await chooser.probeAll()
         let ranked = chooser.ranked
         let nodes = (ranked + chooser.nodes.filter { chooser.exclusion(of: $0) != nil }).map { node in
             ConnectStatus.Node(
                 node: node.name, url: node.url, roundTripMilliseconds: node.roundTripSeconds.map { $0 * 1000 },
                 state: chooser.exclusion(of: node)
-                    ?? (node.refusesUntil > context.loop.now
+                    ?? (node.rejectsUserUntil > context.loop.now
                         ? "refuses this user" : node.state == .draining ? "draining, starting or disconnected" : "ready"))
         }
         return ConnectStatus(

@@ -45,13 +45,13 @@ final class ForwardedRequest {
     /// Whether the latest attempt obtained a connection.
     private var wasSent = false
     /// The site that began the stream.
-    private var origin: String?
+    private var originSite: String?
 
     private static let maximumAttempts = 8
     /// Responses up to this size are buffered until complete, so that failover is still possible.
     private static let bufferedResponseBytes = 1 << 20
     /// Error codes that concern this user at one node, so that another node may be tried. Data rules are never bypassed this way.
-    private static let refusals: Set<String> = [
+    private static let refusalCodes: Set<String> = [
         "access_denied", "role_too_low", "user_blocked", "key_blocked", "isolated", "authentication_unavailable",
         "identity_not_vouched", "identity_not_usable",
     ]
@@ -83,8 +83,8 @@ final class ForwardedRequest {
     private var pool: ConnectionPool { exchange.worker.pool }
 
     func run() async {
-        chooser.requests += 1
-        defer { chooser.requests -= 1 }
+        chooser.inFlightCount += 1
+        defer { chooser.inFlightCount -= 1 }
         guard let error = await tryNodes(), !exchange.clientIsGone else { return }
         guard exchange.isHeadCommitted else { return await error.send(exchange, dialect) { _ in } }
         guard exchange.respondsWithEvents else { return exchange.abort(TransportError(.connectionLost, error.message)) }
@@ -96,17 +96,19 @@ final class ForwardedRequest {
     private func tryNodes() async -> APIError? {
         // Data class labels are defined by the user's own site, so such requests stay there.
         let mustStayAtHomeSite = exchange.request.head.first(.meshDataClass) != nil
-        var spent: Set<String> = []
-        var (refusal, loss): (APIError?, APIError?)
+        var exhausted: Set<String> = []
+        var (refusal, connectionError): (APIError?, APIError?)
         while tried.count < Self.maximumAttempts,
-            let node = await chooser.choose(where: { !spent.contains($0.url) && (!mustStayAtHomeSite || chooser.isHome($0)) }
+            let node = await chooser.choose(where: {
+                !exhausted.contains($0.url) && (!mustStayAtHomeSite || chooser.isHome($0))
+            }
             )
         {
             let isSecondTry = tried.contains { $0 === node }
-            if isSecondTry { spent.insert(node.url) }
+            if isSecondTry { exhausted.insert(node.url) }
             let token: String
             do throws(CommandFailure) { token = try await tokens.token(for: node.url) } catch {
-                spent.insert(node.url)
+                exhausted.insert(node.url)
                 refusal = refusal ?? APIError(loginFailure: error)
                 continue
             }
@@ -114,7 +116,7 @@ final class ForwardedRequest {
             do throws(TransportError) {
                 switch try await attempt(node, token, fresh: isSecondTry || !isRepeatable) {
                 case .done: return nil
-                case .cannotContinue: return loss
+                case .cannotContinue: return connectionError
                 case .refused(var error):
                     if error.status == 401, !isSecondTry, await tokens.replace(token, for: node.url) { continue }
                     if error.status == 401 {
@@ -123,19 +125,19 @@ final class ForwardedRequest {
                             ? "; run: meshnode login --force --node \(chooser.federation.homeURL)"
                             : "; start meshnode connect with another token"
                     }
-                    if !mustStayAtHomeSite { node.refusesUntil = pool.loop.now + 60_000_000_000 }
-                    spent.insert(node.url)
+                    if !mustStayAtHomeSite { node.rejectsUserUntil = pool.loop.now + 60_000_000_000 }
+                    exhausted.insert(node.url)
                     refusal = refusal ?? error
                 }
             } catch {
                 if exchange.clientIsGone || !exchange.stream.isOpen { return nil }
                 // If only the connection broke, retry the same node: it knows the idempotency key.
-                if !wasSent || isSecondTry || error.code == .protocolViolation { chooser.failed(node, error.message) }
-                loss = APIError(
+                if !wasSent || isSecondTry || error.code == .protocolViolation { chooser.recordFailure(node, error.message) }
+                connectionError = APIError(
                     502, type: "server_error", code: "node_lost", "the connection to \(node.name) broke: \(error.message)")
                 let canContinue =
                     !exchange.isHeadCommitted || exchange.respondsWithEvents && (relay.events == 0 || relay.canResume)
-                guard canContinue, isRepeatable || !wasSent else { return loss }
+                guard canContinue, isRepeatable || !wasSent else { return connectionError }
             }
         }
         let reasons = chooser.nodes.compactMap { node in chooser.exclusion(of: node).map { "\(node.name): \($0)" } }
@@ -152,25 +154,25 @@ final class ForwardedRequest {
         async throws(TransportError) -> Outcome
     {
         wasSent = false
-        let rest = relay.events > 0 ? try await continuation(at: node, token) : nil
-        guard relay.events == 0 || rest != nil else { return .cannotContinue }
+        let resumption = relay.events > 0 ? try await continuation(at: node, token) : nil
+        guard relay.events == 0 || resumption != nil else { return .cannotContinue }
         let connection = try await pool.acquire(node.upstream, fresh: fresh, for: exchange.cancellation)
         let id = ObjectIdentifier(connection)
-        node.running[id] = (connection.stream, pool.loop.now)
+        node.inFlight[id] = (connection.stream, pool.loop.now)
         defer {
-            node.running[id] = nil
+            node.inFlight[id] = nil
             pool.release(connection, for: exchange.cancellation)
         }
         wasSent = true
-        writeHead(to: connection, node, token, rest)
-        if let rest {
-            connection.stream.output.append(rest.body)
+        writeHead(to: connection, node, token, resumption)
+        if let resumption {
+            connection.stream.output.append(resumption.body)
         } else if body.count < 16_384 {
             connection.stream.output.append(body)
         }
         // A node may reject the request and close before it has the whole body. Read its response anyway.
         try? await connection.stream.flush(
-            then: rest == nil && body.count >= 16_384 ? body : UnsafeRawBufferPointer(start: nil, count: 0))
+            then: resumption == nil && body.count >= 16_384 ? body : UnsafeRawBufferPointer(start: nil, count: 0))
         // No deadline here: the node enforces the request's deadline, and the chooser monitors the node.
         let status = try await connection.readHead(deadline: .max)
         guard connection.head.first(.xMeshEntry) != nil || [413, 431].contains(status) else {
@@ -178,13 +180,13 @@ final class ForwardedRequest {
         }
         let fields = connection.endToEndFields
         let (isStream, length) = (status == 200 && connection.isEventStream, connection.announcedLength)
-        if rest == nil {
-            origin = connection.head.first(.xMeshSite).map { String(decoding: connection.headBytes[$0], as: UTF8.self) }
+        if resumption == nil {
+            originSite = connection.head.first(.xMeshSite).map { String(decoding: connection.headBytes[$0], as: UTF8.self) }
         }
         if exchange.isHeadCommitted, !isStream { return .cannotContinue }
         func send(_ bytes: [UInt8], _ framing: ResponseFraming) async throws(TransportError) {
             if !exchange.isHeadCommitted {
-                chooser.answered(node)
+                chooser.recordSuccess(node)
                 exchange.startResponse(status)
                 for (name, value) in fields {
                     name.withUnsafeBytes { name in value.withUnsafeBytes { exchange.field(name: name, value: $0) } }
@@ -195,29 +197,29 @@ final class ForwardedRequest {
             if !bytes.isEmpty { try await exchange.write(array: bytes) }
         }
         relay.begin()
-        var held: [UInt8] = []
+        var buffered: [UInt8] = []
         while let part = try await connection.nextBodyPart(deadline: .max) {
-            node.running[id]?.lastContactAt = pool.loop.now
-            if isStream { held = try relay.take(part) } else { held += part }
-            guard held.count > (isStream ? 0 : Self.bufferedResponseBytes) else { continue }
-            try await send(held, isStream ? .streamed : length.map { .length($0) } ?? .streamed)
-            held = []
+            node.inFlight[id]?.lastContactAt = pool.loop.now
+            if isStream { buffered = try relay.take(part) } else { buffered += part }
+            guard buffered.count > (isStream ? 0 : Self.bufferedResponseBytes) else { continue }
+            try await send(buffered, isStream ? .streamed : length.map { .length($0) } ?? .streamed)
+            buffered = []
         }
-        if !exchange.isHeadCommitted, let error = Self.refusal(status, held) { return .refused(error) }
-        try await send(held, .length(held.count))
+        if !exchange.isHeadCommitted, let error = Self.refusal(status, buffered) { return .refused(error) }
+        try await send(buffered, .length(buffered.count))
         try await exchange.finishResponse()
         return .done
     }
 
     private static func refusal(_ status: Int, _ body: [UInt8]) -> APIError? {
         guard status >= 400, let error = (try? WireJSON.parse(body))?["error"],
-            status == 401 || refusals.contains(error["code"]?.text ?? "")
+            status == 401 || refusalCodes.contains(error["code"]?.text ?? "")
         else { return nil }
         return APIError(status, type: error["type"]?.text ?? "", code: error["code"]?.text, error["message"]?.text ?? "")
     }
 
     private func writeHead(
-        to connection: HTTPClientConnection, _ node: EntryNode, _ token: String, _ rest: (body: [UInt8], site: String)?
+        to connection: HTTPClientConnection, _ node: EntryNode, _ token: String, _ resumption: (body: [UInt8], site: String)?
     ) {
         exchange.withHead { head, bytes in
             connection.startRequest(method, node.address.path + String(decoding: bytes[head.target], as: UTF8.self))
@@ -225,7 +227,7 @@ final class ForwardedRequest {
             for field in head.fields where !head.isHopByHop(field, in: bytes) && field.valueRange != encoding {
                 switch field.name {
                 case .host, .authorization, .xAPIKey, .cookie, .contentLength, .expect: continue
-                case .meshSite, .meshResume, .idempotencyKey: if rest != nil { continue }
+                case .meshSite, .meshResume, .idempotencyKey: if resumption != nil { continue }
                 default: break
                 }
                 connection.field(
@@ -235,8 +237,8 @@ final class ForwardedRequest {
         }
         connection.field("Authorization", "Bearer \(token)")
         if let idempotencyKey { connection.field("Idempotency-Key", idempotencyKey) }
-        if let rest { connection.field("Mesh-Site", rest.site) }
-        connection.field("Content-Length", rest?.body.count ?? body.count)
+        if let resumption { connection.field("Mesh-Site", resumption.site) }
+        connection.field("Content-Length", resumption?.body.count ?? body.count)
         connection.endFields()
     }
 
@@ -244,7 +246,7 @@ final class ForwardedRequest {
     private func continuation(at node: EntryNode, _ token: String) async throws(TransportError) -> (
         body: [UInt8], site: String
     )? {
-        struct Answer: Decodable {
+        struct Response: Decodable {
             struct Site: Decodable {
                 var site: String
                 var state: String
@@ -252,17 +254,20 @@ final class ForwardedRequest {
             }
             var sites: [Site]
         }
-        guard let model, let origin else { return nil }
-        let answer = try await node.get(
-            "/v1/models/\(percentEncoded(model))?continues=\(percentEncoded(origin))", token: token, by: pool)
-        let wanted =
-            model.contains("@") ? [origin[...]] : exchange.texts(.meshSite).flatMap { $0.split { $0 == "," || $0 == " " } }
-        let sites = ((try? decode(Answer.self, answer.body))?.sites ?? []).filter {
+        guard let model, let originSite else { return nil }
+        let response = try await node.get(
+            "/v1/models/\(percentEncoded(model))?continues=\(percentEncoded(originSite))", token: token, by: pool)
+        let allowedSites =
+            model.contains("@")
+            ? [originSite[...]] : exchange.texts(.meshSite).flatMap { $0.split { $0 == "," || $0 == " " } }
+        let sites = ((try? decode(Response.self, response.body))?.sites ?? []).filter {
             $0.state == "running" && $0.continuation != nil && Names.isVisible($0.site)
-                && (wanted.isEmpty || wanted.contains($0.site[...]))
+                && (allowedSites.isEmpty || allowedSites.contains($0.site[...]))
         }
         // Prefer another site: the original one may have failed along with its node.
-        guard let next = sites.leading({ $0.site != origin }).first, let style = next.continuation else { return nil }
+        guard let next = sites.movingToFront({ $0.site != originSite }).first, let style = next.continuation else {
+            return nil
+        }
         return relay.continuation(of: body, style: style, site: next.site).map { ($0, next.site) }
     }
 }

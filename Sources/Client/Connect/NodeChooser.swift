@@ -7,20 +7,19 @@ import Transport
 final class NodeChooser {
     private(set) var federation: KnownFederation
     private(set) var nodes: [EntryNode] = []
-    /// The number of in-flight requests.
-    var requests = 0
+    var inFlightCount = 0
     private let connector: Connector
     private let context: WorkerContext
     private var current: EntryNode?
-    private var watch: Ticker?
-    /// Wall-clock seconds. That clock keeps running while the machine is suspended.
+    private var probeTicker: Ticker?
+    /// Times in wall-clock seconds, because that clock keeps running while the machine is suspended.
     private var usedAt = 0
-    private var surveyedAt = 0
+    private var probedAllAt = 0
     private lazy var tls = try? TLSContext.client(caFile: Environment.value("MESHNODE_CA"))
 
-    static let nodesLimit = 256
-    private static let surveySeconds = 30
-    private static let watchNanoseconds: UInt64 = 2_000_000_000
+    static let maxNodes = 256
+    private static let probeAllSeconds = 30
+    private static let probeIntervalNanoseconds: UInt64 = 2_000_000_000
 
     init(_ connector: Connector, _ context: WorkerContext) {
         self.connector = connector
@@ -33,19 +32,19 @@ final class NodeChooser {
 
     /// Returns the best node that satisfies `isAllowed`. If none is known to be reachable, probes them all again.
     func choose(where isAllowed: (EntryNode) -> Bool) async -> EntryNode? {
-        wake()
+        noteActivity()
         if let node = ranked.first(where: isAllowed) { return node }
-        for node in nodes where isAllowed(node) { check(node) }
+        for node in nodes where isAllowed(node) { startProbe(node) }
         await wait { ranked.contains(where: isAllowed) }
         return ranked.first(where: isAllowed)
     }
 
     /// Probes all nodes, and waits for slow ones only as long as no other has responded.
-    func survey() async {
-        wake()
-        for node in nodes { check(node) }
-        let soon = context.loop.now + 1_000_000_000
-        await wait { context.loop.now > soon && !ranked.isEmpty }
+    func probeAll() async {
+        noteActivity()
+        for node in nodes { startProbe(node) }
+        let graceEnd = context.loop.now + 1_000_000_000
+        await wait { context.loop.now > graceEnd && !ranked.isEmpty }
     }
 
     /// The usable nodes, best first. The current node stays first until another is clearly nearer.
@@ -53,7 +52,7 @@ final class NodeChooser {
         func rank(_ node: EntryNode) -> (Int, Double) {
             let seconds = node.roundTripSeconds ?? .infinity
             return (
-                node.refusesUntil > context.loop.now ? 2 : node.state == .draining ? 1 : 0,
+                node.rejectsUserUntil > context.loop.now ? 2 : node.state == .draining ? 1 : 0,
                 node === current ? seconds * 0.8 - 0.005 : seconds
             )
         }
@@ -69,73 +68,73 @@ final class NodeChooser {
         return connector.tokens.explicitToken == nil || node.knowsToken == true ? nil : "it does not know this token"
     }
 
-    func answered(_ node: EntryNode) {
+    func recordSuccess(_ node: EntryNode) {
         if node !== current { connector.log.info("using \(node.name) at \(node.url)") }
         current = node
     }
 
-    func failed(_ node: EntryNode, _ reason: String) {
-        node.state = .away(reason)
+    func recordFailure(_ node: EntryNode, _ reason: String) {
+        node.state = .unavailable(reason)
         node.discardConnections()
         // The network may have changed, so probe all nodes again.
-        surveyedAt = 0
+        probedAllAt = 0
     }
 
     // MARK: Probing
 
     private func wait(until isDone: () -> Bool) async {
         let alarm = Alarm(loop: context.loop)
-        let deadline = context.loop.now + 4 * EntryNode.checkNanoseconds
-        while !isDone(), nodes.contains(where: \.isBeingChecked), context.loop.now < deadline {
+        let deadline = context.loop.now + 4 * EntryNode.probeTimeoutNanoseconds
+        while !isDone(), nodes.contains(where: \.isBeingProbed), context.loop.now < deadline {
             await alarm.sleep(nanoseconds: 5_000_000)
         }
     }
 
-    private func wake() {
+    private func noteActivity() {
         let now = Int(wallSeconds())
-        if abs(now - usedAt) > 2 * Self.surveySeconds { for node in nodes { node.discardConnections() } }
+        if abs(now - usedAt) > 2 * Self.probeAllSeconds { for node in nodes { node.discardConnections() } }
         usedAt = now
-        if abs(now - surveyedAt) > Self.surveySeconds {
-            surveyedAt = now
-            for node in nodes { check(node) }
+        if abs(now - probedAllAt) > Self.probeAllSeconds {
+            probedAllAt = now
+            for node in nodes { startProbe(node) }
         }
-        guard watch == nil else { return }
-        watch = Ticker(loop: context.loop, every: Self.watchNanoseconds) { [unowned self] in
-            for node in nodes where node === current || !node.running.isEmpty { check(node) }
-            if requests == 0 { watch = nil }
-            return requests > 0
+        guard probeTicker == nil else { return }
+        probeTicker = Ticker(loop: context.loop, every: Self.probeIntervalNanoseconds) { [unowned self] in
+            for node in nodes where node === current || !node.inFlight.isEmpty { startProbe(node) }
+            if inFlightCount == 0 { probeTicker = nil }
+            return inFlightCount > 0
         }
     }
 
-    private func check(_ node: EntryNode) {
-        guard !node.isBeingChecked else { return }
-        node.isBeingChecked = true
+    private func startProbe(_ node: EntryNode) {
+        guard !node.isBeingProbed else { return }
+        node.isBeingProbed = true
         let (connector, url) = (connector, node.url)
-        connector.worker.spawn { context in await connector.chooser(on: context).runCheck(url) }
+        connector.worker.spawn { context in await connector.chooser(on: context).probe(url) }
     }
 
-    private func runCheck(_ url: String) async {
+    private func probe(_ url: String) async {
         guard let node = nodes.first(where: { $0.url == url }) else { return }
-        defer { node.isBeingChecked = false }
+        defer { node.isBeingProbed = false }
         let challenge =
             node.knowsToken != nil || isHome(node)
             ? nil : connector.tokens.explicitToken.map { TokenChallenge(token: $0, api: url) }
         var mayRetry = node.problem == nil
         while true {
             do throws(TransportError) {
-                let (found, isReady) = try await node.ask(challenge, by: context.pool)
-                guard found.federation == federation.name, found.site == node.listed.site else {
-                    node.state = .away("another site's node answers there")
+                let (discovery, isReady) = try await node.discover(challenge, by: context.pool)
+                guard discovery.federation == federation.name, discovery.site == node.listed.site else {
+                    node.state = .unavailable("another site's node answers there")
                     return
                 }
-                if let challenge { node.knowsToken = found.proof == challenge.proof }
-                node.state = isReady && found.draining != true && found.cutOff != true ? .ready : .draining
-                if isReady { learn(found, from: node) }
+                if let challenge { node.knowsToken = discovery.proof == challenge.proof }
+                node.state = isReady && discovery.draining != true && discovery.cutOff != true ? .ready : .draining
+                if isReady { updateNodes(discovery, from: node) }
                 return
             } catch {
                 node.discardConnections()
                 if exchange(&mayRetry, with: false) { continue }
-                node.state = .away(error.message)
+                node.state = .unavailable(error.message)
                 // A node that is shutting down refuses connections but still finishes its requests.
                 if !error.message.hasSuffix("refused") { node.failSilentRequests(error.message) }
                 return
@@ -147,31 +146,31 @@ final class NodeChooser {
 
     /// Updates the node list. The home site is trusted. Other sites can add nodes only while the home site is unreachable, and never nodes of the
     /// home site.
-    private func learn(_ found: NodeDiscovery, from source: EntryNode) {
+    private func updateNodes(_ discovery: NodeDiscovery, from source: EntryNode) {
         let before = federation
-        let listed = Array((found.nodes ?? []).prefix(Self.nodesLimit))
+        let listed = Array((discovery.nodes ?? []).prefix(Self.maxNodes))
         if isHome(source) {
-            federation.hasDataRules = found.dataRules ?? true
-            let kept = nodes.filter {
-                $0.url == federation.homeURL || $0.problem == nil || $0.isBeingChecked || !$0.running.isEmpty
+            federation.hasDataRules = discovery.dataRules ?? true
+            let retained = nodes.filter {
+                $0.url == federation.homeURL || $0.problem == nil || $0.isBeingProbed || !$0.inFlight.isEmpty
             }
-            adopt(kept.map(\.listed) + listed)
+            adopt(retained.map(\.listed) + listed)
         } else if !nodes.contains(where: { isHome($0) && $0.problem == nil }) {
             adopt(federation.nodes + listed.filter { $0.site != federation.homeSite })
         }
-        for node in nodes where !before.nodes.contains(node.listed) { check(node) }
-        if federation != before { connector.remember(federation) }
+        for node in nodes where !before.nodes.contains(node.listed) { startProbe(node) }
+        if federation != before { connector.save(federation) }
     }
 
     private func adopt(_ all: [NodeDiscovery.Node]) {
         guard let home = WebAddress(federation.homeURL) else { return }
-        var seen: Set<String> = []
+        var addresses: Set<String> = []
         let adopted = all.compactMap { listed -> EntryNode? in
             // A remote node's loopback address would reach something else on this machine, and tokens must not cross a network unencrypted unless
             // the user chose that.
             guard let address = WebAddress(listed.api), home.isLoopback || !address.isLoopback,
                 address.scheme == "https" || (home.scheme == "http" && home.isLoopback == address.isLoopback),
-                seen.count < Self.nodesLimit, seen.insert(listed.api).inserted
+                addresses.count < Self.maxNodes, addresses.insert(listed.api).inserted
             else { return nil }
             if let known = nodes.first(where: { $0.url == listed.api }) { return known }
             guard address.scheme == "http" || tls != nil else { return nil }
@@ -206,31 +205,31 @@ final class EntryNode {
         case ready
         /// The node responds, but is used only if no other does.
         case draining
-        case away(String)
+        case unavailable(String)
     }
 
     let url: String
     let address: WebAddress
     let listed: NodeDiscovery.Node
     private(set) var upstream: Upstream
-    var state = State.away("not probed yet")
+    var state = State.unavailable("not probed yet")
     var roundTripSeconds: Double?
     /// Until when the node is assumed to reject this user, in monotonic nanoseconds.
-    var refusesUntil: UInt64 = 0
-    var isBeingChecked = false
+    var rejectsUserUntil: UInt64 = 0
+    var isBeingProbed = false
     /// Whether the node has proved that it knows the given token, or nil if it has not been challenged.
     var knowsToken: Bool?
     /// The connections of in-flight requests, and when each last received data.
-    var running: [ObjectIdentifier: (stream: Stream, lastContactAt: UInt64)] = [:]
+    var inFlight: [ObjectIdentifier: (stream: Stream, lastContactAt: UInt64)] = [:]
 
-    static let checkNanoseconds: UInt64 = 3_000_000_000
+    static let probeTimeoutNanoseconds: UInt64 = 3_000_000_000
 
     init(_ listed: NodeDiscovery.Node, _ address: WebAddress, tls: TLSContext?, dialPath: DialPath) {
         self.listed = listed
         self.address = address
         url = listed.api
         var settings = Upstream.Settings()
-        settings.connectTimeout = Self.checkNanoseconds
+        settings.connectTimeout = Self.probeTimeoutNanoseconds
         settings.idleConnections = 16
         upstream = Upstream(
             target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings,
@@ -238,7 +237,7 @@ final class EntryNode {
     }
 
     var name: String { "\(listed.site)/\(listed.node)" }
-    var problem: String? { if case .away(let why) = state { why } else { nil } }
+    var problem: String? { if case .unavailable(let reason) = state { reason } else { nil } }
 
     /// Discards pooled connections, which may belong to a network that this machine has left.
     func discardConnections() {
@@ -247,11 +246,11 @@ final class EntryNode {
     }
 
     /// Fetches the node's identity and measures the round-trip time. No token is sent.
-    func ask(_ challenge: TokenChallenge?, by pool: ConnectionPool) async throws(TransportError) -> (
+    func discover(_ challenge: TokenChallenge?, by pool: ConnectionPool) async throws(TransportError) -> (
         NodeDiscovery, isReady: Bool
     ) {
         let body = try await get(NodeDiscovery.path + (challenge.map { "?challenge=\($0.question)" } ?? ""), by: pool).body
-        guard let found = try? NodeDiscovery.read(body, from: url) else {
+        guard let discovery = try? NodeDiscovery.read(body, from: url) else {
             throw TransportError(
                 .protocolViolation, "something else answers there: does this network require a login in a browser?")
         }
@@ -262,7 +261,7 @@ final class EntryNode {
             shortest = min(shortest, pool.loop.now - startedAt)
         }
         roundTripSeconds = Double(shortest) / 1e9
-        return (found, isReady)
+        return (discovery, isReady)
     }
 
     func get(_ path: String, token: String? = nil, by pool: ConnectionPool)
@@ -270,7 +269,7 @@ final class EntryNode {
     {
         try await pool.request(
             upstream, target: address.path + path, fields: token.map { [("Authorization", "Bearer \($0)")] } ?? [],
-            limit: NodeDiscovery.answerBytes, deadline: pool.loop.now + Self.checkNanoseconds,
+            limit: NodeDiscovery.maxDocumentBytes, deadline: pool.loop.now + Self.probeTimeoutNanoseconds,
             checkPeer: { fresh in
                 failSilentRequests("this machine's address has changed") {
                     $0.remoteAddress == fresh.remoteAddress && $0.localAddress?.bytes != fresh.localAddress?.bytes
@@ -280,8 +279,8 @@ final class EntryNode {
 
     /// Fails in-flight requests that have stopped receiving data. TCP would take minutes to time out.
     func failSilentRequests(_ reason: String, where isLost: (Stream) -> Bool = { _ in true }) {
-        for (stream, lastContactAt) in running.values
-        where stream.now - lastContactAt > Self.checkNanoseconds && isLost(stream) {
+        for (stream, lastContactAt) in inFlight.values
+        where stream.now - lastContactAt > Self.probeTimeoutNanoseconds && isLost(stream) {
             stream.fail(TransportError(.connectionLost, reason))
         }
     }

@@ -19,7 +19,7 @@ package struct Finding: Codable, Equatable, Sendable {
     package var site: String?
     package var node: String?
     package var model: String?
-    /// RFC 3339.
+    /// When the problem began, in RFC 3339 format.
     package var since: String?
     /// Requests that failed because of it in the last 15 minutes. `users` counts the users affected.
     package var requests: Int?
@@ -42,7 +42,7 @@ package struct Finding: Codable, Equatable, Sendable {
         Finding(level: .fail, name: name, what: what, advice: advice)
     }
 
-    /// The same finding with its subject.
+    /// Returns a copy that names the affected site, node and model.
     package func about(
         site: String? = nil, node: String? = nil, model: String? = nil, since: String? = nil, alert: Alert? = nil
     ) -> Finding {
@@ -52,9 +52,9 @@ package struct Finding: Codable, Equatable, Sendable {
     }
 }
 
-/// A node, or a model at a node, changed its state.
+/// A state change of a node, or of a model at a node.
 package struct StateChange: Codable, Sendable, Equatable {
-    /// RFC 3339, by this node's clock.
+    /// The time of the change in RFC 3339 format, by this node's clock.
     package var at: String
     package var site: String
     package var node: String

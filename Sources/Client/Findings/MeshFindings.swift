@@ -8,34 +8,35 @@ import Routing
 package struct MeshFindings {
     package let mesh: TopologyAnswer
     package let catalog: CatalogAnswer
-    package let health: HealthAnswer
+    package let health: HealthResponse
     /// The changes of each node and model, by site, node and model.
     private let history: [[String?]: [StateChange]]
     /// Seconds since 1970, by the clock of the node that was asked.
     private let now: Int64
 
-    package init(mesh: TopologyAnswer, catalog: CatalogAnswer, health: HealthAnswer, history: [StateChange] = []) {
+    package init(mesh: TopologyAnswer, catalog: CatalogAnswer, health: HealthResponse, history: [StateChange] = []) {
         self.mesh = mesh
         self.catalog = catalog
         self.health = health
-        self.history = Dictionary(grouping: history) { [$0.site, $0.node, $0.model] }
+        self.history = Dictionary(grouping: history, by: \.subject)
         now = Timestamp.seconds(mesh.at) ?? 0
     }
 
     /// Warning and failure thresholds for a certificate's remaining life. Certificates renew at half of a life of days, so one that expires this
     /// soon has failed to renew.
-    private static let certificateSeconds: (few: Int64, tooFew: Int64) = (48 * 3600, 12 * 3600)
+    private static let certificateSeconds: (warning: Int64, failure: Int64) = (48 * 3600, 12 * 3600)
     /// A round trip halfway around the earth is faster than this (200 ms in fiber).
-    private static let slowMilliseconds = 250.0
+    private static let slowLinkMilliseconds = 250.0
     /// Users notice a submission delay longer than this.
-    private static let globusSeconds = 30.0
+    private static let slowSubmissionSeconds = 30.0
     /// A healthy disk writes this many entries within seconds.
-    private static let heldEntries = 1000
+    private static let maxQueuedEntries = 1000
 
     package var all: [Finding] {
-        let found = nodes + forgottenNodes + links + certificates + models + successors + machines + lostClocks + versions
+        let findings =
+            nodes + forgottenNodes + links + certificates + models + successors + machines + extremeClockSkews + versions
         func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
-        return found.sorted { impact($0) > impact($1) }
+        return findings.sorted { impact($0) > impact($1) }
     }
 
     /// When a node, or a model there, was last seen to go from working to not working.
@@ -43,29 +44,30 @@ package struct MeshFindings {
         history[[site, node, model]]?.reversed().prefix { !["alive", "running", "stopped"].contains($0.state) }.last?.at
     }
 
-    struct Place {
+    struct Member {
         let site: TopologyAnswer.Site
         let node: TopologyAnswer.Node
         var name: String { "\(site.site)/\(node.node)" }
         var isReachable: Bool { node.state == "alive" || node.state == "suspect" }
     }
 
-    var places: [Place] { mesh.sites.flatMap { site in site.nodes.map { Place(site: site, node: $0) } } }
+    var members: [Member] { mesh.sites.flatMap { site in site.nodes.map { Member(site: site, node: $0) } } }
+    private var reachableNames: Set<String> { Set(members.filter(\.isReachable).map(\.name)) }
 
     // MARK: Nodes and links
 
     private var nodes: [Finding] {
-        places.compactMap { place in
-            let (site, node) = (place.site.site, place.node.node)
+        members.compactMap { member in
+            let (site, node) = (member.site.site, member.node.node)
             func finding(_ level: Finding.Level, _ what: String, _ advice: String) -> Finding {
-                Finding(level: level, name: "node", what: "\(place.name) is \(what)", advice: advice)
+                Finding(level: level, name: "node", what: "\(member.name) is \(what)", advice: advice)
                     .about(site: site, node: node, since: since(site, node), alert: level == .fail ? .nodeLost : nil)
             }
-            switch place.node.state {
+            switch member.node.state {
             case "dead": return finding(.fail, "dead", "check that the machine and meshnode are running")
             case "unreachable": return finding(.fail, "unreachable", "check the machine and the network: meshnode doctor")
             case "suspect": return finding(.warn, "slow to respond", "it will recover or be dropped within seconds")
-            case "alive" where place.node.draining:
+            case "alive" where member.node.draining:
                 return finding(.warn, "draining", "no requests are sent there until: meshnode undrain")
             default: return nil
             }
@@ -76,7 +78,7 @@ package struct MeshFindings {
     ///
     /// They have no alert: a node that was retired by switching it off looks the same.
     private var forgottenNodes: [Finding] {
-        let known = Set(places.map(\.name))
+        let known = Set(members.map(\.name))
         let lost: Set<String?> = ["unreachable", "dead"]
         return history.values.compactMap { changes -> Finding? in
             guard let last = changes.last, last.model == nil, !known.contains("\(last.site)/\(last.node)"),
@@ -92,11 +94,11 @@ package struct MeshFindings {
 
     private var links: [Finding] {
         // A down link to a node that is itself down is not worth reporting.
-        let there = Set(places.filter(\.isReachable).map(\.name))
-        let down = mesh.links.filter { there.contains($0.to) && $0.state != "up" }.map(\.to)
-        var found: [Finding] = []
+        let reachable = reachableNames
+        let down = mesh.links.filter { reachable.contains($0.to) && $0.state != "up" }.map(\.to)
+        var findings: [Finding] = []
         if !down.isEmpty {
-            found.append(
+            findings.append(
                 .fail(
                     "link", "no link to \(down.listed)",
                     "it is blocked here, or the network path is closed: meshnode blocks, doctor")
@@ -106,30 +108,30 @@ package struct MeshFindings {
         let reached = Set(mesh.links.filter { $0.state == "up" }.map(\.to))
         for node in health.nodes where reached.contains(node.name) && node.clockAheadSeconds == nil {
             guard let problem = node.problem else { continue }
-            found.append(
+            findings.append(
                 .warn("link", "\(node.name) does not report its health: \(problem)", "meshnode doctor tests the connection"))
         }
         for link in mesh.links where link.state == "up" {
-            guard let milliseconds = link.rttMilliseconds, milliseconds > Self.slowMilliseconds else { continue }
-            found.append(
+            guard let milliseconds = link.rttMilliseconds, milliseconds > Self.slowLinkMilliseconds else { continue }
+            findings.append(
                 .warn(
                     "link", "the link to \(link.to) is slow: \(short(milliseconds)) ms round trip",
                     "check the network between them"))
         }
-        return found
+        return findings
     }
 
     private var certificates: [Finding] {
-        places.filter(\.isReachable).compactMap { place in
-            guard let text = place.node.certificateExpires, let end = Timestamp.seconds(text),
-                end - now < Self.certificateSeconds.few
+        members.filter(\.isReachable).compactMap { member in
+            guard let text = member.node.certificateExpires, let end = Timestamp.seconds(text),
+                end - now < Self.certificateSeconds.warning
             else { return nil }
-            let left = end > now ? "expires in \(Lifetime.text(seconds: end - now))" : "has expired"
+            let expiry = end > now ? "expires in \(Lifetime.text(seconds: end - now))" : "has expired"
             return Finding(
-                level: end - now < Self.certificateSeconds.tooFew ? .fail : .warn, name: "certificate",
-                what: "the certificate of \(place.name) \(left)",
+                level: end - now < Self.certificateSeconds.failure ? .fail : .warn, name: "certificate",
+                what: "the certificate of \(member.name) \(expiry)",
                 advice: "check that a registration authority is up, then: meshnode federation renew"
-            ).about(site: place.site.site, node: place.node.node)
+            ).about(site: member.site.site, node: member.node.node)
         }
     }
 
@@ -137,22 +139,22 @@ package struct MeshFindings {
 
     private var machines: [Finding] {
         health.nodes.flatMap { node -> [Finding] in
-            var found: [Finding] = []
+            var findings: [Finding] = []
             if node.unreachable == true {
-                found.append(
+                findings.append(
                     .fail(
                         "link", "other nodes cannot reach \(node.name), so its models serve its own users only",
                         DialBack.advice))
             }
             if node.isolated == true {
-                found.append(
+                findings.append(
                     .warn(
                         "node", "\(node.name) is isolated: it serves only its own users, with its own models",
                         "to end it: meshnode isolate --off, at that node"))
             }
             if node.inOutcomes != true, let requests = node.requests, let failures = node.failures, failures > 0 {
                 let last = node.lastFailure.map { ": \($0)" } ?? ""
-                found.append(
+                findings.append(
                     Finding(
                         level: failures > requests / 10 ? .fail : .warn, name: "request",
                         what:
@@ -160,7 +162,7 @@ package struct MeshFindings {
                         advice: "each with its reason: meshnode receipts --outcome failed, at that node"))
             }
             if let ahead = node.clockAheadSeconds, ahead.magnitude > Finding.skewWarningSeconds {
-                found.append(
+                findings.append(
                     Finding(
                         level: ahead.magnitude > Finding.skewFailureSeconds ? .fail : .warn, name: "clock",
                         what:
@@ -168,28 +170,28 @@ package struct MeshFindings {
                         advice: "correct the wrong clock: meshnode doctor"))
             }
             if let free = node.stateFreeBytes, free < Finding.fewBytes {
-                found.append(
+                findings.append(
                     Finding(
                         level: free < Finding.tooFewBytes ? .fail : .warn, name: "disk",
                         what: "\(node.name) has \(free >> 20) MiB left for its state", advice: "free disk space there"))
             }
-            if let held = node.heldEntries, held > Self.heldEntries {
-                found.append(
-                    .warn("disk", "\(node.name) holds \(held) entries that it cannot write", "check its log and its disk"))
+            if let queued = node.heldEntries, queued > Self.maxQueuedEntries {
+                findings.append(
+                    .warn("disk", "\(node.name) holds \(queued) entries that it cannot write", "check its log and its disk"))
             }
-            if let seconds = node.globusQueueSeconds, seconds > Self.globusSeconds {
-                found.append(
+            if let seconds = node.globusQueueSeconds, seconds > Self.slowSubmissionSeconds {
+                findings.append(
                     .warn(
                         "globus",
                         "tasks of \(node.name) wait \(short(seconds)) s until they are submitted to Globus Compute",
                         "see docs/globus.md on its rate limit"))
             }
-            return found.map { $0.about(site: node.site, node: node.node) }
+            return findings.map { $0.about(site: node.site, node: node.node) }
         }
     }
 
     /// Nodes whose clocks are so far off that they cannot take part in the mesh.
-    private var lostClocks: [Finding] {
+    private var extremeClockSkews: [Finding] {
         let measured = health.nodes.filter { $0.clockAheadSeconds != nil }.map(\.name)
         let reported = health.nodes.flatMap { $0.wrongClocks ?? [] }.filter {
             measured.count == 1 || !measured.contains($0.node)
@@ -203,7 +205,7 @@ package struct MeshFindings {
     }
 
     private var versions: [Finding] {
-        let known = places.filter { $0.isReachable && $0.node.version != nil }
+        let known = members.filter { $0.isReachable && $0.node.version != nil }
         let byVersion = Dictionary(grouping: known) { $0.node.version ?? "" }
         guard byVersion.count > 1 else { return [] }
         let parts = byVersion.sorted { $0.key < $1.key }.map { "\($0.key) at \($0.value.map(\.name).listed)" }
@@ -215,22 +217,24 @@ package struct MeshFindings {
 
 extension MeshFindings {
     /// Fewer failures than this may be coincidence.
-    private static let fewFailures = 5
+    private static let minSignificantFailures = 5
 
     package var models: [Finding] {
         let counts = Dictionary(grouping: health.outcomes ?? [], by: \.model)
-        let there = Set(places.filter(\.isReachable).map(\.name))
-        let draining = Set(places.filter(\.node.draining).map(\.name))
+        let reachable = reachableNames
+        let draining = Set(members.filter(\.node.draining).map(\.name))
         let loads = Dictionary(grouping: mesh.sites.flatMap(\.models), by: \.id)
         var failing: [RequestCounts] = []
-        var found: [Finding] = []
+        var findings: [Finding] = []
         for model in catalog.models {
             let total = counts[model.id]?.first { $0.site == nil } ?? RequestCounts(model: model.id)
             let usable = model.sites.filter { $0.isUsable && !draining.contains($0.name) }
             // The models of a dead node are not broken themselves.
-            found += model.sites.filter { $0.isBroken && there.contains($0.name) }.map { broken(model.id, at: $0) }
+            findings += model.sites.filter { $0.isBroken && reachable.contains($0.name) }.map {
+                brokenBackend(model.id, at: $0)
+            }
             guard !usable.isEmpty else {
-                found.append(lost(model).affecting(total))
+                findings.append(lostModel(model).affecting(total))
                 continue
             }
             let sites = Set(usable.map(\.site))
@@ -239,15 +243,15 @@ extension MeshFindings {
             let explained = worst.reduce(0) { $0 + $1.failures }
             let load = ModelLoads(loads[model.id] ?? [])
             if total.failures > explained {
-                found.append(failures(total, unexplained: total.failures - explained, slots: load.slots))
+                findings.append(failedRequests(total, unexplained: total.failures - explained, slots: load.slots))
             } else if load.waiting > 0, load.running >= load.slots {
-                found.append(
+                findings.append(
                     .warn("model", "\(model.id) is full: \(load.waiting) queued", "add sites, or slots at one")
                         .about(model: model.id))
             }
-            if sites.count == 1 { found += lastSite(model, usable[0].site) }
+            if sites.count == 1 { findings += lastSite(model, usable[0].site) }
         }
-        return found + Dictionary(grouping: failing) { $0.site ?? "" }.sorted { $0.key < $1.key }.map(siteFails)
+        return findings + Dictionary(grouping: failing) { $0.site ?? "" }.sorted { $0.key < $1.key }.map(failingSite)
     }
 
     /// Findings for successor models that no site offers, most likely because of a typo.
@@ -264,14 +268,14 @@ extension MeshFindings {
         }
     }
 
-    private func broken(_ model: String, at place: CatalogAnswer.Site) -> Finding {
-        let why = place.stateReason.map { ": \($0)" } ?? ""
+    private func brokenBackend(_ model: String, at place: CatalogAnswer.Site) -> Finding {
+        let reason = place.stateReason.map { ": \($0)" } ?? ""
         return .warn(
-            "backend", "\(model) is \(place.state) at \(place.name)\(why)", "check its server: meshnode doctor, there"
+            "backend", "\(model) is \(place.state) at \(place.name)\(reason)", "check its server: meshnode doctor, there"
         ).about(site: place.site, node: place.node, model: model, since: since(place.site, place.node, model))
     }
 
-    private func lost(_ model: CatalogAnswer.Model) -> Finding {
+    private func lostModel(_ model: CatalogAnswer.Model) -> Finding {
         let states = model.sites.map { "\($0.isUsable ? "draining" : $0.state) at \($0.site)" }
         return .fail(
             "model", "\(model.id) is available at no site: \(states.listed)", "requests are refused until a site recovers"
@@ -293,9 +297,9 @@ extension MeshFindings {
     }
 
     /// - Parameter unexplained: the number of failures that no finding about a failing site covers.
-    private func failures(_ total: RequestCounts, unexplained: Int, slots: Int) -> Finding {
+    private func failedRequests(_ total: RequestCounts, unexplained: Int, slots: Int) -> Finding {
         let all = total.answered + total.failures
-        let isSerious = unexplained >= Self.fewFailures && unexplained > all / 20
+        let isSerious = unexplained >= Self.minSignificantFailures && unexplained > all / 20
         return Finding(
             level: isSerious ? .fail : .warn, name: "request",
             what: "\(total.failures) of \(counted(all, "request")) for \(total.model) failed in the last 15 minutes, "
@@ -310,12 +314,12 @@ extension MeshFindings {
         let attempts = sites.reduce(0) { $0 + $1.attempts }
         return sites.filter { site in
             let others = Double(failed - site.failedAttempts) / Double(max(attempts - site.attempts, 1))
-            return site.failedAttempts >= Self.fewFailures
+            return site.failedAttempts >= Self.minSignificantFailures
                 && Double(site.failedAttempts) / Double(site.attempts) >= max(0.1, 3 * others)
         }
     }
 
-    private func siteFails(_ site: String, _ models: [RequestCounts]) -> Finding {
+    private func failingSite(_ site: String, _ models: [RequestCounts]) -> Finding {
         let sum = models.reduce(into: RequestCounts(model: "")) { $0.add($1) }
         let impact = sum.failures == 0 ? "other sites answered instead" : "users saw \(sum.failures)"
         return .fail(
@@ -352,8 +356,8 @@ extension Finding {
     package func text(_ palette: Palette, columns: Int? = Width.columns) -> String {
         let head = "\(palette.paint(level.rawValue.padded(to: 5), TextStyle(level))) \(Quoting.cut(name).padded(to: 12)) "
         let notes = [since.map { "since \(Quoting.cut($0))" }, users.map { counted($0, "user") }].compactMap(\.self)
-        let found = Quoting.cut(what, scalars: 500) + (notes.isEmpty ? "" : " (\(notes.joined(separator: ", ")))")
-        let parts = [found] + (advice.map { ["-> \(Quoting.cut($0, scalars: 500))"] } ?? [])
+        let problem = Quoting.cut(what, scalars: 500) + (notes.isEmpty ? "" : " (\(notes.joined(separator: ", ")))")
+        let parts = [problem] + (advice.map { ["-> \(Quoting.cut($0, scalars: 500))"] } ?? [])
         let line = parts.joined(separator: "  ")
         let indent = 19
         guard let columns, indent + line.count > columns else { return "\(head)\(line)\n" }

@@ -31,7 +31,7 @@ struct AuthorizationServer: Sendable {
     }
 
     /// The page that displays the authorization code for the user to copy.
-    var pageForCode: String { "\(origin)/v2/web/auth-code" }
+    var codePageURL: String { "\(origin)/v2/web/auth-code" }
 
     /// The URL that the user opens to log in.
     func authorizationURL(
@@ -48,22 +48,21 @@ struct AuthorizationServer: Sendable {
     /// Exchanges an authorization code for tokens, keyed by resource server.
     func exchange(code: String, redirect: String, verifier: String, now: Int64) throws(Failure) -> [String: StoredToken] {
         let login = login([], redirect)
-        let found = try Self.perform { () async throws(GlobusError) in
+        let tokens = try Self.perform { () async throws(GlobusError) in
             try await login.exchange(code: code, verifier: verifier)
         }
-        return StoredToken.byServer(found, now: now)
+        return StoredToken.byServer(tokens, now: now)
     }
 
     /// Exchanges a refresh token for new tokens, keyed by resource server.
     func refresh(_ token: String, now: Int64) throws(Failure) -> [String: StoredToken] {
-        let login = login([], pageForCode)
-        let found = try Self.perform { () async throws(GlobusError) in try await login.refresh(token) }
-        return StoredToken.byServer(found, now: now)
+        let login = login([], codePageURL)
+        let tokens = try Self.perform { () async throws(GlobusError) in try await login.refresh(token) }
+        return StoredToken.byServer(tokens, now: now)
     }
 
-    /// Revokes a token.
     func revoke(_ token: String) throws(Failure) {
-        let login = login([], pageForCode)
+        let login = login([], codePageURL)
         try Self.perform { () async throws(GlobusError) in try await login.revoke(token) }
     }
 
@@ -85,8 +84,8 @@ struct AuthorizationServer: Sendable {
 extension StoredToken {
     /// Converts freshly issued tokens, keyed by resource server.
     fileprivate static func byServer(_ tokens: [GlobusToken], now: Int64) -> [String: StoredToken] {
-        tokens.reduce(into: [:]) { found, token in
-            found[token.resourceServer] = StoredToken(
+        tokens.reduce(into: [:]) { byServer, token in
+            byServer[token.resourceServer] = StoredToken(
                 accessToken: token.accessToken, refreshToken: token.refreshToken, scope: token.scope,
                 expires: now + Int64(clamping: token.expiresInSeconds))
         }
@@ -105,10 +104,9 @@ extension FederationLogin {
     }
 }
 
-/// The user's browser.
 enum Browser {
     /// Whether a browser can be used interactively: there is a terminal, a display and `xdg-open`.
-    static var isHere: Bool {
+    static var isAvailable: Bool {
         guard isatty(0) == 1, isatty(1) == 1, opener != nil else { return false }
         return Environment.value("DISPLAY") != nil || Environment.value("WAYLAND_DISPLAY") != nil
     }
@@ -130,12 +128,12 @@ enum Redirect: Equatable, Sendable {
     case code(String)
     case refused(String)
     /// The response belongs to another login, or is invalid.
-    case foreign
+    case invalid
 
     /// Maximum length of an authorization code, in bytes.
-    static let codeBytes = 2048
+    static let maxCodeBytes = 2048
     /// Maximum length of a pasted line, in bytes.
-    static let pastedBytes = 8192
+    static let maxPastedBytes = 8192
 
     /// Reads `code=…&state=…`.
     static func read(query: some StringProtocol, state: String) -> Redirect {
@@ -145,10 +143,12 @@ enum Redirect: Equatable, Sendable {
             guard parts.count == 2, let value = decodePercent(parts[1].utf8, plusIsSpace: true) else { continue }
             fields[String(parts[0])] = value
         }
-        guard let given = fields["state"], constantTimeEqual(Array(given.utf8), Array(state.utf8)) else { return .foreign }
+        guard let receivedState = fields["state"], constantTimeEqual(Array(receivedState.utf8), Array(state.utf8)) else {
+            return .invalid
+        }
         if let code = fields["code"], isCode(code) { return .code(code) }
         let words = [fields["error"], fields["error_description"]].compactMap { $0 }.map { Quoting.cut($0) }
-        return words.isEmpty ? .foreign : .refused(words.joined(separator: ": "))
+        return words.isEmpty ? .invalid : .refused(words.joined(separator: ": "))
     }
 
     /// Reads what a user pastes: the code, or the whole address of the page that showed it.
@@ -156,11 +156,11 @@ enum Redirect: Equatable, Sendable {
         if text.hasPrefix("http://") || text.hasPrefix("https://"), let mark = text.firstIndex(of: "?") {
             return read(query: text[text.index(after: mark)...].prefix { $0 != "#" }, state: state)
         }
-        return isCode(text) ? .code(text) : .foreign
+        return isCode(text) ? .code(text) : .invalid
     }
 
     private static func isCode(_ text: String) -> Bool {
-        !text.isEmpty && text.utf8.count <= codeBytes && Names.isVisible(text)
+        !text.isEmpty && text.utf8.count <= maxCodeBytes && Names.isVisible(text)
     }
 }
 
@@ -173,10 +173,10 @@ struct LoopbackReceiver: ~Copyable {
     let redirect: String
 
     /// How long the user has to log in, in seconds.
-    static let waitSeconds = 600
+    static let loginTimeoutSeconds = 600
     /// Time and size limits for one connection.
-    static let connectionSeconds = 5
-    static let requestBytes = 16 << 10
+    static let connectionTimeoutSeconds = 5
+    static let maxRequestBytes = 16 << 10
 
     /// - Parameter port: 0 for any free port.
     init(port: UInt16 = 0) throws(CommandFailure) {
@@ -199,44 +199,44 @@ struct LoopbackReceiver: ~Copyable {
 
     /// Waits for the redirect and returns its authorization code.
     ///
-    /// - Throws: if the user refuses, or does not log in within `waitSeconds`.
+    /// - Throws: if the user refuses, or does not log in within `loginTimeoutSeconds`.
     func code(state: String) throws(CommandFailure) -> String {
-        let end = mesh_monotonic_ns() + UInt64(Self.waitSeconds) * 1_000_000_000
-        while waitUntilReadable(descriptor, until: end) {
+        let deadline = mesh_monotonic_ns() + UInt64(Self.loginTimeoutSeconds) * 1_000_000_000
+        while waitUntilReadable(descriptor, until: deadline) {
             let connection = accept(descriptor, nil, nil)
             guard connection >= 0 else { continue }
             defer { close(connection) }
             switch read(connection, state: state) {
             case .code(let code):
-                answer(connection, "200 OK", "You are logged in. You can close this page.")
+                respond(connection, "200 OK", "You are logged in. You can close this page.")
                 return code
             case .refused(let reason):
-                answer(connection, "200 OK", "The login was refused. You can close this page.")
+                respond(connection, "200 OK", "The login was refused. You can close this page.")
                 throw CommandFailure(exitCode: 1, message: "the login was refused: \(reason)")
-            case .foreign:
-                answer(connection, "400 Bad Request", "This request does not belong to the pending login.")
+            case .invalid:
+                respond(connection, "400 Bad Request", "This request does not belong to the pending login.")
             }
         }
-        throw CommandFailure(exitCode: 1, message: "no login was completed within \(Self.waitSeconds / 60) minutes")
+        throw CommandFailure(exitCode: 1, message: "no login was completed within \(Self.loginTimeoutSeconds / 60) minutes")
     }
 
     private func read(_ connection: Int32, state: String) -> Redirect {
-        let end = mesh_monotonic_ns() + UInt64(Self.connectionSeconds) * 1_000_000_000
+        let deadline = mesh_monotonic_ns() + UInt64(Self.connectionTimeoutSeconds) * 1_000_000_000
         var bytes: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 4096)
         while !bytes.contains(UInt8(ascii: "\n")) {
-            guard bytes.count < Self.requestBytes, waitUntilReadable(connection, until: end) else { return .foreign }
+            guard bytes.count < Self.maxRequestBytes, waitUntilReadable(connection, until: deadline) else { return .invalid }
             let count = recv(connection, &chunk, chunk.count, 0)
-            guard count > 0 else { return .foreign }
+            guard count > 0 else { return .invalid }
             bytes += chunk[..<count]
         }
         let words = bytes.prefix { $0 != UInt8(ascii: "\n") }.split(separator: UInt8(ascii: " "))
-        guard words.count == 3, words[0].elementsEqual("GET".utf8) else { return .foreign }
+        guard words.count == 3, words[0].elementsEqual("GET".utf8) else { return .invalid }
         let target = String(decoding: words[1], as: UTF8.self)
-        return target.hasPrefix("/?") ? .read(query: target.dropFirst(2), state: state) : .foreign
+        return target.hasPrefix("/?") ? .read(query: target.dropFirst(2), state: state) : .invalid
     }
 
-    private func answer(_ connection: Int32, _ status: String, _ text: String) {
+    private func respond(_ connection: Int32, _ status: String, _ text: String) {
         let head = "HTTP/1.1 \(status)\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: \(text.utf8.count)\r\n"
         let bytes = Array("\(head)Cache-Control: no-store\r\nConnection: close\r\n\r\n\(text)".utf8)
         // The response fits into any socket buffer, and errors do not matter if the client has gone.
@@ -247,12 +247,12 @@ struct LoopbackReceiver: ~Copyable {
         _ = recv(connection, &rest, rest.count, Int32(MSG_DONTWAIT))
     }
 
-    private func waitUntilReadable(_ descriptor: Int32, until end: UInt64) -> Bool {
+    private func waitUntilReadable(_ descriptor: Int32, until deadline: UInt64) -> Bool {
         while true {
             let now = mesh_monotonic_ns()
-            guard now < end else { return false }
-            var wanted = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
-            let ready = poll(&wanted, 1, Int32(min((end - now) / 1_000_000 + 1, 60_000)))
+            guard now < deadline else { return false }
+            var entry = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+            let ready = poll(&entry, 1, Int32(min((deadline - now) / 1_000_000 + 1, 60_000)))
             if ready > 0 { return true }
             if ready < 0 && errno != EINTR { return false }
         }

@@ -1,7 +1,6 @@
 import Configuration
 import Globus
 import Host
-import Transport
 import Trust
 
 /// The OpenID provider client of the commands `login`, `token` and `logout`.
@@ -23,12 +22,13 @@ struct IssuerClient {
     }
 
     func refresh(_ token: String, now: Int64) throws(AuthorizationServer.Failure) -> [String: StoredToken] {
-        stored(try AuthorizationServer.perform { () async throws(GlobusError) in try await login.refresh(token) }, now: now)
+        storedTokens(
+            try AuthorizationServer.perform { () async throws(GlobusError) in try await login.refresh(token) }, now: now)
     }
 
     func revoke(_ token: String) throws(AuthorizationServer.Failure) {
-        let bare = token.hasPrefix(tag) ? String(token.dropFirst(tag.count)) : token
-        try AuthorizationServer.perform { () async throws(GlobusError) in try await login.revoke(bare) }
+        let untagged = token.hasPrefix(tag) ? String(token.dropFirst(tag.count)) : token
+        try AuthorizationServer.perform { () async throws(GlobusError) in try await login.revoke(untagged) }
     }
 
     /// Uses this machine's browser if there is one, else a device code, else an address that the user pastes.
@@ -42,14 +42,16 @@ struct IssuerClient {
         if invocation.flag(.device), !client.login.offersDeviceCode {
             throw CommandFailure(exitCode: 1, message: "\(issuer.name) offers no device codes; log in without --device")
         }
-        let isLocal = invocation.flag(.local) || Browser.isHere && !invocation.flag(.noBrowser)
-        let byDevice = invocation.flag(.device) || !isLocal && client.login.offersDeviceCode
-        let token = try byDevice ? client.byDeviceCode(issuer) : client.byBrowser(issuer, isLocal: isLocal, invocation)
-        return client.stored(token, now: now())
+        let isLocal = invocation.flag(.local) || Browser.isAvailable && !invocation.flag(.noBrowser)
+        let usesDeviceCode = invocation.flag(.device) || !isLocal && client.login.offersDeviceCode
+        let token =
+            try usesDeviceCode
+            ? client.logInWithDeviceCode(issuer) : client.logInWithBrowser(issuer, isLocal: isLocal, invocation)
+        return client.storedTokens(token, now: now())
     }
 
-    private func byDeviceCode(_ issuer: NodeDiscovery.Issuer) throws(CommandFailure) -> GlobusToken {
-        try ask { () async throws(GlobusError) in
+    private func logInWithDeviceCode(_ issuer: NodeDiscovery.Issuer) throws(CommandFailure) -> GlobusToken {
+        try perform { () async throws(GlobusError) in
             let verifier = LoginChallenge.verifier()
             let grant = try await login.requestDeviceGrant(
                 scopes: issuer.scopes, challenge: LoginChallenge.challenge(verifier))
@@ -58,15 +60,16 @@ struct IssuerClient {
         }
     }
 
-    private func byBrowser(_ issuer: NodeDiscovery.Issuer, isLocal: Bool, _ invocation: Invocation) throws(CommandFailure)
+    private func logInWithBrowser(_ issuer: NodeDiscovery.Issuer, isLocal: Bool, _ invocation: Invocation)
+        throws(CommandFailure)
         -> GlobusToken
     {
-        let (verifier, state, anew) = (LoginChallenge.verifier(), Random.token(), invocation.flag(.force))
+        let (verifier, state, isForced) = (LoginChallenge.verifier(), Random.token(), invocation.flag(.force))
         func show(_ redirect: String) throws(CommandFailure) {
-            let url = try ask { () async throws(GlobusError) in
+            let url = try perform { () async throws(GlobusError) in
                 try login.authorizationURL(
                     scopes: issuer.scopes, redirect: redirect, state: state, challenge: LoginChallenge.challenge(verifier),
-                    signInAnew: anew)
+                    signInAnew: isForced)
             }
             LoginCommand.show(url, invocation)
         }
@@ -83,12 +86,12 @@ struct IssuerClient {
             Output.write("The browser then fails to load a page at 127.0.0.1. Paste that page's address: ")
             code = try LoginCommand.pastedCode(state: state)
         }
-        return try ask { () async throws(GlobusError) in
+        return try perform { () async throws(GlobusError) in
             try await login.exchange(code: code, redirect: redirect, verifier: verifier)
         }
     }
 
-    private func ask<Value: Sendable>(
+    private func perform<Value: Sendable>(
         _ work: @escaping @Sendable () async throws(GlobusError) -> Value
     ) throws(CommandFailure) -> Value {
         do throws(GlobusError) { return try Blocking.run(work) } catch {
@@ -96,7 +99,7 @@ struct IssuerClient {
         }
     }
 
-    private func stored(_ token: GlobusToken, now: Int64) -> [String: StoredToken] {
+    private func storedTokens(_ token: GlobusToken, now: Int64) -> [String: StoredToken] {
         let (isOpaque, lifetime) = (WebToken(Array(token.accessToken.utf8)) == nil, Int64(clamping: token.expiresInSeconds))
         return [
             Self.scope: StoredToken(

@@ -5,7 +5,7 @@ import Trust
 /// A node's folder as `join` fills it: the key before anything is sent, and the configuration last. Running the command again completes an
 /// interrupted join.
 package struct JoinFolder {
-    /// The absolute path.
+    /// The folder's absolute path.
     package let path: String
 
     package var keyFile: String { path + "/node.key" }
@@ -24,9 +24,9 @@ package struct JoinFolder {
     }
 
     package static var workingDirectory: String {
-        guard let found = getcwd(nil, 0) else { return "." }
-        defer { free(found) }
-        return String(cString: found)
+        guard let directory = getcwd(nil, 0) else { return "." }
+        defer { free(directory) }
+        return String(cString: directory)
     }
 
     /// Whether a join was completed here.
@@ -59,10 +59,10 @@ extension JoinFolder {
 
     /// Nodes set up on this machine that the caller operates: the package's, and those in the working directory or its subdirectories.
     static var nearby: [JoinFolder] {
-        let own = (["."] + DirectoryNames.all(in: ".").sorted().prefix(1000)).map(JoinFolder.init).filter { folder in
+        let owned = (["."] + DirectoryNames.all(in: ".").sorted().prefix(1000)).map(JoinFolder.init).filter { folder in
             var status = stat()
             return stat(folder.configurationFile, &status) == 0 && status.st_uid == geteuid()
         }
-        return ([JoinFolder(packagedDirectory)] + own).filter { access($0.operatorTokenFile, R_OK) == 0 }
+        return ([JoinFolder(packagedDirectory)] + owned).filter { access($0.operatorTokenFile, R_OK) == 0 }
     }
 }

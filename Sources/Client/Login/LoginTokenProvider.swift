@@ -19,7 +19,7 @@ struct LoginTokenProvider {
     /// Called with a renewed token before it is stored, since storing may fail.
     var onRenewal: (StoredToken) -> Void = { _ in }
 
-    /// A token to be used now.
+    /// A valid token, with the login that it belongs to.
     struct Issued: Equatable {
         var choice: LoginChoice
         var token: StoredToken
@@ -29,16 +29,16 @@ struct LoginTokenProvider {
 
     /// Returns the token for a node or a federation, or else for the only login.
     ///
-    /// - Parameter renewed: whether to renew the token even if it is far from expiry.
-    func token(node: String?, federation: String?, renewed: Bool = false) throws(CommandFailure) -> Issued {
+    /// - Parameter forceRenewal: whether to renew the token even if it is far from expiry.
+    func token(node: String?, federation: String?, forceRenewal: Bool = false) throws(CommandFailure) -> Issued {
         let choice = try choose(node: node, federation: federation)
-        guard let (resource, token) = choice.token else { throw Self.withoutConsent(choice) }
-        if !renewed && !token.needsRenewal(now: now()) { return Issued(choice: choice, token: token) }
+        guard let (resource, token) = choice.token else { throw Self.missingConsent(choice) }
+        if !forceRenewal && !token.needsRenewal(now: now()) { return Issued(choice: choice, token: token) }
         // Check again under the lock: another command may have renewed it in the meantime.
         return try store.update { (logins) throws(CommandFailure) -> Issued in
             let login = logins.federations[choice.federation]
             guard let current = login?.tokens[resource], let login else {
-                throw Self.loginAgain(choice, "it was deleted meanwhile")
+                throw Self.loginEnded(choice, "it was deleted meanwhile")
             }
             var choice = choice
             choice.login = login
@@ -55,12 +55,12 @@ struct LoginTokenProvider {
         _ token: StoredToken, _ resource: String, _ choice: LoginChoice
     ) throws(CommandFailure) -> (StoredToken, warning: String?) {
         guard let refreshToken = token.refreshToken else {
-            guard token.isValid(now: now()) else { throw Self.loginAgain(choice, "its token has expired") }
+            guard token.isValid(now: now()) else { throw Self.loginEnded(choice, "its token has expired") }
             return (token, "this token cannot be renewed; log in again before it expires")
         }
         do throws(AuthorizationServer.Failure) {
-            let found = try refresh(choice.login, refreshToken, now())
-            guard var fresh = found[resource] ?? (found.count == 1 ? found.values.first : nil) else {
+            let tokens = try refresh(choice.login, refreshToken, now())
+            guard var fresh = tokens[resource] ?? (tokens.count == 1 ? tokens.values.first : nil) else {
                 throw .unavailable("the authorization server sent another service's token")
             }
             // If the response omits them, the refresh token (RFC 6749 §6) and the scope (§5.1) stay the same.
@@ -70,7 +70,7 @@ struct LoginTokenProvider {
             return (fresh, nil)
         } catch {
             switch error {
-            case .refused(let reason): throw Self.loginAgain(choice, reason)
+            case .refused(let reason): throw Self.loginEnded(choice, reason)
             case .unavailable(let reason):
                 guard token.isValid(now: now()) else { throw CommandFailure(exitCode: 1, message: reason) }
                 return (token, "not renewed: \(reason)")
@@ -83,7 +83,7 @@ struct LoginTokenProvider {
     /// Chooses the login. A node that no login knows may be new, so known nodes are then asked about it.
     private func choose(node: String?, federation: String?) throws(CommandFailure) -> LoginChoice {
         if let choice = try store.read().choose(node: node, federation: federation) { return choice }
-        if let choice = try learn(node: node, federation: federation) { return choice }
+        if let choice = try discoverLogin(node: node, federation: federation) { return choice }
         throw CommandFailure(
             exitCode: 1, message: "no login is known to be for \(node ?? "it"); run: meshnode login --node \(node ?? "URL")")
     }
@@ -91,17 +91,18 @@ struct LoginTokenProvider {
     /// Maximum number of known nodes to query per federation.
     private static let maximumNodesQueried = 3
 
-    private func learn(node: String?, federation: String?) throws(CommandFailure) -> LoginChoice? {
+    private func discoverLogin(node: String?, federation: String?) throws(CommandFailure) -> LoginChoice? {
         for (name, login) in try store.read().federations.sorted(by: { $0.key < $1.key }) where federation ?? name == name {
             let known = [login.node] + login.sites.flatMap(\.apis).filter { $0 != login.node }
             for address in known.prefix(Self.maximumNodesQueried) {
-                guard let found = try? discover(address), found.federation == name,
-                    let (server, client, sites) = try? found.login(at: address, found.issuer(login.issuer, at: address)),
+                guard let discovery = try? discover(address), discovery.federation == name,
+                    let (server, client, sites) = try? discovery.login(
+                        at: address, discovery.issuer(login.issuer, at: address)),
                     server == login.authorizationServer,
                     client == login.clientID
                 else { continue }
                 let choice = try store.update { (logins) throws(CommandFailure) -> LoginChoice? in
-                    logins.federations[name]?.learn(sites)
+                    logins.federations[name]?.updateSites(sites)
                     return try logins.choose(node: node, federation: name)
                 }
                 if let choice { return choice }
@@ -113,14 +114,14 @@ struct LoginTokenProvider {
 
     // MARK: Errors
 
-    private static func withoutConsent(_ choice: LoginChoice) -> CommandFailure {
+    private static func missingConsent(_ choice: LoginChoice) -> CommandFailure {
         CommandFailure(
             exitCode: 1,
             message: "the login at \(Quoting.cut(choice.federation)) is not for site \(Quoting.cut(choice.site.site)); "
                 + "run: meshnode login --force --node \(choice.login.node)")
     }
 
-    private static func loginAgain(_ choice: LoginChoice, _ reason: String) -> CommandFailure {
+    private static func loginEnded(_ choice: LoginChoice, _ reason: String) -> CommandFailure {
         CommandFailure(
             exitCode: 1,
             message: "the login at \(Quoting.cut(choice.federation)) has ended (\(reason)); "
@@ -138,22 +139,22 @@ extension LoginChoice {
 
 extension FederationLogin {
     /// Updates the sites from discovery. The address used to log in is preserved, because it may be private to this user, such as a tunnel's.
-    mutating func learn(_ sites: [SiteScope]) {
+    mutating func updateSites(_ sites: [SiteScope]) {
         self.sites = sites
-        guard site(of: node) == nil, let own = sites.firstIndex(where: { $0.site == site }) else { return }
-        self.sites[own].apis.append(node)
+        guard site(of: node) == nil, let index = sites.firstIndex(where: { $0.site == site }) else { return }
+        self.sites[index].apis.append(node)
     }
 }
 
 extension NodeDiscovery {
     /// Fetches a node's discovery document.
     static func fetch(_ node: String) throws(CommandFailure) -> NodeDiscovery {
-        let answer = try NodeClient(node: node, token: nil).fetch(path)
-        guard answer.status == 200 else {
+        let response = try NodeClient(node: node, token: nil).fetch(path)
+        guard response.status == 200 else {
             throw CommandFailure(
-                exitCode: 1, message: "\(node) answers \(answer.status) to GET \(path): is it a MeshNode of this version?")
+                exitCode: 1, message: "\(node) answers \(response.status) to GET \(path): is it a MeshNode of this version?")
         }
-        return try read(answer.body, from: node)
+        return try read(response.body, from: node)
     }
 }
 
@@ -169,8 +170,7 @@ package struct CallerCredential: Sendable {
     let token: String
     let source: Source
 
-    /// The default node URL.
-    static let ownNode = "http://127.0.0.1:8101"
+    static let defaultNode = "http://127.0.0.1:8101"
 
     /// Whether the token is only visible ASCII, so that it cannot end a header line.
     var isUsable: Bool { Names.isVisible(token) }
@@ -179,11 +179,11 @@ package struct CallerCredential: Sendable {
     static func find(_ invocation: Invocation) throws(CommandFailure) -> (node: String, CallerCredential) {
         let node = invocation.text(.node)
         if let token = try explicitToken(invocation) {
-            return (node ?? ownNode, CallerCredential(token: token, source: .explicit))
+            return (node ?? defaultNode, CallerCredential(token: token, source: .explicit))
         }
-        let store = try TokenStore.own()
+        let store = try TokenStore.forCurrentUser()
         guard !(try store.read()).federations.isEmpty else {
-            if let own = localOperatorCredential(for: node) { return own }
+            if let local = localOperatorCredential(for: node) { return local }
             throw CommandFailure(
                 exitCode: 2,
                 message: "no token: run meshnode login, or put one into MESHNODE_TOKEN or a file named by --token-file")

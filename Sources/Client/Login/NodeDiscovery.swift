@@ -36,19 +36,20 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
 
     static let path = "/.well-known/meshnode"
     /// Limits on the document: its size in bytes, and the number of sites and addresses that it may list.
-    static let answerBytes = 1 << 20
-    static let sitesAllowed = 1024
-    static let addressesAllowed = 64
+    static let maxDocumentBytes = 1 << 20
+    static let maxSites = 1024
+    static let maxAddresses = 64
 
     /// Parses a discovery response. It is untrusted: the server may not be a node at all.
     static func read(_ body: [UInt8], from node: String) throws(CommandFailure) -> NodeDiscovery {
-        guard let found = JSONCoding.decode(NodeDiscovery.self, body) else {
+        guard let discovery = JSONCoding.decode(NodeDiscovery.self, body) else {
             throw CommandFailure(exitCode: 1, message: "\(node) is not responding as a MeshNode: is the address correct?")
         }
-        guard Names.isVisible(found.federation), Names.isVisible(found.site), found.federation.utf8.count <= 256 else {
+        guard Names.isVisible(discovery.federation), Names.isVisible(discovery.site), discovery.federation.utf8.count <= 256
+        else {
             throw CommandFailure(exitCode: 1, message: "\(node) did not report its federation and site")
         }
-        return found
+        return discovery
     }
 
     /// Returns the validated login parameters.
@@ -58,7 +59,7 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
         server: String, clientID: String, sites: [SiteScope]
     ) {
         if let issuer, let client = issuer.nativeClientId {
-            return (issuer.issuer, client, issuer.sites.prefix(Self.sitesAllowed).compactMap(\.validated))
+            return (issuer.issuer, client, issuer.sites.prefix(Self.maxSites).compactMap(\.validated))
         }
         guard let server = authentication.authorizationServer, let client = authentication.nativeClientId,
             let scopes = authentication.scopes, !scopes.isEmpty
@@ -73,7 +74,7 @@ struct NodeDiscovery: Decodable, Equatable, Sendable {
                 exitCode: 1, message: "\(node) names \(Quoting.excerpt(server)) for logging in, which is not https")
         }
         // Skip invalid entries of other sites, so that they cannot prevent logging in here.
-        let sites = scopes.prefix(Self.sitesAllowed).compactMap(\.validated)
+        let sites = scopes.prefix(Self.maxSites).compactMap(\.validated)
         guard Names.isVisible(client), client.utf8.count <= 256, !sites.isEmpty else {
             throw CommandFailure(exitCode: 1, message: "\(node) returned login settings that cannot be used")
         }
@@ -90,11 +91,13 @@ struct SiteScope: Codable, Equatable, Sendable {
     /// The validated entry without its invalid addresses, or nil if the scope or site is invalid. The scope must be a single token (RFC 6749
     /// §3.3): more would request consent that the user does not see.
     fileprivate var validated: SiteScope? {
-        let isWord = scope.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }
-        guard !scope.isEmpty, scope.utf8.count <= 512, isWord, Names.isVisible(site), site.utf8.count <= 256 else {
+        let isSingleToken = scope.utf8.allSatisfy {
+            $0 > 0x20 && $0 < 0x7F && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\")
+        }
+        guard !scope.isEmpty, scope.utf8.count <= 512, isSingleToken, Names.isVisible(site), site.utf8.count <= 256 else {
             return nil
         }
-        let known = apis.filter { WebAddress($0) != nil }.prefix(NodeDiscovery.addressesAllowed)
-        return SiteScope(site: site, scope: scope, apis: Array(known))
+        let validAddresses = apis.filter { WebAddress($0) != nil }.prefix(NodeDiscovery.maxAddresses)
+        return SiteScope(site: site, scope: scope, apis: Array(validAddresses))
     }
 }

@@ -14,7 +14,7 @@ struct TokenStore: Sendable {
     private var lockPath: String { "\(directory)/tokens.lock" }
 
     /// How long to wait for the lock, in seconds. Longer than a request to Globus Auth takes.
-    static let lockSeconds = 60
+    static let lockTimeoutSeconds = 60
 
     init(directory: String) { self.directory = directory }
 
@@ -35,7 +35,7 @@ struct TokenStore: Sendable {
     }
 
     /// The user's store, located from this process's environment.
-    static func own() throws(CommandFailure) -> TokenStore { try TokenStore(variables: Environment.value) }
+    static func forCurrentUser() throws(CommandFailure) -> TokenStore { try TokenStore(variables: Environment.value) }
 
     /// Reads the stored logins, which are empty if there is no file.
     ///
@@ -45,11 +45,10 @@ struct TokenStore: Sendable {
         if lstat(path, &status) != 0, errno == ENOENT || errno == ENOTDIR { return StoredLogins() }
         let bytes = try orFail { try SecretFile.readOwn(path) }
         struct Head: Decodable { var version: Int }
-        let data = Data(bytes)
-        if let head = try? JSONDecoder().decode(Head.self, from: data), head.version > StoredLogins.currentVersion {
+        if let head = JSONCoding.decode(Head.self, bytes), head.version > StoredLogins.currentVersion {
             throw CommandFailure(exitCode: 1, message: "\(path) was written by a newer meshnode than this one")
         }
-        guard let logins = try? JSONDecoder().decode(StoredLogins.self, from: data) else {
+        guard let logins = JSONCoding.decode(StoredLogins.self, bytes) else {
             throw CommandFailure(
                 exitCode: 1, message: "\(path) is damaged; delete it and log in again: rm \(path) && meshnode login")
         }
@@ -59,7 +58,7 @@ struct TokenStore: Sendable {
     /// Updates the stored logins under a lock. A concurrent command waits, and then sees this update.
     func update<Value>(_ change: (inout StoredLogins) throws(CommandFailure) -> Value) throws(CommandFailure) -> Value {
         try orFail { try SecretFile.makeDirectory(directory) }
-        return try FileLock.holding(lockPath, seconds: Self.lockSeconds) { () throws(CommandFailure) -> Value in
+        return try FileLock.holding(lockPath, seconds: Self.lockTimeoutSeconds) { () throws(CommandFailure) -> Value in
             let before = try read()
             var logins = before
             let value = try change(&logins)
@@ -116,7 +115,7 @@ struct StoredToken: Codable, Equatable, Sendable {
     var scope: String
     /// Expiry time, in seconds since 1970.
     var expires: Int64
-    /// The whole lifetime. A token of a few minutes is renewed in its last third.
+    /// The token's total lifetime. A short-lived token is renewed in the last third of it.
     var lifeSeconds: Int64?
 
     /// A token is renewed when fewer than this many seconds remain.
@@ -124,7 +123,7 @@ struct StoredToken: Codable, Equatable, Sendable {
 
     func needsRenewal(now: Int64) -> Bool { expires - now < min(Self.renewalSeconds, (lifeSeconds ?? .max) / 3) }
     func isValid(now: Int64) -> Bool { expires > now }
-    func covers(_ wanted: String) -> Bool { scope.split(separator: " ").contains { $0 == wanted } }
+    func covers(_ required: String) -> Bool { scope.split(separator: " ").contains { $0 == required } }
 }
 
 extension FederationLogin {
@@ -136,7 +135,7 @@ extension FederationLogin {
     }
 
     /// The site of the node used to log in.
-    var ownSite: SiteScope? { site(of: node) ?? sites.first { $0.site == site } }
+    var homeSite: SiteScope? { site(of: node) ?? sites.first { $0.site == site } }
 
     /// The resource server whose token has a scope.
     func resourceServer(for scope: String) -> String? {
@@ -174,17 +173,16 @@ extension StoredLogins {
             }
         }
         if let node {
-            let found = candidates.compactMap { name, login in
+            return candidates.compactMap { name, login in
                 login.site(of: node).map { LoginChoice(federation: name, login: login, site: $0) }
-            }
-            return found.first
+            }.first
         }
         guard candidates.count == 1, let (name, login) = candidates.first else {
             let known = candidates.map { Quoting.cut($0.key) }.joined(separator: ", ")
             throw CommandFailure(
                 exitCode: 1, message: "logged in at several federations (\(known)): choose one with --node or --federation")
         }
-        guard let site = login.ownSite else {
+        guard let site = login.homeSite else {
             throw CommandFailure(
                 exitCode: 1,
                 message: "the login at \(Quoting.cut(name)) knows no site; run: meshnode login --force --node \(login.node)")
@@ -194,7 +192,7 @@ extension StoredLogins {
 }
 
 extension Lifetime {
-    static func sentence(of token: StoredToken, now: Int64) -> String {
+    static func validity(of token: StoredToken, now: Int64) -> String {
         "valid for \(text(seconds: token.expires - now)), until \(Timestamp.text(seconds: token.expires))"
     }
 }

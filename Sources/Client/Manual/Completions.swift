@@ -58,8 +58,8 @@ extension CommandSpecification {
     static var firstWords: [(word: String, summary: String)] {
         all.filter { $0.name.words.count == 1 }.map { (word: $0.name.rawValue, summary: $0.summary) }
             + groups.filter { CommandName(rawValue: $0) == nil }.map { group -> (word: String, summary: String) in
-                let seconds = all.filter { $0.name.words[0] == group }.map { $0.name.words[1] }
-                return (group, seconds.joined(separator: ", "))
+                let subcommands = all.filter { $0.name.words[0] == group }.map { $0.name.words[1] }
+                return (group, subcommands.joined(separator: ", "))
             }
     }
 
@@ -121,16 +121,16 @@ enum BashCompletions {
     }
 
     private static func group(_ word: String) -> String {
-        let seconds = list(CommandSpecification.secondWords(word))
+        let subcommands = list(CommandSpecification.secondWords(word))
         // `usage` is a command by itself, too.
         let isCommand = CommandName(rawValue: word) != nil
         return """
                     \(word))
                         if ((COMP_CWORD == 2)) && [[ $word != -* ]]; then
-                            COMPREPLY=($(compgen -W '\(seconds)' -- "$word"))
+                            COMPREPLY=($(compgen -W '\(subcommands)' -- "$word"))
                             return
                         fi
-                        \(isCommand ? "[[ ' \(seconds) ' == *\" $second \"* ]] && " : "")command="$first $second" ;;
+                        \(isCommand ? "[[ ' \(subcommands) ' == *\" $second \"* ]] && " : "")command="$first $second" ;;
             """
     }
 
@@ -196,15 +196,15 @@ enum ZshCompletions {
     }
 
     private static func group(_ word: String) -> String {
-        let seconds = CommandSpecification.secondWords(word)
+        let subcommands = CommandSpecification.secondWords(word)
         return """
                     \(word))
                         if ((CURRENT == 3)) && [[ $PREFIX != -* ]]; then
-                            candidates=(\(described(seconds)))
+                            candidates=(\(described(subcommands)))
                             _describe -t commands command candidates
                             return
                         fi
-                        if [[ $words[3] == (\(seconds.map(\.word).joined(separator: "|"))) ]]; then
+                        if [[ $words[3] == (\(subcommands.map(\.word).joined(separator: "|"))) ]]; then
                             name="$name $words[3]"
                             shift words
                             ((CURRENT--))
@@ -216,8 +216,8 @@ enum ZshCompletions {
         var specifications = (command.options + [.help]).flatMap(options)
         for (index, positional) in command.positionals.enumerated() {
             let isLast = index == command.positionals.count - 1
-            let place = isLast && command.lastRepeats ? "*" : "\(index + 1)\(isLast && command.lastIsOptional ? ":" : "")"
-            specifications.append("\(place):\(positional.name):\(action(positional.completion))")
+            let position = isLast && command.lastRepeats ? "*" : "\(index + 1)\(isLast && command.lastIsOptional ? ":" : "")"
+            specifications.append("\(position):\(positional.name):\(action(positional.completion))")
         }
         return
             "        \(shellQuoted(command.name.rawValue))) _arguments \(specifications.map(shellQuoted).joined(separator: " ")) ;;"

@@ -6,18 +6,18 @@ import Host
 /// `meshnode manual`: prints one manual page, or writes all of them to a directory.
 package enum ManualCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let wanted = invocation.positional(CommandSpecification.manualCommand)
+        let name = invocation.positional(CommandSpecification.manualCommand)
         if let directory = invocation.text(.manualDirectory) {
-            guard wanted == nil else {
+            guard name == nil else {
                 throw CommandFailure(
                     exitCode: 2, message: "manual: COMMAND and --directory are both given; allowed: one of them")
             }
             return try write(to: directory)
         }
-        guard let wanted else { return Output.write(ManualPage.overview.text) }
-        guard let command = CommandSpecification.all.first(where: { $0.name.rawValue == wanted }) else {
-            let guess = NearMisses.question(wanted, among: CommandName.allCases.map(\.rawValue), quote: "")
-            throw CommandFailure(exitCode: 2, message: "manual: there is no command \(Quoting.excerpt(wanted))\(guess)")
+        guard let name else { return Output.write(ManualPage.overview.text) }
+        guard let command = CommandSpecification.all.first(where: { $0.name.rawValue == name }) else {
+            let suggestion = NearMisses.question(name, among: CommandName.allCases.map(\.rawValue), quote: "")
+            throw CommandFailure(exitCode: 2, message: "manual: there is no command \(Quoting.excerpt(name))\(suggestion)")
         }
         Output.write(ManualPage.page(command).text)
     }

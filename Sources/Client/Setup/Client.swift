@@ -22,11 +22,11 @@ package struct ClientTarget: Sendable {
     static let assumedContextTokens = 32_768
     var context: Int { contextTokens ?? Self.assumedContextTokens }
     /// Maximum output tokens that a client may request. The rest of the context is left for its input.
-    var answerTokens: Int { min(32_000, context / 4) }
+    var maxOutputTokens: Int { min(32_000, context / 4) }
     var acceptsImages: Bool { capabilities.contains("images") }
 
     /// The user's folder for configurations (XDG Base Directory Specification).
-    var configurations: String {
+    var configHome: String {
         variable("XDG_CONFIG_HOME").flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "\(home)/.config"
     }
 }
@@ -44,13 +44,15 @@ package struct ClientFile: Equatable, Sendable {
     package var format: Format
     package var settings: [Setting]
     /// Whether the file contains the key, so that only its owner may read it.
-    var holdsKey = false
+    var containsKey = false
 
-    package init(_ path: String, _ format: Format, _ settings: KeyValuePairs<String, SettingValue>, holdsKey: Bool = false) {
+    package init(
+        _ path: String, _ format: Format, _ settings: KeyValuePairs<String, SettingValue>, containsKey: Bool = false
+    ) {
         self.path = path
         self.format = format
         self.settings = settings.map { Setting($0, $1) }
-        self.holdsKey = holdsKey
+        self.containsKey = containsKey
     }
 
     /// Returns the file's text with the settings merged in.
@@ -76,7 +78,7 @@ package struct Client: Sendable {
     /// Whether the client requires tool calling.
     var needsTools = false
     /// Minimum context length that leaves room beside the client's own instructions, in tokens.
-    var contextTokensNeeded = 4096
+    var minContextTokens = 4096
     /// Environment variables that override the client's configuration.
     var overriddenBy: [String] = []
     package var files: @Sendable (ClientTarget) -> [ClientFile] = { _ in [] }
@@ -97,7 +99,7 @@ extension Client {
     private static let keyVariable = ClientKey.variable
 
     private static let claudeCode = Client(
-        name: "claude-code", api: .messages, needsTools: true, contextTokensNeeded: 65_536,
+        name: "claude-code", api: .messages, needsTools: true, minContextTokens: 65_536,
         overriddenBy: ["ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN"],
         files: { target in
             let folder = target.variable("CLAUDE_CONFIG_DIR") ?? "\(target.home)/.claude"
@@ -115,7 +117,7 @@ extension Client {
                             "ANTHROPIC_DEFAULT_SONNET_MODEL": .text(target.model),
                             "ANTHROPIC_DEFAULT_OPUS_MODEL": .text(target.model),
                             "CLAUDE_CODE_MAX_CONTEXT_TOKENS": .text("\(target.context)"),
-                            "CLAUDE_CODE_MAX_OUTPUT_TOKENS": .text("\(target.answerTokens)"),
+                            "CLAUDE_CODE_MAX_OUTPUT_TOKENS": .text("\(target.maxOutputTokens)"),
                             "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1",
                         ],
                     ])
@@ -124,7 +126,7 @@ extension Client {
         readsVariable: false, start: { _ in "claude" })
 
     private static let codex = Client(
-        name: "codex", api: .responses, needsTools: true, contextTokensNeeded: 32_768,
+        name: "codex", api: .responses, needsTools: true, minContextTokens: 32_768,
         files: { target in
             let folder = target.variable("CODEX_HOME") ?? "\(target.home)/.codex"
             return [
@@ -145,9 +147,9 @@ extension Client {
         start: { _ in "codex" })
 
     private static let crush = Client(
-        name: "crush", api: .chat, needsTools: true, contextTokensNeeded: 32_768,
+        name: "crush", api: .chat, needsTools: true, minContextTokens: 32_768,
         files: { target in
-            let folder = target.variable("CRUSH_GLOBAL_CONFIG") ?? "\(target.configurations)/crush"
+            let folder = target.variable("CRUSH_GLOBAL_CONFIG") ?? "\(target.configHome)/crush"
             let selected: SettingValue = ["model": .text(target.model), "provider": "meshnode"]
             return [
                 ClientFile(
@@ -161,7 +163,7 @@ extension Client {
                                     [
                                         Setting("id", .text(target.model)), Setting("name", .text(target.model)),
                                         Setting("context_window", .integer(target.context)),
-                                        Setting("default_max_tokens", .integer(target.answerTokens)),
+                                        Setting("default_max_tokens", .integer(target.maxOutputTokens)),
                                         Setting("supports_attachments", .boolean(target.acceptsImages)),
                                     ]
                                 ]),
@@ -174,10 +176,10 @@ extension Client {
         start: { _ in "crush" })
 
     private static let opencode = Client(
-        name: "opencode", api: .chat, needsTools: true, contextTokensNeeded: 32_768,
+        name: "opencode", api: .chat, needsTools: true, minContextTokens: 32_768,
         files: { target in
             let name = "meshnode/\(target.model)"
-            let file = "\(target.configurations)/opencode/opencode.json"
+            let file = "\(target.configHome)/opencode/opencode.json"
             // If both files exist, the client uses the `.jsonc` one.
             return [
                 ClientFile(
@@ -192,7 +194,7 @@ extension Client {
                                         "name": .text(target.model), "tool_call": .boolean(true),
                                         "attachment": .boolean(target.acceptsImages),
                                         "limit": [
-                                            "context": .integer(target.context), "output": .integer(target.answerTokens),
+                                            "context": .integer(target.context), "output": .integer(target.maxOutputTokens),
                                         ],
                                     ]
                                 ],
@@ -205,11 +207,11 @@ extension Client {
         start: { _ in "opencode" })
 
     private static let aider = Client(
-        name: "aider", api: .chat, contextTokensNeeded: 8192,
+        name: "aider", api: .chat, minContextTokens: 8192,
         files: { target in
             // LiteLLM's provider for self-hosted servers. With "openai/" it would send OPENAI_API_KEY to the node.
             let name = "hosted_vllm/\(target.model)"
-            let variables = "\(target.configurations)/meshnode/aider.env"
+            let variables = "\(target.configHome)/meshnode/aider.env"
             return [
                 ClientFile(
                     variables, .variables,
@@ -219,7 +221,8 @@ extension Client {
                     "\(target.home)/.aider.model.metadata.json", .json,
                     [
                         name: [
-                            "max_input_tokens": .integer(target.context), "max_output_tokens": .integer(target.answerTokens),
+                            "max_input_tokens": .integer(target.context),
+                            "max_output_tokens": .integer(target.maxOutputTokens),
                             "input_cost_per_token": .integer(0), "output_cost_per_token": .integer(0),
                             "litellm_provider": "hosted_vllm", "mode": "chat",
                         ]
@@ -231,7 +234,7 @@ extension Client {
     private static let llm = Client(
         name: "llm", api: .chat,
         files: { target in
-            let folder = target.variable("LLM_USER_PATH") ?? "\(target.configurations)/io.datasette.llm"
+            let folder = target.variable("LLM_USER_PATH") ?? "\(target.configHome)/io.datasette.llm"
             return [
                 ClientFile(
                     "\(folder)/extra-openai-models.yaml", .yamlItem,
@@ -244,7 +247,7 @@ extension Client {
                     ]),
                 // The client reads keys only from this file. Without one it would send OPENAI_API_KEY.
                 ClientFile(
-                    "\(folder)/keys.json", .json, ["meshnode": .text(target.key ?? "$\(keyVariable)")], holdsKey: true),
+                    "\(folder)/keys.json", .json, ["meshnode": .text(target.key ?? "$\(keyVariable)")], containsKey: true),
             ]
         },
         readsVariable: false, start: { "llm -m \(shellQuoted("meshnode/\($0.model)"))" })
@@ -254,16 +257,16 @@ extension Client {
         files: { target in
             [
                 ClientFile(
-                    "\(target.configurations)/meshnode/open-webui.env", .variables,
+                    "\(target.configHome)/meshnode/open-webui.env", .variables,
                     [
                         "OPENAI_API_BASE_URL": .text(target.api), "OPENAI_API_KEY": .text(target.key ?? "$\(keyVariable)"),
                         "DEFAULT_MODELS": .text(target.model),
-                    ], holdsKey: true)
+                    ], containsKey: true)
             ]
         },
         readsVariable: false,
         start: {
-            "docker run --env-file \(shellQuoted("\($0.configurations)/meshnode/open-webui.env")) … ghcr.io/open-webui/open-webui"
+            "docker run --env-file \(shellQuoted("\($0.configHome)/meshnode/open-webui.env")) … ghcr.io/open-webui/open-webui"
         })
 
     // MARK: Libraries

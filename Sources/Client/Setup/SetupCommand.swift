@@ -1,6 +1,5 @@
 import Base
 import Configuration
-import FoundationEssentials
 import Glibc
 import Host
 import Transport
@@ -19,7 +18,7 @@ package enum SetupCommand {
         let files = try ConnectFiles()
         let local = invocation.text(.node) == nil ? files.running : nil
         let user = if let local { try NodeClient(node: local.url, token: local.key) } else { try NodeClient(invocation) }
-        let model = try decode(ModelsAnswer.Model.self, user.get("/v1/models/\(percentEncoded(name))"))
+        let model = try decode(ModelsResponse.Model.self, user.get("/v1/models/\(percentEncoded(name))"))
         let keys = ClientKey(directory: files.directory, isLocal: local != nil)
         var target = ClientTarget(
             node: user.node, model: name, contextTokens: model.context_tokens, capabilities: model.capabilities,
@@ -27,9 +26,9 @@ package enum SetupCommand {
         for warning in client.warnings(target) { Output.note(warning) }
         if invocation.flag(.show) { return show(client, target) }
 
-        let (key, about) =
+        let (key, summary) =
             if let local { (local.key, "that of meshnode connect") } else {
-                try keys.ready(for: user, now: Int64(time(nil)))
+                try keys.findOrCreate(for: user, now: Int64(time(nil)))
             }
         if let local {
             var shared = files.address ?? local
@@ -42,17 +41,17 @@ package enum SetupCommand {
                 .sorted()
             try files.write(encode(shared), to: files.addressFile)
         }
-        Output.write("key: \(about); kept in \(keys.path)\n")
+        Output.write("key: \(summary); kept in \(keys.path)\n")
         target.key = key
         // Test first, so that a working client is not pointed at a model that does not respond.
         let node = try NodeClient(node: user.node, token: key, timeoutSeconds: ToolCallProbe.timeoutSeconds)
-        let (isCalled, site) = try ToolCallProbe(api: client.api, model: name).make(at: node)
-        if isCalled { target.capabilities.append("tools") }
-        let refused = try write(client.files(target), shown: client.files(with: target, key: nil))
+        let (didCallTool, site) = try ToolCallProbe(api: client.api, model: name).send(to: node)
+        if didCallTool { target.capabilities.append("tools") }
+        let mergeFailure = try write(client.files(target), redacted: client.files(with: target, key: nil))
         if let code = client.code { Output.write(code(target)) }
 
         let place = site.map { " at \(Quoting.cut($0))" } ?? ""
-        if isCalled {
+        if didCallTool {
             Output.write("\(name)\(place) called a tool when asked to\n")
         } else if client.needsTools {
             throw CommandFailure(
@@ -61,7 +60,7 @@ package enum SetupCommand {
         } else {
             Output.write("\(name)\(place) answers; it called no tool when asked to\n")
         }
-        if let refused { throw refused }
+        if let mergeFailure { throw mergeFailure }
         Output.write(client.advice(target))
     }
 
@@ -69,7 +68,7 @@ package enum SetupCommand {
     private static func show(_ client: Client, _ target: ClientTarget) {
         for file in client.files(target) {
             Output.note("in \(file.path):")
-            Output.write(file.alone)
+            Output.write(file.standaloneText)
         }
         if let code = client.code { Output.write(code(target)) }
     }
@@ -77,33 +76,34 @@ package enum SetupCommand {
     /// Merges the settings into the client's files. For a file that cannot be parsed, prints the settings instead.
     ///
     /// - Returns: the failure to exit with if the user must edit a file by hand.
-    private static func write(_ files: [ClientFile], shown: [ClientFile]) throws(CommandFailure) -> CommandFailure? {
-        var refused: CommandFailure?
-        for (file, shown) in zip(files, shown) {
+    private static func write(_ files: [ClientFile], redacted: [ClientFile]) throws(CommandFailure) -> CommandFailure? {
+        var mergeFailure: CommandFailure?
+        for (file, redactedFile) in zip(files, redacted) {
             do throws(TrustError) {
                 let text = try FileText(reading: file.path)
                 let merged: [UInt8]
                 do throws(SettingsError) { merged = try file.merged(into: text.bytes) } catch {
                     Output.note("\(text.path) was not changed: \(error.message); put this into it:")
-                    Output.write(shown.alone)
-                    refused = CommandFailure(exitCode: 1, message: "\(text.path) still has to be changed, as shown above")
+                    Output.write(redactedFile.standaloneText)
+                    mergeFailure = CommandFailure(
+                        exitCode: 1, message: "\(text.path) still has to be changed, as shown above")
                     continue
                 }
                 guard merged != text.bytes else {
                     Output.write("\(text.path) is already up to date\n")
                     continue
                 }
-                try text.replace(with: merged, isSecret: file.holdsKey)
+                try text.replace(with: merged, isSecret: file.containsKey)
                 Output.write("wrote \(text.path)\(text.bytes.isEmpty ? "" : "; backup: \(text.backup)")\n")
             } catch { throw CommandFailure(exitCode: 1, message: error.message) }
         }
-        return refused
+        return mergeFailure
     }
 }
 
 extension ClientFile {
     /// The settings, rendered as a standalone file.
-    var alone: String { (try? merged(into: [])).map { String(decoding: $0, as: UTF8.self) } ?? "" }
+    var standaloneText: String { (try? merged(into: [])).map { String(decoding: $0, as: UTF8.self) } ?? "" }
 }
 
 extension Client {
@@ -118,9 +118,9 @@ extension Client {
     package func warnings(_ target: ClientTarget) -> [String] {
         var warnings: [String] = []
         if let context = target.contextTokens {
-            if context < contextTokensNeeded {
+            if context < minContextTokens {
                 warnings.append(
-                    "\(target.model) has a context of \(context) tokens, and \(name) needs \(contextTokensNeeded): choose another model"
+                    "\(target.model) has a context of \(context) tokens, and \(name) needs \(minContextTokens): choose another model"
                 )
             }
         } else {
@@ -162,20 +162,21 @@ struct ClientKey {
     /// Returns the stored key if the node still accepts it, or else creates a new one.
     ///
     /// - Parameter user: a client with the user's own token, because a key cannot create another key.
-    func ready(for user: NodeClient, now: Int64) throws(CommandFailure) -> (key: String, about: String) {
+    func findOrCreate(for user: NodeClient, now: Int64) throws(CommandFailure) -> (key: String, summary: String) {
         let text = try read()
         let listed = try decode(KeysCommand.Keys.self, user.get(KeysCommand.path)).data
         if let key = VariableSettings.value(of: Self.variable, in: text),
-            let known = listed.first(where: { $0.id == Self.id(of: key) })
+            let existing = listed.first(where: { $0.id == Self.id(of: key) })
         {
-            let end = known.expiresAt.flatMap(Timestamp.seconds)
-            if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.describe(known))") }
+            let end = existing.expiresAt.flatMap(Timestamp.seconds)
+            if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.describe(existing))") }
         }
-        let wanted = KeysCommand.Wanted(name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
-        let answer = try user.post(KeysCommand.path, wanted)
-        let (made, key) = try KeysCommand.secret(answer)
+        let request = KeysCommand.CreateKeyRequest(
+            name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
+        let response = try user.post(KeysCommand.path, request)
+        let (created, key) = try KeysCommand.secret(response)
         try store(key)
-        return (key, "made, \(Self.describe(made))")
+        return (key, "made, \(Self.describe(created))")
     }
 
     func store(_ key: String) throws(CommandFailure) {
@@ -249,10 +250,10 @@ struct ToolCallProbe {
     /// The response timeout. A stopped model has to start first.
     static let timeoutSeconds = 180.0
     /// The output token limit, with room for a model that reasons before it calls the tool.
-    private static let answerTokens = 2048
+    private static let maxOutputTokens = 2048
     private static let question = "What is the weather in Paris? Ask the tool."
     private static let name = "get_weather"
-    private static let about = "Tells the weather in a city."
+    private static let toolDescription = "Tells the weather in a city."
 
     private var path: String {
         switch api {
@@ -267,8 +268,8 @@ struct ToolCallProbe {
             "type": "object", "properties": ["city": ["type": "string"]],
         ]
         let messages = SettingValue.items([[Setting("role", "user"), Setting("content", .text(Self.question))]])
-        let limit = SettingValue.integer(Self.answerTokens)
-        let function = [Setting("name", .text(Self.name)), Setting("description", .text(Self.about))]
+        let limit = SettingValue.integer(Self.maxOutputTokens)
+        let function = [Setting("name", .text(Self.name)), Setting("description", .text(Self.toolDescription))]
         switch api {
         case .chat:
             let tool = [
@@ -288,11 +289,11 @@ struct ToolCallProbe {
     }
 
     /// The response fields that show whether a tool was called, in each of the three APIs.
-    private struct Answer: Decodable {
+    private struct Response: Decodable {
         struct Part: Decodable { var type: String }
         struct Choice: Decodable {
             struct Message: Decodable {
-                // The API's own name.
+                // The name in the JSON response.
                 // swift-format-ignore: AlwaysUseLowerCamelCase
                 var tool_calls: [Part]?
             }
@@ -312,21 +313,23 @@ struct ToolCallProbe {
     ///
     /// - Returns: whether the model called the tool, and the site where it ran.
     /// - Throws: if the node rejects the request.
-    func make(at node: NodeClient) throws(CommandFailure) -> (isCalled: Bool, site: String?) {
+    func send(to node: NodeClient) throws(CommandFailure) -> (didCallTool: Bool, site: String?) {
         var request = node.request("POST", path)
         request.fields.append((name: "Content-Type", value: "application/json"))
         if api == .messages { request.fields.append((name: "anthropic-version", value: "2023-06-01")) }
         var body = body
         if !offersTool, case .object(let members) = body { body = .object(members.filter { $0.key != "tools" }) }
         request.body = Array(body.inline.utf8)
-        let answer = try node.send(request)
+        let response = try node.send(request)
         // A model without tool support is still useful to some clients.
-        if answer.status == 400, offersTool {
-            return try ToolCallProbe(api: api, model: model, offersTool: false).make(at: node)
+        if response.status == 400, offersTool {
+            return try ToolCallProbe(api: api, model: model, offersTool: false).send(to: node)
         }
-        guard (200..<300).contains(answer.status) else {
-            throw CommandFailure(exitCode: 1, message: node.explain(answer))
+        guard (200..<300).contains(response.status) else {
+            throw CommandFailure(exitCode: 1, message: node.explain(response))
         }
-        return (try decode(Answer.self, answer.body).callsTool, answer.fields.first { $0.name == "x-mesh-site" }?.value)
+        return (
+            try decode(Response.self, response.body).callsTool, response.fields.first { $0.name == "x-mesh-site" }?.value
+        )
     }
 }

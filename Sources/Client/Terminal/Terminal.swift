@@ -1,17 +1,16 @@
-import API
 import Base
 import Glibc
 import Host
 
 /// Takes over the terminal for a full-screen display, and restores it afterwards.
 struct Screen: ~Copyable {
-    private let before: termios
+    private let savedSettings: termios
 
     /// Fails if standard input or output is not a terminal.
     init?() {
         var settings = termios()
         guard isatty(1) == 1, tcgetattr(0, &settings) == 0 else { return nil }
-        before = settings
+        savedSettings = settings
         // Read keys unbuffered and without echo. Ctrl-C still works.
         settings.c_lflag &= ~tcflag_t(ICANON | ECHO)
         // Disable Ctrl-Z, which would leave the display covering the shell.
@@ -23,17 +22,17 @@ struct Screen: ~Copyable {
 
     deinit {
         Output.write("\u{1B}[?25h\u{1B}[?1049l")
-        var settings = before
+        var settings = savedSettings
         tcsetattr(0, TCSANOW, &settings)
     }
 
     /// Overwrites the previous frame to avoid flicker. Content that does not fit is truncated.
     func draw(_ lines: [String]) {
         var size = winsize()
-        let isKnown = ioctl(1, UInt(TIOCGWINSZ), &size) == 0 && size.ws_row > 1 && size.ws_col > 1
-        let (rows, columns) = isKnown ? (Int(size.ws_row), Int(size.ws_col)) : (24, 80)
-        let shown = lines.prefix(rows - 1).map { Self.cut($0, to: columns) + "\u{1B}[K" }
-        Output.write("\u{1B}[H" + shown.joined(separator: "\r\n") + "\r\n\u{1B}[J")
+        let hasSize = ioctl(1, UInt(TIOCGWINSZ), &size) == 0 && size.ws_row > 1 && size.ws_col > 1
+        let (rows, columns) = hasSize ? (Int(size.ws_row), Int(size.ws_col)) : (24, 80)
+        let visible = lines.prefix(rows - 1).map { Self.cut($0, to: columns) + "\u{1B}[K" }
+        Output.write("\u{1B}[H" + visible.joined(separator: "\r\n") + "\r\n\u{1B}[J")
     }
 
     /// The key that was pressed, if one was.
@@ -46,19 +45,19 @@ struct Screen: ~Copyable {
 
     /// Truncates a line to `columns` visible characters, preserving its colour sequences.
     static func cut(_ line: String, to columns: Int) -> String {
-        var shown = ""
-        var (width, isColour) = (0, false)
+        var visible = ""
+        var (width, isInColourSequence) = (0, false)
         for character in line {
-            if character == "\u{1B}" { isColour = true }
-            if isColour {
-                shown.append(character)
-                if character == "m" { isColour = false }
+            if character == "\u{1B}" { isInColourSequence = true }
+            if isInColourSequence {
+                visible.append(character)
+                if character == "m" { isInColourSequence = false }
             } else if width < columns {
-                shown.append(character)
+                visible.append(character)
                 width += 1
             }
         }
-        return shown
+        return visible
     }
 }
 
@@ -104,7 +103,7 @@ extension String {
 
 /// A semantic text style. Colour is never the only indication of meaning. The raw value is the SGR parameter (ECMA-48 §8.3.117).
 package enum TextStyle: String, Sendable {
-    case strong = "1", faint = "2", bad = "31", good = "32", doubt = "33"
+    case strong = "1", faint = "2", bad = "31", good = "32", warning = "33"
 }
 
 extension TextStyle {
@@ -112,7 +111,7 @@ extension TextStyle {
     init?(state: String) {
         switch state.prefix(while: { $0 != "," && $0 != ":" }) {
         case "unreachable", "dead", "failed", "interrupted", "offline", "disconnected", "down": self = .bad
-        case "suspect", "draining", "starting", "queued", "maintenance", "unknown": self = .doubt
+        case "suspect", "draining", "starting", "queued", "maintenance", "unknown": self = .warning
         case "stopped", "left": self = .faint
         default: return nil
         }
@@ -121,7 +120,7 @@ extension TextStyle {
     init(_ level: Finding.Level) {
         switch level {
         case .ok: self = .good
-        case .warn: self = .doubt
+        case .warn: self = .warning
         case .fail: self = .bad
         }
     }
@@ -132,7 +131,7 @@ package struct Palette: Sendable {
     package let isOn: Bool
 
     package static let plain = Palette(isOn: false)
-    /// For standard output.
+    /// The palette for standard output.
     package static var output: Palette { Palette(isTerminal: isatty(1) == 1, environment: Environment.value) }
 
     init(isOn: Bool) { self.isOn = isOn }
@@ -141,9 +140,9 @@ package struct Palette: Sendable {
         isOn = isTerminal && environment("NO_COLOR") == nil && environment("TERM") != "dumb"
     }
 
-    func paint(_ text: String, _ ink: TextStyle?) -> String {
-        guard isOn, let ink, !text.isEmpty else { return text }
-        return "\u{1B}[\(ink.rawValue)m\(text)\u{1B}[0m"
+    func paint(_ text: String, _ style: TextStyle?) -> String {
+        guard isOn, let style, !text.isEmpty else { return text }
+        return "\u{1B}[\(style.rawValue)m\(text)\u{1B}[0m"
     }
 }
 
@@ -170,5 +169,29 @@ enum Bar {
     static func supportsUnicode(_ environment: (String) -> String?) -> Bool {
         let locale = ["LC_ALL", "LC_CTYPE", "LANG"].compactMap { environment($0) }.first ?? ""
         return locale.lowercased().replacing("-", with: "").contains("utf8")
+    }
+}
+
+/// A progress line that updates in place. Shown only on a terminal.
+package struct ProgressLine: Sendable {
+    let isVisible = isatty(2) == 1
+    private let name: String
+
+    package init(_ name: String) { self.name = name }
+
+    package func show(_ text: String) { write("\r\u{1B}[K\(truncated("\(name): \(text)"))") }
+    package func clear() { write("\r\u{1B}[K") }
+
+    /// Truncates text to the terminal's width, because a wrapped line could not be erased.
+    private func truncated(_ text: String) -> String {
+        var size = winsize()
+        guard isVisible, ioctl(2, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 1 else { return text }
+        return String(text.prefix(Int(size.ws_col) - 1))
+    }
+
+    private func write(_ text: String) {
+        guard isVisible else { return }
+        let bytes = Array(text.utf8)
+        _ = Glibc.write(2, bytes, bytes.count)
     }
 }

@@ -62,7 +62,7 @@ package struct HealthExchange {
             return MeshFindings(
                 mesh: try decode(TopologyAnswer.self, Array(topology.utf8)),
                 catalog: try decode(CatalogAnswer.self, Array(catalog.utf8)),
-                health: try decode(HealthAnswer.self, Array(health.utf8)), history: history
+                health: try decode(HealthResponse.self, Array(health.utf8)), history: history
             ).all
         } catch { return [.fail("node", "this node cannot read its own view of the mesh", "report this as a bug")] }
     }

@@ -1,7 +1,6 @@
 import Base
 import CLinux
 import Configuration
-import FoundationEssentials
 import Glibc
 import Host
 import Transport
@@ -23,35 +22,35 @@ package enum BatchCommand {
     }
 
     private struct File: Decodable { var id: String }
-    private struct Batches: Decodable { var data: [BatchAnswer] }
+    private struct Batches: Decodable { var data: [BatchResponse] }
 
     package static func submit(_ invocation: Invocation) throws(CommandFailure) {
         let metadata = try metadata(invocation.list(.batchMetadata))
         let client = try NodeClient(invocation)
         let upload = try BatchUpload(invocation.positional(CommandSpecification.batchInput) ?? "-")
         let file = try decode(File.self, try client.upload(upload, to: "/v1/files"))
-        let order = CreateBatchRequest(
+        let request = CreateBatchRequest(
             inputFile: file.id, endpoint: invocation.text(.batchEndpoint) ?? upload.url ?? "/v1/chat/completions",
             metadata: metadata)
-        let body = try client.post(path, order)
-        let batch = try decode(BatchAnswer.self, body)
+        let body = try client.post(path, request)
+        let batch = try decode(BatchResponse.self, body)
         guard invocation.flag(.watch) else {
             if invocation.flag(.json) { return Output.writeLine(body) }
             return Output.write("\(Quoting.cut(batch.id, scalars: 200))\n")
         }
         Output.note("batch \(Quoting.cut(batch.id, scalars: 200)); it keeps running if you exit")
-        try BatchWatch(client, batch.id, asJSON: invocation.flag(.json)).run()
+        try BatchWatch(client: client, id: batch.id, asJSON: invocation.flag(.json)).run()
     }
 
     private static func metadata(_ pairs: [String]?) throws(CommandFailure) -> [String: String]? {
         guard let pairs else { return nil }
         var metadata: [String: String] = [:]
         for pair in pairs {
-            guard let mark = pair.firstIndex(of: "="), mark != pair.startIndex else {
+            guard let separator = pair.firstIndex(of: "="), separator != pair.startIndex else {
                 throw CommandFailure(
                     exitCode: 2, message: "batch submit: --metadata must be KEY=VALUE, not \(Quoting.excerpt(pair))")
             }
-            metadata[String(pair[..<mark])] = String(pair[pair.index(after: mark)...])
+            metadata[String(pair[..<separator])] = String(pair[pair.index(after: separator)...])
         }
         return metadata
     }
@@ -66,7 +65,7 @@ package enum BatchCommand {
 
     package static func watch(_ invocation: Invocation) throws(CommandFailure) {
         let id = invocation.positional(CommandSpecification.batch) ?? ""
-        try BatchWatch(try NodeClient(invocation), id, asJSON: invocation.flag(.json)).run()
+        try BatchWatch(client: try NodeClient(invocation), id: id, asJSON: invocation.flag(.json)).run()
     }
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
@@ -92,30 +91,23 @@ package enum BatchCommand {
 
     private static func show(_ body: [UInt8], _ invocation: Invocation) throws(CommandFailure) {
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let batch = try decode(BatchAnswer.self, body)
-        Output.write(([batch.line] + batch.faults.map { "  \($0)" }).joined(separator: "\n") + "\n")
+        let batch = try decode(BatchResponse.self, body)
+        Output.write(([batch.line] + batch.errorLines.map { "  \($0)" }).joined(separator: "\n") + "\n")
     }
 }
 
 /// Follows a batch until it finishes, across node restarts. Updates one line in place on a terminal; prints successive lines otherwise.
 struct BatchWatch {
-    private let client: NodeClient
-    private let id: String
-    private let asJSON: Bool
+    let client: NodeClient
+    let id: String
+    let asJSON: Bool
     private let progress = ProgressLine("batch")
 
-    /// Interval between polls.
     private static let pollIntervalSeconds: UInt32 = 1
     /// How long to wait for an unreachable node.
     private static let maximumOutageSeconds: UInt64 = 1800
     /// Minimum interval between printed lines while only the numbers change.
     private static let printIntervalSeconds: UInt64 = 10
-
-    init(_ client: NodeClient, _ id: String, asJSON: Bool) {
-        self.client = client
-        self.id = id
-        self.asJSON = asJSON
-    }
 
     /// - Throws: a failure with exit code 1 if not every line succeeded, or if the node does not come back.
     func run() throws(CommandFailure) {
@@ -124,22 +116,22 @@ struct BatchWatch {
         var lastPrintedAt: UInt64 = 0
         while true {
             let body = try pollBatch()
-            let batch = try decode(BatchAnswer.self, body)
+            let batch = try decode(BatchResponse.self, body)
             let now = mesh_monotonic_ns() / 1_000_000_000
             let text = asJSON ? String(decoding: body, as: UTF8.self) : batch.line
-            if progress.isShown, !asJSON {
+            if progress.isVisible, !asJSON {
                 progress.show(batch.bar)
             } else if text != lastPrinted,
-                batch.status != status || batch.isOver || now >= lastPrintedAt + Self.printIntervalSeconds
+                batch.status != status || batch.isFinished || now >= lastPrintedAt + Self.printIntervalSeconds
             {
                 Output.write(text + "\n")
                 (lastPrinted, status, lastPrintedAt) = (text, batch.status, now)
             }
-            guard batch.isOver else {
+            guard batch.isFinished else {
                 sleep(Self.pollIntervalSeconds)
                 continue
             }
-            if progress.isShown, !asJSON {
+            if progress.isVisible, !asJSON {
                 progress.clear()
                 Output.write(batch.line + "\n")
             }
@@ -154,15 +146,15 @@ struct BatchWatch {
         var didReportProblem = false
         while true {
             var problem = ""
-            var answer: WebResponse?
-            do throws(CommandFailure) { answer = try client.fetch(BatchCommand.path(of: id)) } catch {
+            var response: WebResponse?
+            do throws(CommandFailure) { response = try client.fetch(BatchCommand.path(of: id)) } catch {
                 problem = error.message
             }
-            if let answer {
-                if (200..<300).contains(answer.status) { return answer.body }
-                problem = client.explain(answer)
+            if let response {
+                if (200..<300).contains(response.status) { return response.body }
+                problem = client.explain(response)
                 // Retry only transient errors.
-                guard answer.status >= 500 || answer.status == 429 else {
+                guard response.status >= 500 || response.status == 429 else {
                     throw CommandFailure(exitCode: 1, message: problem)
                 }
             }

@@ -7,7 +7,7 @@ import Transport
 /// `meshnode batch fetch`: downloads a batch's results or errors to a file.
 package enum BatchFetch {
     private struct File: Decodable { var bytes: Int? }
-    private struct Fetched: Encodable {
+    private struct Summary: Encodable {
         var batch: String
         var file: String
         var path: String
@@ -21,11 +21,11 @@ package enum BatchFetch {
         let id = invocation.positional(CommandSpecification.batch) ?? ""
         let client = try NodeClient(invocation)
         let wantsErrors = invocation.flag(.batchErrors)
-        let batch = try decode(BatchAnswer.self, try client.get(BatchCommand.path(of: id)))
+        let batch = try decode(BatchResponse.self, try client.get(BatchCommand.path(of: id)))
         guard let file = wantsErrors ? batch.errorFile : batch.outputFile, !file.isEmpty else {
-            let what = wantsErrors ? "errors" : "answers"
+            let kind = wantsErrors ? "errors" : "answers"
             throw CommandFailure(
-                exitCode: 1, message: "there are no \(what)\(batch.isOver ? "" : " yet"): the batch is \(batch.line)")
+                exitCode: 1, message: "there are no \(kind)\(batch.isFinished ? "" : " yet"): the batch is \(batch.line)")
         }
         // Both ids are used in file names.
         guard isValidID(batch.id), isValidID(file) else {
@@ -33,21 +33,21 @@ package enum BatchFetch {
         }
         let path = invocation.text(.batchOutput) ?? "\(batch.id)\(wantsErrors ? ".errors" : "").jsonl"
         let total = try decode(File.self, try client.get("/v1/files/\(file)")).bytes
-        if path == "-" { return try write("/v1/files/\(file)/content", total, client) }
+        if path == "-" { return try writeToOutput("/v1/files/\(file)/content", total, client) }
         guard invocation.flag(.overwrite) || access(path, F_OK) != 0 else {
             throw CommandFailure(
                 exitCode: 2,
                 message: "\(Quoting.cut(path, scalars: 300)) already exists; use --force to overwrite it")
         }
         let download = try BatchDownload("\(path).\(file).part", total: total)
-        try get(download, "/v1/files/\(file)/content", client)
+        try complete(download, "/v1/files/\(file)/content", client)
         try download.finish(as: path)
-        let fetched = Fetched(batch: batch.id, file: file, path: path, bytes: download.count)
-        Output.write(invocation.flag(.json) ? try encode(fetched) : "\(Quoting.cut(path, scalars: 1000))\n")
+        let summary = Summary(batch: batch.id, file: file, path: path, bytes: download.count)
+        Output.write(invocation.flag(.json) ? try encode(summary) : "\(Quoting.cut(path, scalars: 1000))\n")
     }
 
     /// Downloads to standard output through a temporary file, so that an interrupted transfer resumes without duplicate output.
-    private static func write(_ source: String, _ total: Int?, _ client: NodeClient) throws(CommandFailure) {
+    private static func writeToOutput(_ source: String, _ total: Int?, _ client: NodeClient) throws(CommandFailure) {
         var name = Array("\(getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp")/meshnode-batch-XXXXXX".utf8CString)
         let descriptor = mkstemp(&name)
         guard descriptor >= 0 else {
@@ -56,7 +56,7 @@ package enum BatchFetch {
         defer { close(descriptor) }
         let path = String(decoding: name.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
         defer { unlink(path) }
-        try get(try BatchDownload(path, total: total), source, client)
+        try complete(try BatchDownload(path, total: total), source, client)
         // Unlink now: the process exits at once if the reader closes the pipe.
         unlink(path)
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
@@ -71,22 +71,22 @@ package enum BatchFetch {
     }
 
     /// Downloads the file, retrying as long as attempts make progress.
-    private static func get(_ download: BatchDownload, _ path: String, _ client: NodeClient) throws(CommandFailure) {
-        defer { download.clear() }
+    private static func complete(_ download: BatchDownload, _ path: String, _ client: NodeClient) throws(CommandFailure) {
+        defer { download.clearProgress() }
         var stalledAttempts = 0
-        while !download.isWhole {
+        while !download.isComplete {
             let before = download.count
             var problem = "the file ended too early"
             do throws(WebError) {
-                let answer = try client.download(download, path)
-                switch answer.status {
+                let response = try client.download(download, path)
+                switch response.status {
                 // If the size is unknown, a complete response ends the download.
-                case 200, 206: if download.total == nil, answer.body.isEmpty { return }
+                case 200, 206: if download.total == nil, response.body.isEmpty { return }
                 // The partial data does not belong to this file: start over.
-                case 416: _ = download.begin(at: 0)
-                case 429, 500...: problem = client.explain(answer)
+                case 416: _ = download.restart()
+                case 429, 500...: problem = client.explain(response)
                 default:
-                    throw WebError(.badURL, client.explain(answer), mayHaveArrived: true)
+                    throw WebError(.badURL, client.explain(response), mayHaveArrived: true)
                 }
             } catch {
                 problem = error.message
@@ -112,7 +112,7 @@ final class BatchDownload: WebResponseSink {
     private struct WriteState {
         /// Bytes in the file so far.
         var count: Int
-        var shownAt = ContinuousClock.now
+        var progressShownAt = ContinuousClock.now
         var failure: String?
     }
 
@@ -134,7 +134,7 @@ final class BatchDownload: WebResponseSink {
         }
         state = Locked(WriteState(count: Int(max(0, lseek(descriptor, 0, SEEK_END)))))
         // A partial file that is larger than the total is from another download: start over.
-        if let total, count > total { _ = begin(at: 0) }
+        if let total, count > total { _ = restart() }
     }
 
     deinit { close(descriptor) }
@@ -142,11 +142,11 @@ final class BatchDownload: WebResponseSink {
     var count: Int { state.withLock { $0.count } }
     /// The write error that stopped the download, if any.
     var failure: String? { state.withLock { $0.failure } }
-    var isWhole: Bool { total.map { count == $0 } ?? false }
+    var isComplete: Bool { total.map { count == $0 } ?? false }
 
     func accepts(_ head: WebResponse) -> Bool {
         switch head.status {
-        case 200: return begin(at: 0)
+        case 200: return restart()
         case 206:
             // `bytes 100-199/200` (RFC 9110 §14.4).
             let range = head.field("content-range")?.split(separator: " ").last?.split(separator: "-").first
@@ -155,23 +155,23 @@ final class BatchDownload: WebResponseSink {
         }
     }
 
-    /// Truncates the file to `count` bytes and continues writing from there.
-    func begin(at count: Int) -> Bool {
+    /// Empties the file and continues writing at its start.
+    func restart() -> Bool {
         state.withLock { state in
-            guard ftruncate(descriptor, count) == 0, lseek(descriptor, count, SEEK_SET) == count else {
+            guard ftruncate(descriptor, 0) == 0, lseek(descriptor, 0, SEEK_SET) == 0 else {
                 state.failure = String(cString: strerror(errno))
                 return false
             }
-            state.count = count
+            state.count = 0
             return true
         }
     }
 
-    func take(_ piece: UnsafeRawBufferPointer) -> Bool {
+    func take(_ chunk: UnsafeRawBufferPointer) -> Bool {
         state.withLock { state in
             var position = 0
-            while position < piece.count {
-                let written = write(descriptor, piece.baseAddress.map { $0 + position }, piece.count - position)
+            while position < chunk.count {
+                let written = write(descriptor, chunk.baseAddress.map { $0 + position }, chunk.count - position)
                 if written < 0, errno == EINTR { continue }
                 guard written > 0 else {
                     state.failure = String(cString: strerror(errno))
@@ -180,8 +180,8 @@ final class BatchDownload: WebResponseSink {
                 position += written
                 state.count += written
             }
-            if progress.isShown, state.shownAt.duration(to: .now) > .milliseconds(200) {
-                state.shownAt = .now
+            if progress.isVisible, state.progressShownAt.duration(to: .now) > .milliseconds(200) {
+                state.progressShownAt = .now
                 progress.show(Megabytes.text(state.count, of: total))
             }
             return true
@@ -198,5 +198,5 @@ final class BatchDownload: WebResponseSink {
         }
     }
 
-    func clear() { progress.clear() }
+    func clearProgress() { progress.clear() }
 }

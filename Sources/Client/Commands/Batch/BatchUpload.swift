@@ -10,16 +10,15 @@ final class BatchUpload: WebBodySource {
     private struct ReadState {
         var head: ArraySlice<UInt8>
         /// Bytes of the file left to read, or nil if its size is unknown.
-        var left: Int?
+        var remainingBytes: Int?
         var tail: ArraySlice<UInt8>
-        var sent = 0
-        var shownAt = ContinuousClock.now
+        var sentBytes = 0
+        var progressShownAt = ContinuousClock.now
         var failure: String?
         var firstLine = FirstLine()
     }
 
     private let descriptor: Int32
-    private let name: String
     private let boundary = "meshnode-\(Digest.hex(Random.bytes(16)))"
     private let state: Locked<ReadState>
     private let progress = ProgressLine("upload")
@@ -35,18 +34,18 @@ final class BatchUpload: WebBodySource {
             throw CommandFailure(exitCode: 2, message: "\(Quoting.cut(path, scalars: 300)) cannot be read: \(reason)")
         }
         let size = status.st_mode & S_IFMT == S_IFREG && path != "-" ? Int(status.st_size) : nil
-        let last = path.split(separator: "/").last.map(String.init) ?? "input"
-        name =
+        let baseName = path.split(separator: "/").last.map(String.init) ?? "input"
+        let name =
             path == "-"
             ? "input.jsonl"
-            : String(last.unicodeScalars.filter { $0.value >= 32 && $0 != "\"" && $0 != "\\" }.map(Character.init))
+            : String(baseName.unicodeScalars.filter { $0.value >= 32 && $0 != "\"" && $0 != "\\" }.map(Character.init))
         let head =
             "--\(boundary)\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n"
             + "--\(boundary)\r\nContent-Disposition: form-data; name=\"file\"; filename=\"\(name)\"\r\n"
             + "Content-Type: application/jsonl\r\n\r\n"
         let tail = "\r\n--\(boundary)--\r\n"
         byteCount = size.map { $0 + head.utf8.count + tail.utf8.count }
-        state = Locked(ReadState(head: Array(head.utf8)[...], left: size, tail: Array(tail.utf8)[...]))
+        state = Locked(ReadState(head: Array(head.utf8)[...], remainingBytes: size, tail: Array(tail.utf8)[...]))
     }
 
     deinit { if descriptor >= 0 { close(descriptor) } }
@@ -62,48 +61,49 @@ final class BatchUpload: WebBodySource {
         return JSONCoding.decode(Line.self, line)?.url
     }
 
-    func read(into room: UnsafeMutableRawBufferPointer) -> Int? {
+    func read(into buffer: UnsafeMutableRawBufferPointer) -> Int? {
         state.withLock { state in
-            let count = Self.fill(room, &state, descriptor)
-            state.sent += count ?? 0
-            show(&state)
+            let count = Self.fill(buffer, &state, descriptor)
+            state.sentBytes += count ?? 0
+            showProgress(&state)
             return count
         }
     }
 
-    private static func fill(_ room: UnsafeMutableRawBufferPointer, _ state: inout ReadState, _ descriptor: Int32) -> Int? {
-        if !state.head.isEmpty { return take(&state.head, into: room) }
-        while state.left != 0 {
-            let count = Glibc.read(descriptor, room.baseAddress, min(room.count, state.left ?? .max))
+    private static func fill(_ buffer: UnsafeMutableRawBufferPointer, _ state: inout ReadState, _ descriptor: Int32) -> Int?
+    {
+        if !state.head.isEmpty { return take(&state.head, into: buffer) }
+        while state.remainingBytes != 0 {
+            let count = Glibc.read(descriptor, buffer.baseAddress, min(buffer.count, state.remainingBytes ?? .max))
             if count > 0 {
-                state.left = state.left.map { $0 - count }
-                state.firstLine.take(UnsafeRawBufferPointer(rebasing: room[..<count]))
+                state.remainingBytes = state.remainingBytes.map { $0 - count }
+                state.firstLine.take(UnsafeRawBufferPointer(rebasing: buffer[..<count]))
                 return count
             }
             if count < 0, errno == EINTR { continue }
-            guard count == 0, state.left == nil else {
+            guard count == 0, state.remainingBytes == nil else {
                 state.failure = count < 0 ? String(cString: strerror(errno)) : "it was truncated during the upload"
                 return nil
             }
-            state.left = 0
+            state.remainingBytes = 0
         }
-        return take(&state.tail, into: room)
+        return take(&state.tail, into: buffer)
     }
 
-    private static func take(_ bytes: inout ArraySlice<UInt8>, into room: UnsafeMutableRawBufferPointer) -> Int {
-        let count = min(bytes.count, room.count)
-        room.copyBytes(from: bytes.prefix(count))
+    private static func take(_ bytes: inout ArraySlice<UInt8>, into buffer: UnsafeMutableRawBufferPointer) -> Int {
+        let count = min(bytes.count, buffer.count)
+        buffer.copyBytes(from: bytes.prefix(count))
         bytes = bytes.dropFirst(count)
         return count
     }
 
-    private func show(_ state: inout ReadState) {
-        guard progress.isShown, state.shownAt.duration(to: .now) > .milliseconds(200) else { return }
-        state.shownAt = .now
-        progress.show(Megabytes.text(state.sent, of: byteCount))
+    private func showProgress(_ state: inout ReadState) {
+        guard progress.isVisible, state.progressShownAt.duration(to: .now) > .milliseconds(200) else { return }
+        state.progressShownAt = .now
+        progress.show(Megabytes.text(state.sentBytes, of: byteCount))
     }
 
-    func clear() { progress.clear() }
+    func clearProgress() { progress.clear() }
 
     /// Seconds without progress after which a note is printed.
     private static let stallNoticeSeconds = 5
@@ -115,11 +115,11 @@ final class BatchUpload: WebBodySource {
             while seconds < Self.stallNoticeSeconds {
                 sleep(1)
                 // Reading the input holds the lock, so a slow pipe does not count.
-                let sent = state.withLock { $0.sent }
+                let sentBytes = state.withLock { $0.sentBytes }
                 if isDone.isRaised { return }
-                (before, seconds) = (sent, sent == before ? seconds + 1 : 0)
+                (before, seconds) = (sentBytes, sentBytes == before ? seconds + 1 : 0)
             }
-            clear()
+            clearProgress()
             Output.note("still waiting for the node to accept the file; if its disk is full, it waits up to 5 min for room")
         }
     }
@@ -128,18 +128,18 @@ final class BatchUpload: WebBodySource {
 /// Captures the first non-empty line of a file as it is streamed.
 private struct FirstLine {
     private(set) var bytes: [UInt8] = []
-    private var isWhole = false
+    private var isComplete = false
 
     /// Maximum length of the line, in bytes. A longer line is not parsed.
     private static let maximumLineBytes = 2 << 20
 
-    mutating func take(_ piece: UnsafeRawBufferPointer) {
-        guard !isWhole else { return }
-        for byte in piece {
+    mutating func take(_ chunk: UnsafeRawBufferPointer) {
+        guard !isComplete else { return }
+        for byte in chunk {
             // Skip leading whitespace, empty lines and a byte order mark.
             if bytes.isEmpty, byte <= 32 || [0xEF, 0xBB, 0xBF].contains(byte) { continue }
-            isWhole = byte == 10 || bytes.count >= Self.maximumLineBytes
-            if isWhole { return }
+            isComplete = byte == 10 || bytes.count >= Self.maximumLineBytes
+            if isComplete { return }
             bytes.append(byte)
         }
     }
@@ -172,22 +172,22 @@ extension NodeClient {
         let isDone = Flag()
         defer { isDone.raise() }
         upload.reportStall(until: isDone)
-        let answer: WebResponse
+        let response: WebResponse
         do throws(WebError) {
-            answer = try BlockingHTTP.send(request)
-            upload.clear()
+            response = try BlockingHTTP.send(request)
+            upload.clearProgress()
         } catch {
-            upload.clear()
+            upload.clearProgress()
             let reason = upload.failure.map { "the file cannot be read to its end: \($0)" }
             throw CommandFailure(exitCode: 1, message: reason ?? "cannot upload the file to \(node): \(error.message)")
         }
-        if (200..<300).contains(answer.status) { return answer.body }
-        guard answer.status == 400, let errorMessage = ErrorBody.message(answer.body) else {
-            throw CommandFailure(exitCode: 1, message: explain(answer))
+        if (200..<300).contains(response.status) { return response.body }
+        guard response.status == 400, let errorMessage = ErrorBody.message(response.body) else {
+            throw CommandFailure(exitCode: 1, message: explain(response))
         }
         // Print each validation error on its own line.
-        let faults = Quoting.cut(errorMessage, scalars: 4000).replacing("; line ", with: "\n  line ")
-        throw CommandFailure(exitCode: 1, message: "the file was rejected:\n  \(faults)")
+        let errors = Quoting.cut(errorMessage, scalars: 4000).replacing("; line ", with: "\n  line ")
+        throw CommandFailure(exitCode: 1, message: "the file was rejected:\n  \(errors)")
     }
 
     /// Downloads a file, resuming after the bytes already on disk. The response has no body if `download` consumed it.

@@ -4,7 +4,7 @@ import Transport
 /// Delivers a node's events as they arrive.
 final class EventStream: WebResponseSink {
     private let parser = Locked(EventParser())
-    private let newest: Locked<UInt64>
+    private let latestID: Locked<UInt64>
     /// Called on the HTTP client's thread. Returning false ends the stream.
     private let handle: @Sendable (NodeEvent) -> Bool
 
@@ -15,12 +15,12 @@ final class EventStream: WebResponseSink {
 
     /// - Parameter last: the id of the event to start after, or 0 for all retained events.
     init(after last: UInt64, _ handle: @escaping @Sendable (NodeEvent) -> Bool) {
-        newest = Locked(last)
+        latestID = Locked(last)
         self.handle = handle
     }
 
     /// The id of the most recently received event.
-    var last: UInt64 { newest.withLock { $0 } }
+    var last: UInt64 { latestID.withLock { $0 } }
 
     func accepts(_ head: WebResponse) -> Bool {
         // Discard any partial event from the previous connection.
@@ -28,10 +28,10 @@ final class EventStream: WebResponseSink {
         return head.status == 200
     }
 
-    func take(_ piece: UnsafeRawBufferPointer) -> Bool {
-        guard let events = parser.withLock({ $0.take(piece) }) else { return false }
+    func take(_ chunk: UnsafeRawBufferPointer) -> Bool {
+        guard let events = parser.withLock({ $0.take(chunk) }) else { return false }
         for event in events {
-            if let id = event.id { newest.withLock { $0 = id } }
+            if let id = event.id { latestID.withLock { $0 = id } }
             guard handle(event) else { return false }
         }
         return true
@@ -53,13 +53,13 @@ final class EventStream: WebResponseSink {
 
 /// An event from a node's stream, or a notice that events were dropped.
 struct NodeEvent: Equatable, Sendable {
-    /// The event id, or nil for a notice that has only `leftOut`.
+    /// The event id, or nil for a notice that has only `droppedCount`.
     var id: UInt64?
     var kind = ""
     /// A JSON object.
     var data = ""
     /// Number of events that the node dropped.
-    var leftOut = 0
+    var droppedCount = 0
 }
 
 /// An incremental parser for server-sent events (WHATWG HTML, 9.2).
@@ -68,14 +68,14 @@ struct EventParser {
     private var event = NodeEvent()
 
     /// Maximum line length, in bytes. A node's events have a few hundred.
-    static let lineBytes = 1 << 20
+    static let maxLineBytes = 1 << 20
 
     /// - Returns: the events that this chunk completes, or nil if a line exceeds the length limit.
-    mutating func take(_ piece: some Sequence<UInt8>) -> [NodeEvent]? {
-        var found: [NodeEvent] = []
-        for byte in piece {
+    mutating func take(_ chunk: some Sequence<UInt8>) -> [NodeEvent]? {
+        var events: [NodeEvent] = []
+        for byte in chunk {
             guard byte == UInt8(ascii: "\n") else {
-                guard line.count < Self.lineBytes else { return nil }
+                guard line.count < Self.maxLineBytes else { return nil }
                 line.append(byte)
                 continue
             }
@@ -83,12 +83,12 @@ struct EventParser {
             if !line.isEmpty {
                 take(line: String(decoding: line, as: UTF8.self))
             } else if event != NodeEvent() {
-                found.append(event)
+                events.append(event)
                 event = NodeEvent()
             }
             line.removeAll(keepingCapacity: true)
         }
-        return found
+        return events
     }
 
     private mutating func take(line: String) {
@@ -97,7 +97,7 @@ struct EventParser {
         switch line[..<colon] {
         case "":
             // `: 12 left out`
-            if value.hasSuffix(" left out") { event.leftOut = Int(value.prefix { $0 != " " }) ?? 0 }
+            if value.hasSuffix(" left out") { event.droppedCount = Int(value.prefix { $0 != " " }) ?? 0 }
         case "id": event.id = UInt64(value)
         case "event": event.kind = String(value)
         case "data": event.data += event.data.isEmpty ? String(value) : "\n\(value)"

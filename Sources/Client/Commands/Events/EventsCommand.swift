@@ -20,20 +20,20 @@ package enum EventsCommand {
             return true
         }
         let follows = invocation.flag(.follow)
-        var pause = minimumBackoffSeconds
+        var backoffSeconds = minimumBackoffSeconds
         var (hasListened, didReportProblem) = (false, false)
         while true {
             let before = stream.last
             let problem = try listen(stream, client, follows: follows, isFirst: !hasListened)
             guard follows else { return }
             hasListened = true
-            if stream.last > before { (pause, didReportProblem) = (minimumBackoffSeconds, false) }
+            if stream.last > before { (backoffSeconds, didReportProblem) = (minimumBackoffSeconds, false) }
             if let problem, !didReportProblem {
                 Output.note("\(problem); will resume after event \(stream.last) as soon as possible")
                 didReportProblem = true
             }
-            sleep(pause)
-            pause = min(pause * 2, maximumBackoffSeconds)
+            sleep(backoffSeconds)
+            backoffSeconds = min(backoffSeconds * 2, maximumBackoffSeconds)
         }
     }
 
@@ -43,10 +43,10 @@ package enum EventsCommand {
         _ stream: EventStream, _ client: NodeClient, follows: Bool, isFirst: Bool
     ) throws(CommandFailure) -> String? {
         do throws(WebError) {
-            let answer = try stream.listen(to: client, follows: follows)
-            if answer.status == 200 { return nil }
-            let problem = client.explain(answer)
-            guard !isFirst, answer.status >= 500 || answer.status == 429 else {
+            let response = try stream.listen(to: client, follows: follows)
+            if response.status == 200 { return nil }
+            let problem = client.explain(response)
+            guard !isFirst, response.status >= 500 || response.status == 429 else {
                 throw WebError(.badURL, problem, mayHaveArrived: true)
             }
             return problem
@@ -65,7 +65,7 @@ package enum EventsCommand {
 struct EventFilter: Sendable {
     /// The kinds to show, or nil for all.
     var kinds: [String]?
-    /// Seconds since 1970.
+    /// The earliest time to show, in seconds since 1970.
     var since: Int64?
 
     func matches(_ event: NodeEvent) -> Bool {
@@ -104,54 +104,54 @@ extension NodeEvent {
 
     /// One line of JSON.
     var json: String {
-        guard let id else { return "{\"leftOut\":\(leftOut)}" }
+        guard let id else { return "{\"leftOut\":\(droppedCount)}" }
         return "{\"id\":\(id),\"event\":\(Quoting.json(kind)),\"data\":\(data)}"
     }
 
     /// One human-readable line.
     func text(_ palette: Palette) -> String {
-        guard id != nil else { return palette.paint("\(leftOut) more, not shown", .faint) }
+        guard id != nil else { return palette.paint("\(droppedCount) more, not shown", .faint) }
         guard let fields else { return "\(Quoting.cut(kind)) \(Quoting.cut(data, scalars: 200))" }
-        let name = kind + String(repeating: " ", count: max(0, 11 - kind.count))
-        let (what, ink) = sentence(fields)
+        let name = kind.padded(to: 11)
+        let (description, style) = describe(fields)
         let indent = (fields.at ?? "-").count + name.count + 3
-        let lines = what.wrapped(at: Width.columns.map { $0 - indent }).map { palette.paint($0, ink) }
+        let lines = description.wrapped(at: Width.columns.map { $0 - indent }).map { palette.paint($0, style) }
         return "\(palette.paint(fields.at ?? "-", .faint))  \(Quoting.cut(name)) "
             + lines.joined(separator: "\n" + "".padded(to: indent))
     }
 
-    private func sentence(_ fields: EventData) -> (String, TextStyle?) {
+    private func describe(_ fields: EventData) -> (String, TextStyle?) {
         // Sanitize untrusted text so that it cannot move the cursor.
-        func word(_ text: String?) -> String { Quoting.cut(text ?? "-", scalars: 200) }
-        let node = "\(word(fields.site))/\(word(fields.node))"
-        let was = fields.was.map { ", it was \(word($0))" } ?? ""
+        func clean(_ text: String?) -> String { Quoting.cut(text ?? "-", scalars: 200) }
+        let node = "\(clean(fields.site))/\(clean(fields.node))"
+        let was = fields.was.map { ", it was \(clean($0))" } ?? ""
         switch kind {
         case "node":
             guard let state = fields.state else { return ("\(node) is forgotten\(was)", .faint) }
             let displayState = fields.draining == true ? "draining" : state
             return (
-                "\(node) is \(word(state))\(fields.draining == true ? ", draining" : "")\(was)",
+                "\(node) is \(clean(state))\(fields.draining == true ? ", draining" : "")\(was)",
                 TextStyle(state: displayState)
             )
         case "model":
             guard let state = fields.state else {
-                return ("\(word(fields.model)) is no longer offered at \(node)", .faint)
+                return ("\(clean(fields.model)) is no longer offered at \(node)", .faint)
             }
-            return ("\(word(fields.model)) is \(word(state)) at \(node)\(was)", TextStyle(state: state))
+            return ("\(clean(fields.model)) is \(clean(state)) at \(node)\(was)", TextStyle(state: state))
         case "route":
-            let place = fields.site.map { " by \(word($0)) (\(word(fields.reason)))" } ?? ""
+            let place = fields.site.map { " by \(clean($0)) (\(clean(fields.reason)))" } ?? ""
             return (
-                "\(word(fields.requestId)) for \(word(fields.model)): \(word(fields.outcome))\(place)",
+                "\(clean(fields.requestId)) for \(clean(fields.model)): \(clean(fields.outcome))\(place)",
                 TextStyle(state: fields.outcome ?? "")
             )
         case "batch":
             let lines = fields.lines.map { ", \(fields.done ?? 0) of \($0) lines" } ?? ""
-            return ("\(word(fields.batch)) is \(word(fields.state))\(lines)", TextStyle(state: fields.state ?? ""))
-        case "certificate": return ("\(node) has a new certificate, valid until \(word(fields.expires))", nil)
+            return ("\(clean(fields.batch)) is \(clean(fields.state))\(lines)", TextStyle(state: fields.state ?? ""))
+        case "certificate": return ("\(node) has a new certificate, valid until \(clean(fields.expires))", nil)
         case "operator":
-            let detail = fields.detail.map { ": \(word($0))" } ?? ""
-            return ("\(word(fields.kind))\(detail) (audit log, entry \(fields.sequence ?? 0))", nil)
-        default: return (word(data), nil)
+            let detail = fields.detail.map { ": \(clean($0))" } ?? ""
+            return ("\(clean(fields.kind))\(detail) (audit log, entry \(fields.sequence ?? 0))", nil)
+        default: return (clean(data), nil)
         }
     }
 }

@@ -1,6 +1,5 @@
 import Base
 import Configuration
-import FoundationEssentials
 import Host
 
 /// `meshnode block`, `unblock`, `blocks` and `isolate`: restrictions that an operator applies to one node, with immediate effect.
@@ -31,35 +30,35 @@ package enum BlockCommands {
     }
 
     package static func block(_ invocation: Invocation) throws(CommandFailure) {
-        let order = BlockRequest(
+        let request = BlockRequest(
             kind: invocation.positional(CommandSpecification.blockKind),
             subject: invocation.positional(CommandSpecification.blockSubject),
             reason: try reason(invocation, "block"), seconds: try seconds(invocation, "block"))
-        let body = try NodeClient(invocation).post(path, order)
+        let body = try NodeClient(invocation).post(path, request)
         try show(body, invocation, "blocked")
     }
 
     package static func isolate(_ invocation: Invocation) throws(CommandFailure) {
-        var order = BlockRequest(isolated: !invocation.flag(.off))
+        var request = BlockRequest(isolated: !invocation.flag(.off))
         if !invocation.flag(.off) {
-            order.reason = try reason(invocation, "isolate")
-            order.seconds = try seconds(invocation, "isolate")
+            request.reason = try reason(invocation, "isolate")
+            request.seconds = try seconds(invocation, "isolate")
         }
-        let body = try NodeClient(invocation).post("/mesh/isolate", order)
+        let body = try NodeClient(invocation).post("/mesh/isolate", request)
         if invocation.flag(.off), !invocation.flag(.json) { return Output.write("no longer isolated\n") }
         try show(body, invocation, "isolated")
     }
 
     package static func unblock(_ invocation: Invocation) throws(CommandFailure) {
         let client = try NodeClient(invocation)
-        let what = invocation.positional(CommandSpecification.blockOrKind) ?? ""
-        var id = what
+        let idOrKind = invocation.positional(CommandSpecification.blockOrKind) ?? ""
+        var id = idOrKind
         if let subject = invocation.positional(CommandSpecification.unblockSubject) {
-            let found = try decode(Entries.self, client.get(path)).blocks
-            guard let block = found.first(where: { $0.kind == what && $0.subject.lowercased() == subject.lowercased() })
+            let active = try decode(Entries.self, client.get(path)).blocks
+            guard let block = active.first(where: { $0.kind == idOrKind && $0.subject.lowercased() == subject.lowercased() })
             else {
                 throw CommandFailure(
-                    exitCode: 1, message: "no block on \(Quoting.cut(what)) \(Quoting.cut(subject)) is active there")
+                    exitCode: 1, message: "no block on \(Quoting.cut(idOrKind)) \(Quoting.cut(subject)) is active there")
             }
             id = block.id
         }
@@ -70,9 +69,9 @@ package enum BlockCommands {
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get(path)
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let found = try decode(Entries.self, body)
+        let active = try decode(Entries.self, body)
         var table = Table(["ID", "KIND", "SUBJECT", "SINCE", "UNTIL", "BY", "REASON"])
-        for block in found.blocks {
+        for block in active.blocks {
             table.add([
                 block.id, block.kind, block.subject.isEmpty ? "-" : block.subject, block.at, block.until ?? "-", block.by,
                 block.reason,
@@ -85,8 +84,8 @@ package enum BlockCommands {
         if invocation.flag(.json) { return Output.writeLine(body) }
         let block = try decode(Entry.self, body)
         let until = block.until.map { " until \(Quoting.cut($0))" } ?? ""
-        let what = block.kind == "isolation" ? "" : " \(Quoting.cut(block.kind)) \(Quoting.cut(block.subject))"
-        Output.write("\(verb)\(what)\(verb == "unblocked" ? "" : until) (block \(Quoting.cut(block.id)))\n")
+        let target = block.kind == "isolation" ? "" : " \(Quoting.cut(block.kind)) \(Quoting.cut(block.subject))"
+        Output.write("\(verb)\(target)\(verb == "unblocked" ? "" : until) (block \(Quoting.cut(block.id)))\n")
     }
 
     private static func reason(_ invocation: Invocation, _ command: String) throws(CommandFailure) -> String {
@@ -99,7 +98,7 @@ package enum BlockCommands {
 
     private static func seconds(_ invocation: Invocation, _ command: String) throws(CommandFailure) -> Int? {
         guard let text = invocation.text(.duration) else { return nil }
-        guard let seconds = TypedDuration.seconds(text) else {
+        guard let seconds = DurationArgument.seconds(text) else {
             throw CommandFailure(
                 exitCode: 2,
                 message: "\(command): --for: found \(Quoting.excerpt(text)); allowed: such as 90s, 30m, 2h or 7d")
@@ -109,7 +108,7 @@ package enum BlockCommands {
 }
 
 /// Parses durations as users type them.
-enum TypedDuration {
+enum DurationArgument {
     /// Parses `90s`, `30m`, `2h` or `7d`. Returns nil for anything else, for zero, and for more than ten years.
     static func seconds(_ text: String) -> Int? {
         Lifetime.seconds(text, maximumDigits: 9).flatMap { $0 <= 315_360_000 ? Int($0) : nil }

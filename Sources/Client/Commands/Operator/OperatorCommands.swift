@@ -1,12 +1,11 @@
 import CLinux
 import Configuration
-import FoundationEssentials
 import Glibc
 import Host
 
 /// `meshnode drain` and `undrain`: removes a node from the mesh's routing, or puts it back.
 package enum DrainCommand {
-    private struct Answer: Decodable {
+    private struct DrainStatus: Decodable {
         var draining: Bool
         var inFlight: Int
     }
@@ -15,44 +14,44 @@ package enum DrainCommand {
 
     package static func undrain(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/undrain", method: "POST")
-        let answer = try decode(Answer.self, body)
+        let status = try decode(DrainStatus.self, body)
         if invocation.flag(.json) { return Output.writeLine(body) }
-        Output.write("the node accepts requests again; \(counted(answer.inFlight, "request")) in flight\n")
+        Output.write("the node accepts requests again; \(counted(status.inFlight, "request")) in flight\n")
     }
 
     package static func drain(_ invocation: Invocation) throws(CommandFailure) {
         let client = try NodeClient(invocation)
         var body = try client.get(path, method: "POST")
-        var answer = try decode(Answer.self, body)
-        if invocation.flag(.waitForEnd) {
+        var status = try decode(DrainStatus.self, body)
+        if invocation.flag(.waitUntilDrained) {
             let startedAt = mesh_monotonic_ns()
             let seconds = invocation.number(.drainTimeout) ?? 0
             let progress = ProgressLine("drain")
             defer { progress.clear() }
-            while answer.draining, answer.inFlight > 0 {
-                progress.show("\(counted(answer.inFlight, "request")) in flight")
+            while status.draining, status.inFlight > 0 {
+                progress.show("\(counted(status.inFlight, "request")) in flight")
                 guard Double(mesh_monotonic_ns() - startedAt) / 1e9 < seconds else {
                     progress.clear()
                     throw CommandFailure(
                         exitCode: 1,
                         message:
-                            "\(counted(answer.inFlight, "request")) still in flight after \(short(seconds)) s; the node keeps "
+                            "\(counted(status.inFlight, "request")) still in flight after \(short(seconds)) s; the node keeps "
                             + "draining: wait longer, or stop it, which ends them")
                 }
                 usleep(pollIntervalMicroseconds)
                 body = try client.get(path)
-                answer = try decode(Answer.self, body)
+                status = try decode(DrainStatus.self, body)
             }
-            guard answer.draining else {
+            guard status.draining else {
                 progress.clear()
                 throw CommandFailure(exitCode: 1, message: "someone else ended the drain in the meantime")
             }
         }
         if invocation.flag(.json) { return Output.writeLine(body) }
         Output.write(
-            answer.inFlight == 0
+            status.inFlight == 0
                 ? "the node is drained: no requests are in flight\n"
-                : "other nodes no longer send requests here; \(counted(answer.inFlight, "request")) in flight\n")
+                : "other nodes no longer send requests here; \(counted(status.inFlight, "request")) in flight\n")
     }
 
     private static let pollIntervalMicroseconds: useconds_t = 200_000
@@ -60,7 +59,7 @@ package enum DrainCommand {
 
 /// `meshnode log-level`: shows or sets a running node's log level.
 package enum LogLevelCommand {
-    private struct Answer: Codable {
+    private struct LogLevelResponse: Codable {
         var level: String
     }
 
@@ -79,7 +78,7 @@ package enum LogLevelCommand {
             body = try client.get("/mesh/log-level")
         }
         if invocation.flag(.json) { return Output.writeLine(body) }
-        Output.write("\(try decode(Answer.self, body).level)\n")
+        Output.write("\(try decode(LogLevelResponse.self, body).level)\n")
     }
 }
 
@@ -91,13 +90,13 @@ package enum PinCommand {
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let order = PinSetting(
+        let setting = PinSetting(
             model: invocation.positional(CommandSpecification.model) ?? "", pinned: !invocation.flag(.off))
-        let body = try NodeClient(invocation).post("/mesh/pin", order)
+        let body = try NodeClient(invocation).post("/mesh/pin", setting)
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let answer = try decode(PinSetting.self, body)
+        let response = try decode(PinSetting.self, body)
         Output.write(
-            "\(Quoting.cut(answer.model, scalars: 200)) is \(answer.pinned ? "kept running" : "no longer kept running") there\n"
+            "\(Quoting.cut(response.model, scalars: 200)) is \(response.pinned ? "kept running" : "no longer kept running") there\n"
         )
     }
 }
@@ -112,8 +111,8 @@ package enum PurgeCommand {
         let body = try NodeClient(invocation).post("/mesh/purge", PurgeRequest(user: user))
         if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["WHAT", "REMOVED"])
-        for (holds, count) in try decode(Purged.self, body).removed.sorted(by: { $0.key < $1.key }) {
-            table.add([holds, "\(count)"])
+        for (storeName, count) in try decode(Purged.self, body).removed.sorted(by: { $0.key < $1.key }) {
+            table.add([storeName, "\(count)"])
         }
         Output.write(table.text)
     }

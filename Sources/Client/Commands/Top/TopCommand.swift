@@ -1,4 +1,3 @@
-import API
 import Base
 import CLinux
 import Configuration
@@ -14,41 +13,41 @@ package enum TopCommand {
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let client = try NodeClient(invocation)
-        let watch = try TopPoller(client, pauseSeconds: invocation.number(.pause) ?? 2)
+        let poller = try TopPoller(client, intervalSeconds: invocation.number(.pause) ?? 2)
         let isOnce = invocation.flag(.once)
         if isOnce || invocation.flag(.json) || isatty(1) == 0 {
-            return try write(watch, client, isOnce: isOnce, asJSON: invocation.flag(.json))
+            return try write(poller, client, isOnce: isOnce, asJSON: invocation.flag(.json))
         }
-        guard let screen = Screen() else { return try write(watch, client, isOnce: false, asJSON: false) }
-        watch.start()
+        guard let screen = Screen() else { return try write(poller, client, isOnce: false, asJSON: false) }
+        poller.start()
         let palette = Palette.output
-        var drawn = -1
+        var drawnVersion = -1
         while true {
             if let signal = Signals.wait(milliseconds: tickMilliseconds), signal != SIGCHLD { return }
             if let key = screen.key(), key == UInt8(ascii: "q") || key == UInt8(ascii: "Q") { return }
-            let snapshot = watch.snapshot
-            guard snapshot.number != drawn else { continue }
-            drawn = snapshot.number
+            let snapshot = poller.snapshot
+            guard snapshot.version != drawnVersion else { continue }
+            drawnVersion = snapshot.version
             var lines = snapshot.frame?.lines(node: client.node, palette: palette) ?? ["\(client.node): loading…"]
             if let problem = snapshot.problem {
                 lines.insert(palette.paint("this data is out of date: \(Quoting.cut(problem, scalars: 300))", .bad), at: 1)
             }
             screen.draw(
                 lines + [""]
-                    + snapshot.latest.reversed().flatMap { $0.text(palette).split(separator: "\n").map(String.init) }
+                    + snapshot.events.reversed().flatMap { $0.text(palette).split(separator: "\n").map(String.init) }
             )
         }
     }
 
     private static func write(
-        _ watch: TopPoller, _ client: NodeClient, isOnce: Bool, asJSON: Bool
+        _ poller: TopPoller, _ client: NodeClient, isOnce: Bool, asJSON: Bool
     ) throws(CommandFailure) {
         Signals.unblock()
         var isFirst = true
         while true {
-            watch.pause()
-            watch.takeSample()
-            let snapshot = watch.snapshot
+            poller.pause()
+            poller.takeSample()
+            let snapshot = poller.snapshot
             if let problem = snapshot.problem {
                 guard !isOnce else { throw CommandFailure(exitCode: 1, message: problem) }
                 Output.note(problem)
@@ -67,10 +66,10 @@ final class TopPoller: Sendable {
     /// The current data to display.
     struct Snapshot: Sendable {
         /// Incremented on every change.
-        var number = 0
+        var version = 0
         var frame: TopFrame?
         /// Recent events, newest last.
-        var latest: [NodeEvent] = []
+        var events: [NodeEvent] = []
         /// The error that kept the frame from being refreshed, if any.
         var problem: String?
     }
@@ -82,7 +81,7 @@ final class TopPoller: Sendable {
     }
 
     private let client: NodeClient
-    private let pauseSeconds: Double
+    private let intervalSeconds: Double
     /// Start time of the usage query, in RFC 3339 format.
     private let since: String
     private let state: Locked<State>
@@ -96,9 +95,9 @@ final class TopPoller: Sendable {
     private static let longestRequestSeconds: Int64 = 3600
 
     /// - Throws: if the node does not respond or denies this user access.
-    init(_ client: NodeClient, pauseSeconds: Double) throws(CommandFailure) {
+    init(_ client: NodeClient, intervalSeconds: Double) throws(CommandFailure) {
         self.client = client
-        self.pauseSeconds = pauseSeconds
+        self.intervalSeconds = intervalSeconds
         since = Timestamp.text(seconds: Int64(wallSeconds()) - Self.longestRequestSeconds)
         state = Locked(State(samples: [try Self.sample(client, since: since)]))
     }
@@ -114,7 +113,7 @@ final class TopPoller: Sendable {
         }
         startThread(name: "events") { [self] in
             let stream = EventStream(after: 0) { [self] event in
-                if event.id != nil { note(event) }
+                if event.id != nil { record(event) }
                 return true
             }
             while true {
@@ -125,7 +124,7 @@ final class TopPoller: Sendable {
         }
     }
 
-    func pause() { usleep(useconds_t(pauseSeconds * 1e6)) }
+    func pause() { usleep(useconds_t(intervalSeconds * 1e6)) }
 
     /// Takes a sample and computes a frame from it and the earlier samples.
     func takeSample() {
@@ -140,31 +139,31 @@ final class TopPoller: Sendable {
                 state.snapshot.frame?.findings = state.findings.all
                 state.samples = Array((state.samples + [sample]).suffix(Self.maxSamples))
                 state.snapshot.problem = nil
-                state.snapshot.number += 1
+                state.snapshot.version += 1
             }
         } catch {
             state.withLock { state in
                 state.snapshot.problem = error.message
-                state.snapshot.number += 1
+                state.snapshot.version += 1
             }
         }
     }
 
-    private func note(_ event: NodeEvent) {
+    private func record(_ event: NodeEvent) {
         state.withLock { state in
-            state.snapshot.latest = Array((state.snapshot.latest + [event]).suffix(Self.maxEvents))
-            state.snapshot.number += 1
+            state.snapshot.events = Array((state.snapshot.events + [event]).suffix(Self.maxEvents))
+            state.snapshot.version += 1
         }
     }
 
     private static func sample(_ client: NodeClient, since: String) throws(CommandFailure) -> TopSample {
-        let load = try decode(LoadAnswer.self, client.get("/mesh/load"))
-        let used = try UsageTable.fetch("/mesh/usage", by: [.model, .site], "&since=\(since)", from: client)
-        var sums: [TopSample.Place: TopSample.Sums] = [:]
-        for row in used.rows {
-            let place = TopSample.Place(model: row.names["model"] ?? "-", site: row.names["site"] ?? "-")
-            sums[place] = TopSample.Sums(requests: row.requests, failures: row.failures, tokens: row.outputTokens)
+        let load = try decode(LoadResponse.self, client.get("/mesh/load"))
+        let usage = try UsageTable.fetch("/mesh/usage", by: [.model, .site], "&since=\(since)", from: client)
+        var counters: [TopSample.ModelSite: TopSample.Counters] = [:]
+        for row in usage.rows {
+            let key = TopSample.ModelSite(model: row.names["model"] ?? "-", site: row.names["site"] ?? "-")
+            counters[key] = TopSample.Counters(requests: row.requests, failures: row.failures, tokens: row.outputTokens)
         }
-        return TopSample(at: Double(mesh_monotonic_ns()) / 1e9, load: load, sums: sums)
+        return TopSample(at: Double(mesh_monotonic_ns()) / 1e9, load: load, counters: counters)
     }
 }

@@ -1,6 +1,4 @@
-import API
-
-struct LoadAnswer: Decodable, Sendable {
+struct LoadResponse: Decodable, Sendable {
     struct Model: Decodable, Sendable {
         var id: String
         var state: String?
@@ -21,12 +19,12 @@ struct LoadAnswer: Decodable, Sendable {
 
 /// A snapshot of a node's load and usage counters.
 struct TopSample: Sendable {
-    struct Place: Hashable, Sendable {
+    struct ModelSite: Hashable, Sendable {
         var model: String
         var site: String
     }
     /// Cumulative counts since a start time that is the same for all samples.
-    struct Sums: Equatable, Sendable {
+    struct Counters: Equatable, Sendable {
         var requests = 0
         var failures = 0
         var tokens = 0
@@ -34,8 +32,8 @@ struct TopSample: Sendable {
 
     /// The time of the sample, in monotonic seconds.
     var at: Double
-    var load: LoadAnswer
-    var sums: [Place: Sums]
+    var load: LoadResponse
+    var counters: [ModelSite: Counters]
 }
 
 /// One frame of `meshnode top`: each model's load at each site, and the traffic caused by the queried node's users.
@@ -61,36 +59,37 @@ struct TopFrame: Encodable, Equatable, Sendable {
     var rows: [Row]
     var findings: [Finding] = []
 
-    /// - Parameters:
-    ///   - before: an earlier sample of the same node.
+    /// - Parameter before: an earlier sample of the same node.
     init(_ before: TopSample, _ now: TopSample) {
         let seconds = max(now.at - before.at, 0.001)
-        var rows: [TopSample.Place: Row] = [:]
-        func row(_ place: TopSample.Place) -> Row {
-            let (old, new) = (before.sums[place] ?? .init(), now.sums[place] ?? .init())
+        var rows: [TopSample.ModelSite: Row] = [:]
+        func row(_ key: TopSample.ModelSite) -> Row {
+            let (old, new) = (before.counters[key] ?? .init(), now.counters[key] ?? .init())
             // Counters can decrease if usage records were purged or aggregated in between.
-            func rate(_ number: (TopSample.Sums) -> Int) -> Double { Double(max(0, number(new) - number(old))) / seconds }
+            func rate(_ number: (TopSample.Counters) -> Int) -> Double {
+                Double(max(0, number(new) - number(old))) / seconds
+            }
             return Row(
-                model: place.model, site: place.site, requestsPerSecond: rate(\.requests), tokensPerSecond: rate(\.tokens),
+                model: key.model, site: key.site, requestsPerSecond: rate(\.requests), tokensPerSecond: rate(\.tokens),
                 failuresPerSecond: rate(\.failures))
         }
         for site in now.load.sites {
             for model in site.models where model.state ?? "running" == "running" {
-                let place = TopSample.Place(model: model.id, site: site.site)
+                let key = TopSample.ModelSite(model: model.id, site: site.site)
                 // Nodes of the same site share one row.
-                var sum = rows[place] ?? row(place)
+                var sum = rows[key] ?? row(key)
                 sum.running += model.running
                 sum.slots += model.slots
                 sum.waiting += model.waiting
                 sum.timeToFirstTokenSeconds = model.timeToFirstTokenSeconds ?? sum.timeToFirstTokenSeconds
                 sum.answerTokensPerSecond = model.tokensPerSecond ?? sum.answerTokensPerSecond
-                rows[place] = sum
+                rows[key] = sum
             }
         }
         // Include sites that served requests but have just gone away.
-        for place in now.sums.keys where rows[place] == nil {
-            let ended = row(place)
-            if ended.requestsPerSecond > 0 { rows[place] = ended }
+        for key in now.counters.keys where rows[key] == nil {
+            let ended = row(key)
+            if ended.requestsPerSecond > 0 { rows[key] = ended }
         }
         self.rows = rows.values.sorted {
             ($1.failuresPerSecond, $1.running + $1.waiting, $1.requestsPerSecond, $0.model, $0.site)
@@ -117,7 +116,7 @@ struct TopFrame: Encodable, Equatable, Sendable {
                     short(row.answerTokensPerSecond, unit: " tokens/s"), "\(row.waiting)",
                     "\(row.running)/\(row.slots) \(Bar.text(share, width: Self.barWidth))",
                 ],
-                [4: row.failuresPerSecond > 0 ? .bad : nil, 7: row.waiting > 0 ? .doubt : nil])
+                [4: row.failuresPerSecond > 0 ? .bad : nil, 7: row.waiting > 0 ? .warning : nil])
         }
         table.mayOmitColumns = true
         if Width.columns != nil { table.moveToEnd(5...6) }

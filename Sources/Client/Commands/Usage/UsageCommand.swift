@@ -6,14 +6,14 @@ import Storage
 /// `meshnode usage`: shows usage from one node's records. `meshnode usage report`: shows one month by institution and project.
 package enum UsageCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let isOwn = invocation.flag(.ownUsage)
-        let parts = try invocation.text(.usageParts).map(readParts) ?? (isOwn ? [.model, .day] : [.user])
+        let isOwnUsage = invocation.flag(.ownUsage)
+        let parts = try invocation.text(.usageParts).map(readParts) ?? (isOwnUsage ? [.model, .day] : [.user])
         var query = ""
         for (option, parameter) in [(OptionSpecification.usageSince, "since"), (.usageUntil, "until")] {
             if let value = invocation.text(option) { query += "&\(parameter)=\(percentEncoded(value))" }
         }
         if let scope = invocation.text(.usageScope) {
-            guard !isOwn else {
+            guard !isOwnUsage else {
                 throw CommandFailure(
                     exitCode: 2,
                     message: "usage: --own covers requests that entered at the node; it cannot be combined with --scope")
@@ -21,9 +21,11 @@ package enum UsageCommand {
             query += "&scope=\(scope)"
         }
         let node = try NodeClient(invocation)
-        let table = try UsageTable.fetch(isOwn ? "/v1/usage" : "/mesh/usage", by: parts, query, from: node)
+        let table = try UsageTable.fetch(isOwnUsage ? "/v1/usage" : "/mesh/usage", by: parts, query, from: node)
         try write(table, invocation) { table.text }
-        if !isOwn, !invocation.flag(.csv), !invocation.flag(.json) { Output.write(try usersOfRetiringModels(query, node)) }
+        if !isOwnUsage, !invocation.flag(.csv), !invocation.flag(.json) {
+            Output.write(try usersOfRetiringModels(query, node))
+        }
     }
 
     /// Renders a table for each model with a retirement date: who used it, and when last.

@@ -1,4 +1,3 @@
-import API
 import Base
 import Host
 import Storage
@@ -41,7 +40,7 @@ struct UsageTable {
         var hours: String? { nodeHours.map { "\(($0 * 100).rounded() / 100)" } }
     }
 
-    private struct Answer: Decodable {
+    private struct Response: Decodable {
         var rows: [Row]
         var more: Bool
     }
@@ -65,7 +64,7 @@ struct UsageTable {
         var table = UsageTable(by: parts, rows: [])
         for _ in 0..<maximumPages {
             let page = try decode(
-                Answer.self, node.get("\(path)?by=\(by)&limit=\(pageRows)&offset=\(table.rows.count)\(query)"))
+                Response.self, node.get("\(path)?by=\(by)&limit=\(pageRows)&offset=\(table.rows.count)\(query)"))
             table.rows += page.rows
             if !page.more { return table }
         }
@@ -76,26 +75,26 @@ struct UsageTable {
 
     /// A copy of the table with a final row of totals.
     var withTotal: UsageTable {
-        var all = Row()
+        var sum = Row()
         for row in rows {
-            all.requests += row.requests
-            all.failures += row.failures
-            all.inputTokens += row.inputTokens
-            all.outputTokens += row.outputTokens
-            all.cachedTokens += row.cachedTokens
-            if let hours = row.nodeHours { all.nodeHours = (all.nodeHours ?? 0) + hours }
+            sum.requests += row.requests
+            sum.failures += row.failures
+            sum.inputTokens += row.inputTokens
+            sum.outputTokens += row.outputTokens
+            sum.cachedTokens += row.cachedTokens
+            if let hours = row.nodeHours { sum.nodeHours = (sum.nodeHours ?? 0) + hours }
         }
         var table = self
-        table.total = all
+        table.total = sum
         return table
     }
 
     var text: String {
-        let isTimed = rows.contains { $0.nodeHours != nil }
-        func cells(_ row: Row) -> [String] { row.numbers.map(String.init) + (isTimed ? [row.hours ?? "-"] : []) }
+        let hasNodeHours = rows.contains { $0.nodeHours != nil }
+        func cells(_ row: Row) -> [String] { row.numbers.map(String.init) + (hasNodeHours ? [row.hours ?? "-"] : []) }
         var table = Table(
             by.map { $0.rawValue.uppercased() } + ["REQUESTS", "FAILURES", "INPUT TOKENS", "OUTPUT TOKENS", "CACHED TOKENS"]
-                + (isTimed ? ["NODE HOURS"] : []))
+                + (hasNodeHours ? ["NODE HOURS"] : []))
         for row in rows { table.add(by.map { row.names[$0.rawValue] ?? "-" } + cells(row)) }
         if let total { table.add(by.indices.map { $0 == 0 ? "all" : "" } + cells(total)) }
         return table.text

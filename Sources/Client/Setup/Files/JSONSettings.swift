@@ -5,7 +5,7 @@ struct JSONSettings {
     private let scalars: [Unicode.Scalar]
     private var edits = TextEdits<Unicode.Scalar>()
     /// One level of indentation.
-    private var unit = "  "
+    private var indentUnit = "  "
 
     /// - Throws: if the text is not a JSON object (comments are allowed), or has a duplicate key.
     static func merge(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
@@ -16,25 +16,25 @@ struct JSONSettings {
             document = try JSON5Reader.read(text)
             source = try JSON5Source(text)
         } catch { throw SettingsError(line: error.position.line, error.message) }
-        if let twice = document.duplicateKeys.first { throw SettingsError(line: twice.position.line, twice.message) }
+        if let duplicate = document.duplicateKeys.first {
+            throw SettingsError(line: duplicate.position.line, duplicate.message)
+        }
         guard case .object(let members) = document.root.content else {
             throw SettingsError(line: document.root.position.line, "this is not an object { … }")
         }
-        var merging = JSONSettings(scalars: source.scalars)
+        var merger = JSONSettings(scalars: source.scalars)
         if let first = members.first?.value, first.position.line > document.root.position.line {
-            merging.unit = merging.indentation(at: first.range.lowerBound)
+            merger.indentUnit = merger.indentation(at: first.range.lowerBound)
         }
-        merging.merge(settings, into: document.root, members)
+        merger.merge(settings, into: document.root, members)
         var merged = String.UnicodeScalarView()
-        merged.append(contentsOf: merging.edits.apply(to: source.scalars))
+        merged.append(contentsOf: merger.edits.apply(to: source.scalars))
         return Array(String(merged).utf8)
     }
 
-    private init(scalars: [Unicode.Scalar]) { self.scalars = scalars }
-
     private mutating func merge(_ settings: [Setting], into object: JSON5Value, _ members: [JSON5Member]) {
         var missing: [String] = []
-        let inner = indentation(inside: object, behind: members.last?.value)
+        let inner = indentation(inside: object, after: members.last?.value)
         for setting in settings {
             if let member = members.first(where: { $0.key == setting.key }) {
                 merge(setting.value, into: member.value)
@@ -42,37 +42,38 @@ struct JSONSettings {
                 missing.append("\(Quoting.json(setting.key)): \(render(setting.value, inner))")
             }
         }
-        append(missing, to: object, behind: members.last?.value)
+        append(missing, to: object, after: members.last?.value)
     }
 
-    private mutating func merge(_ value: SettingValue, into known: JSON5Value) {
-        switch (value, known.content) {
-        case (.object(let settings), .object(let members)): merge(settings, into: known, members)
+    private mutating func merge(_ value: SettingValue, into existing: JSON5Value) {
+        switch (value, existing.content) {
+        case (.object(let settings), .object(let members)): merge(settings, into: existing, members)
         case (.items(let items), .array(let elements)):
             var missing: [String] = []
             for item in items {
-                let same = elements.lazy.compactMap { element -> (JSON5Value, [JSON5Member])? in
+                let match = elements.lazy.compactMap { element -> (JSON5Value, [JSON5Member])? in
                     guard case .object(let members) = element.content, let first = item.first,
                         let member = members.first(where: { $0.key == first.key }), member.value.json == first.value.inline
                     else { return nil }
                     return (element, members)
                 }.first
-                if let same {
-                    merge(item, into: same.0, same.1)
+                if let match {
+                    merge(item, into: match.0, match.1)
                 } else {
-                    missing.append(render(.object(item), indentation(inside: known, behind: elements.last)))
+                    missing.append(render(.object(item), indentation(inside: existing, after: elements.last)))
                 }
             }
-            append(missing, to: known, behind: elements.last)
-        default: edits.replace(known.range, with: render(value, indentation(at: known.range.lowerBound)).unicodeScalars)
+            append(missing, to: existing, after: elements.last)
+        default:
+            edits.replace(existing.range, with: render(value, indentation(at: existing.range.lowerBound)).unicodeScalars)
         }
     }
 
     /// Adds members to an object, or elements to an array.
-    private mutating func append(_ texts: [String], to container: JSON5Value, behind last: JSON5Value?) {
+    private mutating func append(_ texts: [String], to container: JSON5Value, after last: JSON5Value?) {
         guard !texts.isEmpty else { return }
         let bracket = container.range.upperBound - 1
-        let inner = indentation(inside: container, behind: last)
+        let inner = indentation(inside: container, after: last)
         if let end = last?.range.upperBound, !hasComma(end..<bracket) { edits.insert([","], at: end) }
         // Insert after any comments, the last of which may run to the end of its line.
         var end = bracket
@@ -83,15 +84,15 @@ struct JSONSettings {
     }
 
     /// The indentation for a new member or element: that of the last one, if it has its own line.
-    private func indentation(inside container: JSON5Value, behind last: JSON5Value?) -> String {
+    private func indentation(inside container: JSON5Value, after last: JSON5Value?) -> String {
         guard let last, last.position.line > container.position.line else {
-            return indentation(at: container.range.lowerBound) + unit
+            return indentation(at: container.range.lowerBound) + indentUnit
         }
         return indentation(at: last.range.lowerBound)
     }
 
     private func render(_ value: SettingValue, _ indentation: String) -> String {
-        let inner = indentation + unit
+        let inner = indentation + indentUnit
         let (brackets, parts): (String, [String])
         switch value {
         case .object(let settings):

@@ -1,5 +1,4 @@
 import Configuration
-import Host
 
 /// A value in the configuration of a client, before it is written as JSON, TOML or YAML.
 package enum SettingValue: Equatable, Sendable {
@@ -15,7 +14,7 @@ package enum SettingValue: Equatable, Sendable {
         switch self {
         case .text(let text): Quoting.json(text)
         case .integer(let number): "\(number)"
-        case .boolean(let truth): "\(truth)"
+        case .boolean(let flag): "\(flag)"
         case .object(let settings):
             "{" + settings.map { "\(Quoting.json($0.key)): \($0.value.inline)" }.joined(separator: ", ") + "}"
         case .items(let items): "[" + items.map { SettingValue.object($0).inline }.joined(separator: ", ") + "]"
@@ -79,9 +78,9 @@ enum VariableSettings {
         }
         if lines.last == "" { lines.removeLast() }
         for setting in settings {
-            let line = "\(exported ? "export " : "")\(setting.key)=\(written(setting.value))"
-            if let known = lines.lastIndex(where: { name(of: $0) == setting.key }) {
-                lines[known] = line
+            let line = "\(exported ? "export " : "")\(setting.key)=\(formatted(setting.value))"
+            if let index = lines.lastIndex(where: { name(of: $0) == setting.key }) {
+                lines[index] = line
             } else {
                 lines.append(line)
             }
@@ -104,7 +103,7 @@ enum VariableSettings {
     }
 
     /// Quotes a value only if a shell needs it, because Docker treats quotes as part of the value.
-    private static func written(_ value: SettingValue) -> String {
+    private static func formatted(_ value: SettingValue) -> String {
         guard case .text(let text) = value else { return value.inline }
         return text.utf8.allSatisfy(isPlain) ? text : shellQuoted(text)
     }

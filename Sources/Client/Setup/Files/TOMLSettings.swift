@@ -26,13 +26,11 @@ struct TOMLSettings {
 
     /// - Throws: if the text cannot be parsed, or defines a needed table in a form that cannot be extended.
     static func merge(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
-        var merging = TOMLSettings(text: text.starts(with: [0xEF, 0xBB, 0xBF]) ? Array(text[3...]) : text)
-        try merging.read()
-        try merging.merge(settings, into: [])
-        return merging.edits.apply(to: merging.text)
+        var merger = TOMLSettings(text: text.starts(with: [0xEF, 0xBB, 0xBF]) ? Array(text[3...]) : text)
+        try merger.read()
+        try merger.merge(settings, into: [])
+        return merger.edits.apply(to: merger.text)
     }
-
-    private init(text: [UInt8]) { self.text = text }
 
     // MARK: Writing
 
@@ -41,8 +39,8 @@ struct TOMLSettings {
         for setting in settings {
             let path = table + [setting.key]
             if case .object = setting.value { continue }
-            if let known = entries.first(where: { $0.path == path && !$0.key.isEmpty }) {
-                edits.replace(known.value, with: setting.value.inline.utf8)
+            if let existing = entries.first(where: { $0.path == path && !$0.key.isEmpty }) {
+                edits.replace(existing.value, with: setting.value.inline.utf8)
             } else if let table = entries.first(where: { $0.path.starts(with: path) }) {
                 throw failure("\(setting.key) is a table here, where a value is expected", at: table.start)
             } else {
@@ -57,7 +55,7 @@ struct TOMLSettings {
     }
 
     private mutating func append(_ settings: [Setting], to table: [String]) throws(SettingsError) {
-        let lines = settings.map { "\(Self.written([$0.key])) = \($0.value.inline)\n" }.joined()
+        let lines = settings.map { "\(Self.dottedKey([$0.key])) = \($0.value.inline)\n" }.joined()
         // Top-level keys belong to no table.
         if table.isEmpty {
             return insert(lines, at: entries.last { $0.table.isEmpty }?.end ?? 0)
@@ -69,18 +67,18 @@ struct TOMLSettings {
                 $0.table.count < table.count && $0.path.count > table.count && $0.path.starts(with: table)
             })
         {
-            throw failure("\(Self.written(other.path)) is written in a way that cannot be added to", at: other.start)
+            throw failure("\(Self.dottedKey(other.path)) is written in a way that cannot be added to", at: other.start)
         }
         if let last = entries.last(where: { $0.table == table }) { return insert(lines, at: last.end) }
-        insert("\n[\(Self.written(table))]\n\(lines)", at: text.count)
+        insert("\n[\(Self.dottedKey(table))]\n\(lines)", at: text.count)
     }
 
     private mutating func insert(_ lines: String, at index: Int) {
-        let isOpen = index > 0 && text[index - 1] != UInt8(ascii: "\n")
-        edits.insert(((isOpen ? "\n" : "") + lines).utf8, at: index)
+        let needsNewline = index > 0 && text[index - 1] != UInt8(ascii: "\n")
+        edits.insert(((needsNewline ? "\n" : "") + lines).utf8, at: index)
     }
 
-    private static func written(_ path: [String]) -> String {
+    private static func dottedKey(_ path: [String]) -> String {
         path.map { $0.utf8.allSatisfy(isBare) && !$0.isEmpty ? $0 : Quoting.json($0) }.joined(separator: ".")
     }
 
@@ -127,7 +125,7 @@ struct TOMLSettings {
             // Each item of an array of tables has the same keys.
             let isRepeated = entries.contains { $0.isArrayItem && entry.table.starts(with: $0.table) }
             if !isRepeated, entries.contains(where: { $0.path == entry.path && $0.key.isEmpty == entry.key.isEmpty }) {
-                throw failure("\(Self.written(entry.path)) is given twice", at: start)
+                throw failure("\(Self.dottedKey(entry.path)) is given twice", at: start)
             }
             entries.append(entry)
         }
@@ -191,14 +189,14 @@ struct TOMLSettings {
 
     private mutating func string() throws(SettingsError) {
         let (quote, start) = (text[index], index)
-        let isLong = text[index...].starts(with: [quote, quote, quote])
-        let end = [UInt8](repeating: quote, count: isLong ? 3 : 1)
+        let isMultiline = text[index...].starts(with: [quote, quote, quote])
+        let end = [UInt8](repeating: quote, count: isMultiline ? 3 : 1)
         index += end.count
-        while let next, isLong || next != UInt8(ascii: "\n") {
+        while let next, isMultiline || next != UInt8(ascii: "\n") {
             if text[index...].starts(with: end) {
                 index += end.count
                 // Up to two quotes may precede the closing ones.
-                if isLong { skip { $0 == quote } }
+                if isMultiline { skip { $0 == quote } }
                 return
             }
             index += next == UInt8(ascii: "\\") && quote == UInt8(ascii: "\"") ? 2 : 1

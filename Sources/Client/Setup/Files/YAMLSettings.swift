@@ -8,29 +8,29 @@ struct YAMLSettings {
 
     /// Merges settings into the top-level mapping.
     static func merge(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
-        var merging = YAMLSettings(text)
-        let start = try merging.start()
-        try merging.merge(settings, into: start..<merging.lines.count, column: 0)
-        return merging.bytes(like: text)
+        var merger = YAMLSettings(text)
+        let start = try merger.start()
+        try merger.merge(settings, into: start..<merger.lines.count, column: 0)
+        return merger.bytes(like: text)
     }
 
     /// Merges settings into the item of the top-level sequence that has the same first setting, or appends a new item.
     static func mergeItem(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
-        var merging = YAMLSettings(text)
-        let items = try merging.items(from: try merging.start())
+        var merger = YAMLSettings(text)
+        let items = try merger.items(from: try merger.start())
         guard let first = settings.first else { return text }
         for (range, column) in items {
-            let known = try merging.keys(in: range, column: column).first { $0.name == first.key }
-            guard let known, merging.value(at: known, column).text == first.value.inline else { continue }
-            try merging.merge(settings, into: range, column: column)
-            return merging.bytes(like: text)
+            let existing = try merger.keys(in: range, column: column).first { $0.name == first.key }
+            guard let existing, merger.value(at: existing, column).text == first.value.inline else { continue }
+            try merger.merge(settings, into: range, column: column)
+            return merger.bytes(like: text)
         }
-        let indentation = items.first.map { merging.indentation(of: $0.range.lowerBound) } ?? 0
-        let written = settings.enumerated().map { number, setting in
+        let indentation = items.first.map { merger.indentation(of: $0.range.lowerBound) } ?? 0
+        let newLines = settings.enumerated().map { number, setting in
             "\(spaces(indentation))\(number == 0 ? "- " : "  ")\(setting.key): \(setting.value.inline)"
         }
-        merging.lines.insert(contentsOf: written, at: merging.end(of: 0..<merging.lines.count))
-        return merging.bytes(like: text)
+        merger.lines.insert(contentsOf: newLines, at: merger.end(of: 0..<merger.lines.count))
+        return merger.bytes(like: text)
     }
 
     private init(_ text: [UInt8]) {
@@ -107,8 +107,8 @@ struct YAMLSettings {
     private func keys(in range: Range<Int>, column: Int) throws(SettingsError) -> [Key] {
         var keys: [Key] = []
         for line in range where !isBlank(line) {
-            let isBehindDash = line == range.lowerBound && column > 0
-            let indentation = isBehindDash ? column : indentation(of: line)
+            let followsDash = line == range.lowerBound && column > 0
+            let indentation = followsDash ? column : indentation(of: line)
             if lines[line].dropFirst(indentation).first == "\t" {
                 throw SettingsError(line: line + 1, "found a tab where YAML requires spaces")
             }
@@ -135,9 +135,9 @@ struct YAMLSettings {
             return text.dropFirst(name.count + 2).hasPrefix(":") ? String(name) : nil
         }
         let characters = Array(text)
-        for (place, character) in characters.enumerated() {
-            let next = place + 1 < characters.count ? characters[place + 1] : " "
-            if character == ":", next == " " { return String(characters[..<place]) }
+        for (index, character) in characters.enumerated() {
+            let next = index + 1 < characters.count ? characters[index + 1] : " "
+            if character == ":", next == " " { return String(characters[..<index]) }
             if character == " ", next == "#" { return nil }
         }
         return nil
@@ -170,14 +170,14 @@ struct YAMLSettings {
     private mutating func merge(_ settings: [Setting], into range: Range<Int>, column: Int) throws(SettingsError) {
         var range = range
         for setting in settings {
-            let known = try keys(in: range, column: column)
+            let existing = try keys(in: range, column: column)
             let text = "\(setting.key): \(setting.value.inline)"
-            if let key = known.first(where: { $0.name == setting.key }) {
+            if let key = existing.first(where: { $0.name == setting.key }) {
                 let comment = key.end == key.line + 1 ? value(at: key, column).comment : ""
                 lines.replaceSubrange(key.line..<key.end, with: [lines[key.line].prefix(column) + text + comment])
                 range = range.lowerBound..<range.upperBound - (key.end - key.line - 1)
             } else {
-                lines.insert(Self.spaces(column) + text, at: known.last?.end ?? end(of: range))
+                lines.insert(Self.spaces(column) + text, at: existing.last?.end ?? end(of: range))
                 range = range.lowerBound..<range.upperBound + 1
             }
         }

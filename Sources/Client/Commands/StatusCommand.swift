@@ -1,4 +1,3 @@
-import API
 import Base
 import Configuration
 import Host
@@ -10,24 +9,27 @@ package enum StatusCommand {
         let client = try NodeClient(invocation)
         let body = try client.get("/mesh/topology")
         let mesh = try decode(TopologyAnswer.self, body)
-        if let site = invocation.text(.withoutSite) { return try show(try SiteLoss(mesh, site), invocation) }
+        if let site = invocation.text(.withoutSite) {
+            let loss = try SiteLoss(mesh, site)
+            return Output.write(invocation.flag(.json) ? try encode(loss) : loss.text)
+        }
         let findings = try findings(client)
         if invocation.flag(.json) {
             // The node's response, with the findings as an additional field.
             let bodyText = String(decoding: body, as: UTF8.self).drop { $0 != "{" }.dropFirst()
-            let wrong = try encode(findings).dropLast()
-            return Output.write("{\"findings\":\(wrong),\(bodyText)\n")
+            let findingsJSON = try encode(findings).dropLast()
+            return Output.write("{\"findings\":\(findingsJSON),\(bodyText)\n")
         }
-        Output.write(text(mesh, findings, .output, isWhole: invocation.flag(.wide)))
+        Output.write(text(mesh, findings, .output, showsAllRows: invocation.flag(.wide)))
     }
 
     /// The node's findings. For an earlier version, which has none, they are computed here.
     static func findings(_ client: NodeClient) throws(CommandFailure) -> [Finding] {
-        let answer = try client.fetch("/mesh/health")
-        guard answer.status == 200 || answer.status == 404 else {
-            throw CommandFailure(exitCode: 1, message: client.explain(answer))
+        let response = try client.fetch("/mesh/health")
+        guard response.status == 200 || response.status == 404 else {
+            throw CommandFailure(exitCode: 1, message: client.explain(response))
         }
-        let health = answer.status == 404 ? HealthAnswer(nodes: []) : try decode(HealthAnswer.self, answer.body)
+        let health = response.status == 404 ? HealthResponse(nodes: []) : try decode(HealthResponse.self, response.body)
         if let findings = health.findings { return findings }
         return MeshFindings(
             mesh: try decode(TopologyAnswer.self, client.get("/mesh/topology")),
@@ -35,53 +37,50 @@ package enum StatusCommand {
         ).all
     }
 
-    private static func show(_ loss: SiteLoss, _ invocation: Invocation) throws(CommandFailure) {
-        Output.write(invocation.flag(.json) ? try encode(loss) : loss.text)
-    }
-
-    /// - Parameter isWhole: whether to show all rows instead of one screenful.
-    static func text(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, isWhole: Bool = false) -> String {
-        let rowsShown = isWhole ? Int.max : 12
+    /// - Parameter showsAllRows: whether to show all rows instead of one screenful.
+    static func text(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, showsAllRows: Bool = false) -> String
+    {
+        let maxRows = showsAllRows ? Int.max : 12
         let alive = mesh.sites.flatMap(\.nodes).filter { $0.state == "alive" }.count
         let load = ModelLoads(mesh.sites.flatMap(\.models))
         var out =
-            "federation \(Quoting.cut(mesh.federation)), seen from \(mesh.own.site)/\(mesh.own.node): \(counted(mesh.sites.count, "site")), "
+            "federation \(Quoting.cut(mesh.federation)), seen from \(mesh.responder.site)/\(mesh.responder.node): \(counted(mesh.sites.count, "site")), "
             + "\(counted(alive, "node")) alive, \(load.running) of \(load.slots) slots busy"
         out = out.wrapped(at: Width.columns).joined(separator: "\n") + "\n"
         out += findings.isEmpty ? "\(palette.paint("ok", .good))    nothing is wrong\n" : ""
-        out += findings.prefix(rowsShown).map { $0.text(palette) }.joined()
-        if findings.count > rowsShown { out += "      and \(findings.count - rowsShown) more: --wide shows them all\n" }
-        return out + "\n" + sites(mesh, findings, palette, rowsShown) + "\n" + models(mesh, findings, palette, rowsShown)
+        out += findings.prefix(maxRows).map { $0.text(palette) }.joined()
+        if findings.count > maxRows { out += "      and \(findings.count - maxRows) more: --wide shows them all\n" }
+        return out + "\n" + sites(mesh, findings, palette, maxRows) + "\n" + models(mesh, findings, palette, maxRows)
     }
 
-    private static func sites(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ rowsShown: Int) -> String
-    {
+    private static func sites(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ maxRows: Int) -> String {
         var table = Table(["SITE", "NODES", "VERSION", "ROUND TRIP", "SLOTS BUSY", "WAITING"])
         let affected = Set(findings.map(\.site))
-        for site in mesh.sites.leading({ affected.contains($0.site) }).prefix(rowsShown) {
+        for site in mesh.sites.movingToFront({ affected.contains($0.site) }).prefix(maxRows) {
             let names = Set(site.nodes.map { "\(site.site)/\($0.node)" })
-            let trip = mesh.links.filter { names.contains($0.to) && $0.state == "up" }.compactMap(\.rttMilliseconds).min()
+            let roundTrip = mesh.links.filter { names.contains($0.to) && $0.state == "up" }.compactMap(\.rttMilliseconds)
+                .min()
             let load = ModelLoads(site.models)
             let nodes = site.nodes.map { "\($0.node) \($0.draining ? "draining" : $0.state)" }
             let worst = site.nodes.lazy.compactMap { TextStyle(state: $0.draining ? "draining" : $0.state) }.first
             table.add(
                 [
                     site.site, nodes.listed, Set(site.nodes.compactMap(\.version)).sorted().joined(separator: ", "),
-                    site.site == mesh.own.site ? "here" : short(trip, unit: " ms"), "\(load.running)/\(load.slots)",
+                    site.site == mesh.responder.site ? "here" : short(roundTrip, unit: " ms"),
+                    "\(load.running)/\(load.slots)",
                     "\(load.waiting)",
                 ], [1: worst])
         }
-        return table.text(palette) + more(mesh.sites.count - rowsShown, "meshnode peers")
+        return table.text(palette) + more(mesh.sites.count - maxRows, "meshnode peers")
     }
 
-    private static func models(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ rowsShown: Int) -> String
-    {
+    private static func models(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ maxRows: Int) -> String {
         let places = mesh.sites.flatMap { site in site.models.map { (site: site.site, model: $0) } }
         let byModel = Dictionary(grouping: places) { $0.model.id }.sorted { $0.key < $1.key }
         var table = Table(["MODEL", "SITES"])
         let affected = Set(findings.map(\.model))
-        for (id, places) in byModel.leading({ affected.contains($0.key) }).prefix(rowsShown) {
-            let sites = places.leading { $0.model.state != "running" }.map { place in
+        for (id, places) in byModel.movingToFront({ affected.contains($0.key) }).prefix(maxRows) {
+            let sites = places.movingToFront { $0.model.state != "running" }.map { place in
                 place.model.state == "running"
                     ? "\(place.site) \(short(place.model.running))/\(short(place.model.slots))"
                     : "\(place.site) \(place.model.state)"
@@ -90,7 +89,7 @@ package enum StatusCommand {
             table.add([id, sites.listed], [0: isRunning ? nil : places.first.flatMap { TextStyle(state: $0.model.state) }])
         }
         return table.isEmpty
-            ? "no site currently offers a model\n" : table.text(palette) + more(byModel.count - rowsShown, "meshnode models")
+            ? "no site currently offers a model\n" : table.text(palette) + more(byModel.count - maxRows, "meshnode models")
     }
 
     private static func more(_ count: Int, _ command: String) -> String {
@@ -147,8 +146,8 @@ struct SiteLoss: Encodable, Equatable {
             func slots(_ sites: [TopologyAnswer.Site]) -> Int {
                 ModelLoads(sites.flatMap(\.models).filter { $0.id == id }).slots
             }
-            let left = others.filter { $0.models.contains { $0.id == id && $0.state == "running" } }
-            return Model(id: id, sites: left.map(\.site), slotsBefore: slots(mesh.sites), slotsAfter: slots(others))
+            let remaining = others.filter { $0.models.contains { $0.id == id && $0.state == "running" } }
+            return Model(id: id, sites: remaining.map(\.site), slotsBefore: slots(mesh.sites), slotsAfter: slots(others))
         }.sorted { ($0.sites.count, $0.id) < ($1.sites.count, $1.id) }
         cutOff = others.flatMap { site in
             site.nodes.filter { node in
@@ -174,7 +173,7 @@ struct SiteLoss: Encodable, Equatable {
 
 /// `meshnode history`: shows the state changes of nodes and models in the last week.
 package enum HistoryCommand {
-    private struct Answer: Decodable { var changes: [StateChange] }
+    private struct HistoryResponse: Decodable { var changes: [StateChange] }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let query = [("site", invocation.text(.historySite)), ("model", invocation.text(.historyModel))]
@@ -182,7 +181,7 @@ package enum HistoryCommand {
         let body = try NodeClient(invocation).get("/mesh/history?" + query.joined(separator: "&"))
         if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["TIME", "NODE", "MODEL", "STATE", "WAS"])
-        for change in try decode(Answer.self, body).changes {
+        for change in try decode(HistoryResponse.self, body).changes {
             let state = change.state + (change.reason.map { ": \($0)" } ?? "")
             table.add(
                 [change.at, "\(change.site)/\(change.node)", change.model ?? "-", state, change.was ?? "-"],

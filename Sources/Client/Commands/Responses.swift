@@ -1,10 +1,9 @@
-import API
 import Host
 import Routing
 
 /// The fields of a node's topology response that the commands use. As in all these response types, unknown fields are ignored.
 package struct TopologyAnswer: Decodable {
-    struct Own: Decodable {
+    struct Responder: Decodable {
         var site: String
         var node: String
     }
@@ -41,10 +40,10 @@ package struct TopologyAnswer: Decodable {
     }
     enum CodingKeys: String, CodingKey {
         case federation, at, sites, links
-        case own = "self"
+        case responder = "self"
     }
     package var federation: String
-    var own: Own
+    var responder: Responder
     /// The time of the response, by the responding node's clock.
     package var at: String
     package var sites: [Site]
@@ -70,7 +69,7 @@ package struct CatalogAnswer: Decodable {
     package var models: [Model]
 }
 
-package struct HealthAnswer: Decodable {
+package struct HealthResponse: Decodable {
     package struct WrongClock: Decodable {
         var node: String
         package var aheadSeconds: Double
@@ -98,7 +97,7 @@ package struct HealthAnswer: Decodable {
     package var findings: [Finding]?
 }
 
-struct ModelsAnswer: Decodable {
+struct ModelsResponse: Decodable {
     /// The caller's role. Present only with `all=true`.
     var role: String?
     struct Site: Decodable {
@@ -112,14 +111,14 @@ struct ModelsAnswer: Decodable {
         var capabilities: [String]
         var retires: String?
         var successor: String?
-        // The route's own name.
+        // The name in the JSON response.
         // swift-format-ignore: AlwaysUseLowerCamelCase
         var context_tokens: Int?
     }
     var data: [Model]
 }
 
-struct RouteAnswer: Decodable {
+struct RouteResponse: Decodable {
     struct Candidate: Decodable {
         var site: String
         var score: Double?

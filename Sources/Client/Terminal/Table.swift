@@ -18,7 +18,7 @@ package struct Table {
 
     /// Moves these columns to the end, so that they are the first to be omitted.
     mutating func moveToEnd(_ columns: ClosedRange<Int>) {
-        let order = Array(rows[0].indices).leading { !columns.contains($0) }
+        let order = Array(rows[0].indices).movingToFront { !columns.contains($0) }
         rows = rows.map { row in order.map { row[$0] } }
         cellStyles = cellStyles.map { row in order.enumerated().reduce(into: [:]) { $0[$1.offset] = row[$1.element] } }
     }
@@ -93,5 +93,5 @@ package func short(_ number: Int?) -> String { number.map { String($0) } ?? "-" 
 
 extension Array {
     /// Returns a stable partition: the elements that satisfy `isFirst`, then the rest.
-    func leading(_ isFirst: (Element) -> Bool) -> [Element] { filter(isFirst) + filter { !isFirst($0) } }
+    func movingToFront(_ isFirst: (Element) -> Bool) -> [Element] { filter(isFirst) + filter { !isFirst($0) } }
 }

@@ -1,21 +1,20 @@
 import Configuration
-import FoundationEssentials
 import Host
 
 /// A batch object of the OpenAI API, with the mesh's additional fields.
-struct BatchAnswer: Decodable {
+struct BatchResponse: Decodable {
     struct Counts: Decodable {
         var total: Int
         var completed: Int
         var failed: Int
     }
 
-    struct Faults: Decodable {
-        struct Fault: Decodable {
+    struct ErrorList: Decodable {
+        struct Entry: Decodable {
             var message: String?
             var line: Int?
         }
-        var data: [Fault]?
+        var data: [Entry]?
     }
 
     struct Mesh: Decodable {
@@ -49,35 +48,35 @@ struct BatchAnswer: Decodable {
     var outputFile: String?
     var errorFile: String?
     var counts: Counts?
-    var errors: Faults?
+    var errors: ErrorList?
     var mesh: Mesh?
 
     /// Whether the batch has reached a final state.
-    var isOver: Bool { ["completed", "failed", "expired", "cancelled"].contains(status) }
+    var isFinished: Bool { ["completed", "failed", "expired", "cancelled"].contains(status) }
     var done: Int { (counts?.completed ?? 0) + (counts?.failed ?? 0) }
     var total: Int { counts?.total ?? 0 }
 
     /// The errors that kept the batch from starting, one per line: `line 3: …`.
-    var faults: [String] {
-        (errors?.data ?? []).prefix(20).map { fault in
-            (fault.line.map { "line \($0): " } ?? "")
-                + Quoting.cut(fault.message ?? "no reason is given", scalars: 500).replacing(#"\""#, with: "\"")
+    var errorLines: [String] {
+        (errors?.data ?? []).prefix(20).map { error in
+            (error.line.map { "line \($0): " } ?? "")
+                + Quoting.cut(error.message ?? "no reason is given", scalars: 500).replacing(#"\""#, with: "\"")
         }
     }
 }
 
 /// Human-readable batch progress.
-extension BatchAnswer {
-    private static let barCharacters = 24
+extension BatchResponse {
+    private static let barWidth = 24
 
     /// `validating`, or `in_progress: 4512 of 10000 lines, 12 failed, 90240 tokens, 1210 tokens/s (alpha 800, beta 410), 3 min left`.
     var line: String {
         guard total > 0 else { return Quoting.cut(status) }
         var parts = ["\(done) of \(total) lines"]
         if let failed = counts?.failed, failed > 0 { parts.append("\(failed) failed") }
-        if let tokens = mesh?.tokens, let all = tokens.all { parts.append("\(all) tokens") }
-        if !isOver, let speed = mesh?.speed { parts.append(speed) }
-        if !isOver, let seconds = mesh?.etaSeconds, (0..<1e9).contains(seconds) {
+        if let tokens = mesh?.tokens, let sum = tokens.total { parts.append("\(sum) tokens") }
+        if !isFinished, let speed = mesh?.speed { parts.append(speed) }
+        if !isFinished, let seconds = mesh?.etaSeconds, (0..<1e9).contains(seconds) {
             parts.append("\(Lifetime.text(seconds: Int64(seconds.rounded(.up)))) left")
         }
         return "\(Quoting.cut(status)): \(parts.joined(separator: ", "))"
@@ -86,8 +85,8 @@ extension BatchAnswer {
     /// `line`, preceded by a progress bar.
     var bar: String {
         guard total > 0 else { return line }
-        let filled = min(max(done * Self.barCharacters / total, 0), Self.barCharacters)
-        let bar = String(repeating: "#", count: filled) + String(repeating: "-", count: Self.barCharacters - filled)
+        let filled = min(max(done * Self.barWidth / total, 0), Self.barWidth)
+        let bar = String(repeating: "#", count: filled) + String(repeating: "-", count: Self.barWidth - filled)
         return "[\(bar)] \(line)"
     }
 
@@ -98,7 +97,7 @@ extension BatchAnswer {
             guard let failed = counts?.failed, failed > 0 else { return nil }
             return
                 "\(failed) of \(total) lines failed; for details run: meshnode batch fetch --errors \(Quoting.cut(id, scalars: 200))"
-        case "failed": return (["the batch failed"] + faults).joined(separator: "\n  ")
+        case "failed": return (["the batch failed"] + errorLines).joined(separator: "\n  ")
         default:
             let lines = total > 0 ? "; \(done) of \(total) lines were processed" : ""
             return "the batch is \(Quoting.cut(status))\(lines)"
@@ -106,19 +105,19 @@ extension BatchAnswer {
     }
 }
 
-extension BatchAnswer.Mesh.Tokens {
-    fileprivate var all: Int? {
+extension BatchResponse.Mesh.Tokens {
+    fileprivate var total: Int? {
         let (sum, didOverflow) = (input ?? 0).addingReportingOverflow(output ?? 0)
         return didOverflow || sum <= 0 ? nil : sum
     }
 }
 
-extension BatchAnswer.Mesh {
+extension BatchResponse.Mesh {
     fileprivate var speed: String? {
         let sites = (sites ?? []).filter { $0.tokensPerSecond ?? 0 > 0 }
         guard !sites.isEmpty else { return nil }
-        func whole(_ number: Double?) -> String { String(Int(min(max(number ?? 0, 0), 1e12).rounded())) }
-        let each = sites.map { "\(Quoting.cut($0.site)) \(whole($0.tokensPerSecond))" }.joined(separator: ", ")
-        return "\(whole(sites.reduce(0) { $0 + ($1.tokensPerSecond ?? 0) })) tokens/s (\(each))"
+        func rounded(_ number: Double?) -> String { String(Int(min(max(number ?? 0, 0), 1e12).rounded())) }
+        let perSite = sites.map { "\(Quoting.cut($0.site)) \(rounded($0.tokensPerSecond))" }.joined(separator: ", ")
+        return "\(rounded(sites.reduce(0) { $0 + ($1.tokensPerSecond ?? 0) })) tokens/s (\(perSite))"
     }
 }

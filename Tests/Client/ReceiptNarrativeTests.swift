@@ -5,7 +5,7 @@ import Testing
 @testable import Client
 @testable import Routing
 
-@Suite struct StoryTests {
+@Suite struct ReceiptNarrativeTests {
     private func receipt(_ edit: (inout Receipt) -> Void = { _ in }) throws -> Receipt {
         let candidates = ["alpha", "beta", "gamma"].map { site in
             let load = LiveLoad()
@@ -37,7 +37,7 @@ import Testing
         return receipt
     }
 
-    @Test func eachChoiceIsToldWithItsNumbers() throws {
+    @Test func describesEachChoiceWithItsInputs() throws {
         let narrative = try receipt().narrative
         for line in [
             "receipt 0: request req_7", "alice@example.org asked home/h1 for m at 2025-11-25T15:06:16.123Z",
@@ -48,8 +48,7 @@ import Testing
         ] { #expect(narrative.contains(line), "\(line)\n\(narrative)") }
     }
 
-    /// Names and messages are others': they stay on their line.
-    @Test func noOneElseWritesALine() throws {
+    @Test func untrustedTextCannotAddLines() throws {
         let narrative = try receipt {
             $0.user = "mallory\n1. after 0.000 s to \u{1b}[2J"
             $0.outcome = "failed: a\nb\u{7}"
