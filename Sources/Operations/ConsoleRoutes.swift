@@ -7,12 +7,12 @@ import Trust
 extension OperationsCapability {
     func registerConsole(in registry: inout Registry) {
         registry.route(
-            "console", .get, "/mesh/console", role: nil, handler: answerConsole,
+            "console", .get, "/mesh/console", role: nil, handler: serveConsole,
             .init(
                 .node, "The console, a page that reads `/mesh/*` with a viewer's token",
                 answers: [.init(type: "text/html", schema: .text)]))
         registry.route(
-            "consoleFile", .get, "/mesh/console/{file}", role: nil, handler: answerConsoleFile,
+            "consoleFile", .get, "/mesh/console/{file}", role: nil, handler: serveConsoleFile,
             .init(
                 .node, "The console's static files",
                 answers: ["text/css", "text/javascript", "image/svg+xml"].map { .init(type: $0, schema: .text) }))
@@ -29,10 +29,10 @@ extension OperationsCapability {
     ]
 
     /// `GET /mesh/console`.
-    func answerConsole(_ call: HTTPCall) async { await send(console_page, as: "text/html; charset=utf-8", call) }
+    func serveConsole(_ call: HTTPCall) async { await send(console_page, as: "text/html; charset=utf-8", call) }
 
     /// `GET /mesh/console/{file}`.
-    func answerConsoleFile(_ call: HTTPCall) async throws(APIError) {
+    func serveConsoleFile(_ call: HTTPCall) async throws(APIError) {
         let name = String(call.path.dropFirst("/mesh/console/".count))
         guard let text = console_file(name),
             let contentType = Self.contentTypes.first(where: { name.hasSuffix($0.key) })?.value
@@ -46,9 +46,9 @@ extension OperationsCapability {
     private func send(_ text: UnsafePointer<CChar>, as contentType: StaticString, _ call: HTTPCall) async {
         let bytes = Array(String(cString: text).utf8)
         let tag = "\"\(Digest.hex(Digest.sha256(bytes)).prefix(32))\""
-        let isKnown = call.exchange.text(named: "if-none-match")?.contains(tag) ?? false
+        let isUnchanged = call.exchange.text(named: "if-none-match")?.contains(tag) ?? false
         await call.exchange.respond(
-            status: isKnown ? 304 : 200, contentType: contentType, body: isKnown ? [] : bytes
+            status: isUnchanged ? 304 : 200, contentType: contentType, body: isUnchanged ? [] : bytes
         ) {
             $0.field("ETag", tag)
             $0.field("Cache-Control", "no-cache")

@@ -11,10 +11,10 @@ import Transport
 extension OperationsCapability {
     func registerNodeRoutes(in registry: inout Registry) {
         registry.route(
-            "health", .get, "/healthz", role: nil, handler: answerAlive,
+            "health", .get, "/healthz", role: nil, handler: showLiveness,
             .init(.node, "Liveness check", answer: ["status": .text]))
         registry.route(
-            "ready", .get, "/readyz", role: nil, handler: answerReady,
+            "ready", .get, "/readyz", role: nil, handler: showReadiness,
             .init(
                 .node, "Readiness check",
                 answers: [
@@ -44,11 +44,11 @@ extension OperationsCapability {
                 body: .init(schema: ["user": .text], example: #"{"user":"alice@example.org"}"#), answer: .anything))
     }
 
-    private func answerAlive(_ call: HTTPCall) async { await call.json(#"{"status":"ok"}"#) }
+    private func showLiveness(_ call: HTTPCall) async { await call.json(#"{"status":"ok"}"#) }
 
-    private func answerReady(_ call: HTTPCall) async {
-        if let missing = api.notReady {
-            await call.json(#"{"ready":false,"reason":"\#(jsonEscaped(missing))"}"#, status: 503)
+    private func showReadiness(_ call: HTTPCall) async {
+        if let reason = api.notReady {
+            await call.json(#"{"ready":false,"reason":"\#(jsonEscaped(reason))"}"#, status: 503)
         } else {
             await call.json(#"{"ready":true}"#)
         }
@@ -82,35 +82,33 @@ extension OperationsCapability {
     }
 
     /// `/mesh/log-level`: returns the log level. `POST` sets it until the node restarts.
-    package func logLevel(_ call: HTTPCall) async throws(APIError) {
+    private func logLevel(_ call: HTTPCall) async throws(APIError) {
         if call.exchange.request.head.method == .post { try await setLogLevel(call) }
         await call.json(#"{"level":"\#(log.level.name)"}"#)
     }
 
     private func setLogLevel(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: 1024)
-        let order = JSONCoding.decode(LogLevelRequest.self, body)
-        guard let level = LogLevel.allCases.first(where: { $0.name == order?.level }) else {
+        let request = JSONCoding.decode(LogLevelRequest.self, body)
+        guard let level = LogLevel.allCases.first(where: { $0.name == request?.level }) else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: "level",
                 "level must be one of \(LogLevel.allCases.map(\.name).joined(separator: ", "))")
         }
-        let who = call.actor
-        audit.record(.operator, actor: who, subject: "node", detail: "log level \(level.name)")
+        let actor = call.actor
+        audit.record(.operator, actor: actor, subject: "node", detail: "log level \(level.name)")
         // Log at a level that is enabled both before and after the change.
-        log.error("\(who) set this node's log level to \(level.name)")
+        log.error("\(actor) set this node's log level to \(level.name)")
         log.level = level
     }
-}
 
-extension OperationsCapability {
     private struct PurgeRequest: Decodable { var user: String }
 
-    private static let purgeBytes = 4096
+    private static let maxPurgeBodyBytes = 4096
 
     /// `POST /mesh/purge` with `{"user":"NAME"}`: deletes a user's data from this node, except for the audit log and the operator's blocks.
-    package func purge(_ call: HTTPCall) async throws(APIError) {
-        let body = try await call.body(limit: Self.purgeBytes)
+    private func purge(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: Self.maxPurgeBodyBytes)
         guard let user = JSONCoding.decode(PurgeRequest.self, body)?.user,
             (1...Block.subjectBytes).contains(user.utf8.count)
         else {

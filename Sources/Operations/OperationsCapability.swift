@@ -1,13 +1,12 @@
 import API
 import Configuration
 import NodeCore
-import Routing
 
 /// Monitoring and control for operators: views of the mesh, health, events, metrics, the console, draining and purging.
 package struct OperationsCapability: Capability {
     package let node: NodeContext
-    package let state: StateMetrics
-    package let healthExchange: HealthExchange
+    let state: StateMetrics
+    let healthExchange: HealthExchange
     let historyFile: HistoryFile
     let process = ProcessMetrics()
     let scrapedFindings = ScrapedFindings()

@@ -4,7 +4,7 @@ import Transport
 @testable import API
 @testable import Operations
 
-@Suite struct EventBookTests {
+@Suite struct EventBufferTests {
     private func buffer(changes: Int = 4, requests: Int = 2, readers: Int = 2) -> EventBuffer {
         var limits = EventBuffer.Limits()
         limits.changes = changes
@@ -17,7 +17,7 @@ import Transport
         if case .events(let found) = buffer.read(after: id, reader) { found } else { [] }
     }
 
-    @Test func idsCountWhatWasLeftOut() throws {
+    @Test func idsSkipDroppedEvents() throws {
         let buffer = buffer()
         let reader = try #require(buffer.join())
         #expect(buffer.latest == 99)
@@ -30,7 +30,7 @@ import Transport
                 == "id: 100\nevent: node\ndata: {}\n\n: 3 left out\n\nid: 104\nevent: route\ndata: {}\n\n")
     }
 
-    @Test func requestsDriveNoChangeOut() throws {
+    @Test func requestsDoNotEvictStateChanges() throws {
         let buffer = buffer()
         let reader = try #require(buffer.join())
         buffer.add([(.model, "{}")])
@@ -40,19 +40,19 @@ import Transport
         #expect(events(buffer, after: 0, reader).map(\.id) == [199, 200, 297, 298, 299, 300])
     }
 
-    @Test func whoWaitsIsWokenOnceThereIsSomething() throws {
+    @Test func newEventWakesAWaitingReader() throws {
         let buffer = buffer()
         let reader = try #require(buffer.join())
-        guard case .wait(let parking) = buffer.read(after: buffer.latest, reader) else {
+        guard case .wait(let waiter) = buffer.read(after: buffer.latest, reader) else {
             Issue.record("there was something to read")
             return
         }
         buffer.add([(.operator, "{}")])
-        #expect(!parking.grant(), "its wait was over already")
+        #expect(!waiter.grant(), "its wait was over already")
         #expect(events(buffer, after: 99, reader).map(\.kind) == [.operator])
     }
 
-    @Test func onlySoManyListen() throws {
+    @Test func limitsTheNumberOfReaders() throws {
         let buffer = buffer()
         #expect(!buffer.hasReaders)
         let first = try #require(buffer.join())

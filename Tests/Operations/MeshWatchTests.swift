@@ -34,7 +34,7 @@ import Testing
         return RoutingView(routes: routes, models: Array(routes.keys), mesh: MeshView(at: instant, nodes: nodes))
     }
 
-    @Test func tellsWhatIsOtherwise() {
+    @Test func reportsChangesBetweenViews() {
         var watch = MeshWatch()
         #expect(
             watch.changes(in: view(.alive, model: .starting)) == [

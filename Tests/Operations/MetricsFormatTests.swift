@@ -4,7 +4,7 @@ import Testing
 @testable import Operations
 
 @Test(
-    "A client has the format that it would rather have",
+    "the Accept header selects the format",
     arguments: [
         ([""], MetricsPage.Format.text), (["*/*"], .text), (["text/plain"], .text),
         (["application/openmetrics-text"], .openMetrics),

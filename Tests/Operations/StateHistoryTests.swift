@@ -19,7 +19,7 @@ import Testing
         #expect(history.changes.map(\.state) == ["dead", "alive"] && history.changes.last?.was == "dead")
     }
 
-    @Test func aWeekIsKept() {
+    @Test func retainsOneWeek() {
         for day in UInt64(100)...108 { add([.model("m\(day)", node, from: .running, to: .failed)], day: day) }
         #expect(history.changes.first?.model == "m101")
     }
@@ -27,12 +27,12 @@ import Testing
     @Test func aFlappingModelDisplacesOnlyItself() {
         add([.node(node, from: .alive, to: .alive, isDraining: true)])
         for turn in 0..<300 { add([.model("m", node, from: nil, to: turn % 2 == 0 ? .failed : .running)]) }
-        #expect(history.changes.count == StateHistory.limitPerSubject + 1 && history.changes[0].state == "draining")
-        add((0...StateHistory.limit).map { .model("m\($0)", node, from: .running, to: .failed) })
-        #expect(history.changes.count == StateHistory.limit)
+        #expect(history.changes.count == StateHistory.maxChangesPerSubject + 1 && history.changes[0].state == "draining")
+        add((0...StateHistory.maxChanges).map { .model("m\($0)", node, from: .running, to: .failed) })
+        #expect(history.changes.count == StateHistory.maxChanges)
     }
 
-    @Test func aFailedWriteIsRepeated() {
+    @Test func aFailedWriteIsRetried() {
         add([.model("m", node, from: .running, to: .failed)])
         var writes = 0
         for succeeds in [false, true, true] {

@@ -9,7 +9,7 @@ import Storage
 /// Polls for changes and adds them to the event buffer, so that the request path is not involved.
 struct EventFeed {
     /// The poll interval with and without subscribers.
-    static let pause = (listened: Duration.milliseconds(200), alone: Duration.seconds(1))
+    static let interval = (active: Duration.milliseconds(200), idle: Duration.seconds(1))
     /// Limits per poll. At most 50 requests a second are published; the rest are only counted.
     static let maxRequestsPerPoll = 10
     static let maxChangesPerPoll = 500
@@ -41,12 +41,12 @@ struct EventFeed {
     }
 
     private mutating func publishChanges() {
-        let now = router.view
-        guard now !== view else { return }
-        view = now
-        let changes = watch.changes(in: now)
+        let current = router.view
+        guard current !== view else { return }
+        view = current
+        let changes = watch.changes(in: current)
         history.add(changes, nowSeconds: wallSeconds()) { model, node in
-            now.routes[model]?.candidates.first { $0.node == node }?.variant.stateReason
+            current.routes[model]?.candidates.first { $0.node == node }?.variant.stateReason
         }
         let included = changes.prefix(Self.maxChangesPerPoll)
         buffer.add(included.map(\.event), leftOut: UInt64(changes.count - included.count))
@@ -81,7 +81,7 @@ extension OperationsCapability {
             var feed = EventFeed(router: router, audit: audit, buffer: buffer, history: history)
             while !Task.isCancelled {
                 await feed.poll()
-                try? await Task.sleep(for: buffer.hasReaders ? EventFeed.pause.listened : EventFeed.pause.alone)
+                try? await Task.sleep(for: buffer.hasReaders ? EventFeed.interval.active : EventFeed.interval.idle)
             }
         }
     }
@@ -115,12 +115,12 @@ extension MeshChange {
         }
     }
 
-    private static func data(_ node: NodeID, _ more: (inout JSONWriter) -> Void) -> String {
+    private static func data(_ node: NodeID, _ addFields: (inout JSONWriter) -> Void) -> String {
         JSONWriter.object {
             $0.field("at", Timestamp.now)
             $0.field("site", node.siteName)
             $0.field("node", node.node)
-            more(&$0)
+            addFields(&$0)
         }
     }
 }

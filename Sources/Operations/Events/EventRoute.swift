@@ -35,7 +35,7 @@ extension OperationsCapability {
         guard follows == "true" || follows == "false" else {
             throw APIError(400, code: "invalid_parameter", parameter: "follow", "follow must be true or false")
         }
-        let last = try lastEvent(exchange, unnamed: follows == "true" ? api.events.latest : api.events.firstID - 1)
+        let last = try lastEvent(exchange, fallback: follows == "true" ? api.events.latest : api.events.firstID - 1)
         guard let reader = api.events.join() else {
             throw APIError(
                 503, type: "server_error", code: "too_many_readers",
@@ -73,9 +73,9 @@ extension OperationsCapability {
         try await exchange.write(":\n\n")
         while true {
             switch api.events.read(after: last, reader) {
-            case .events(let found):
-                try await exchange.write(Self.text(found, after: last))
-                last = found.last?.id ?? last
+            case .events(let events):
+                try await exchange.write(Self.text(events, after: last))
+                last = events.last?.id ?? last
             case .wait(let waiter):
                 guard follows else { return }
                 switch await waiter.wait(
@@ -95,7 +95,7 @@ extension OperationsCapability {
     }
 
     /// - Parameter last: the ID of the last event that the reader received.
-    package static func text(_ events: [MeshEvent], after last: UInt64) -> String {
+    static func text(_ events: [MeshEvent], after last: UInt64) -> String {
         var text = ""
         var expected = last + 1
         for event in events {
@@ -108,9 +108,9 @@ extension OperationsCapability {
 
     /// The event ID to resume after. A future ID came from another node, so the stream starts from now.
     ///
-    /// - Parameter unnamed: the default if the request has no `Last-Event-ID`.
-    private func lastEvent(_ exchange: HTTPExchange, unnamed: UInt64) throws(APIError) -> UInt64 {
-        guard let text = exchange.text(named: "last-event-id") else { return unnamed }
+    /// - Parameter fallback: the default if the request has no `Last-Event-ID`.
+    private func lastEvent(_ exchange: HTTPExchange, fallback: UInt64) throws(APIError) -> UInt64 {
+        guard let text = exchange.text(named: "last-event-id") else { return fallback }
         guard let id = UInt64(text) else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: "Last-Event-ID",

@@ -30,46 +30,46 @@ struct MeshWatch {
 
     private mutating func nodeChanges(_ mesh: MeshView) -> [MeshChange] {
         var changes: [MeshChange] = []
-        var found: [NodeID: NodeStatus] = [:]
-        found.reserveCapacity(mesh.nodes.count)
+        var current: [NodeID: NodeStatus] = [:]
+        current.reserveCapacity(mesh.nodes.count)
         for node in mesh.nodes {
             let before = nodes[node.id]
             // A node that reappears may not have published its identity yet.
             let now = NodeStatus(
                 state: node.state, isDraining: node.identity?.draining ?? false,
                 certificateExpires: node.identity?.certificateExpires ?? before?.certificateExpires)
-            found[node.id] = now
+            current[node.id] = now
             if before?.state != now.state || before?.isDraining != now.isDraining {
                 changes.append(.node(node.id, from: before?.state, to: now.state, isDraining: now.isDraining))
             }
-            if let known = before?.certificateExpires, let expires = now.certificateExpires, known != expires {
+            if let previous = before?.certificateExpires, let expires = now.certificateExpires, previous != expires {
                 changes.append(.certificate(node.id, expires: expires))
             }
         }
-        for (id, before) in nodes.sorted(by: { $0.key < $1.key }) where found[id] == nil {
+        for (id, before) in nodes.sorted(by: { $0.key < $1.key }) where current[id] == nil {
             changes.append(.node(id, from: before.state, to: nil, isDraining: false))
         }
-        nodes = found
+        nodes = current
         return changes
     }
 
     private mutating func modelChanges(_ view: RoutingView) -> [MeshChange] {
         var changes: [MeshChange] = []
-        var found: [ModelKey: ModelState] = [:]
-        found.reserveCapacity(models.count)
+        var current: [ModelKey: ModelState] = [:]
+        current.reserveCapacity(models.count)
         for id in view.models {
             for candidate in view.routes[id]?.candidates ?? [] {
-                let place = ModelKey(node: candidate.node, model: id)
-                found[place] = candidate.state
-                guard models[place] != candidate.state else { continue }
-                changes.append(.model(id, candidate.node, from: models[place], to: candidate.state))
+                let key = ModelKey(node: candidate.node, model: id)
+                current[key] = candidate.state
+                guard models[key] != candidate.state else { continue }
+                changes.append(.model(id, candidate.node, from: models[key], to: candidate.state))
             }
         }
-        for (place, before) in models.sorted(by: { ($0.key.node, $0.key.model) < ($1.key.node, $1.key.model) })
-        where found[place] == nil {
-            changes.append(.model(place.model, place.node, from: before, to: nil))
+        for (key, before) in models.sorted(by: { ($0.key.node, $0.key.model) < ($1.key.node, $1.key.model) })
+        where current[key] == nil {
+            changes.append(.model(key.model, key.node, from: before, to: nil))
         }
-        models = found
+        models = current
         return changes
     }
 }

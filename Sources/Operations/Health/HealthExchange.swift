@@ -10,32 +10,31 @@ import Transport
 import Trust
 
 /// Reports this node's health to other nodes and collects theirs.
-package struct HealthExchange {
-    /// Most nodes that one report asks.
+struct HealthExchange {
+    /// Maximum number of nodes queried for one report.
     static let maxNodesQueried = 64
 
     let mesh: MeshShell
     let router: Router
     let state: StateMetrics
     let api: NodeAPI
-
     let clocks: ClockSkewTable
 
     /// The path on the mesh port. The request is empty, and the response is a `NodeHealth`.
     private static let path: StaticString = "/meshnode/v1/health"
-    /// The same with `outcomes`, which exceed the 4096 bytes that earlier versions read.
-    private static let fullPath: StaticString = "/meshnode/v2/health"
-    private static let answerBytes = 1 << 20
+    /// The path of the report that includes `outcomes`, which exceed the 4096 bytes that earlier versions read.
+    private static let outcomesPath: StaticString = "/meshnode/v2/health"
+    private static let maxResponseBytes = 1 << 20
     private static let timeoutSeconds = 3.0
 
-    var routes: [MeshRoute] { [route(Self.path, isFull: false), route(Self.fullPath, isFull: true)] }
+    var routes: [MeshRoute] { [route(Self.path, withOutcomes: false), route(Self.outcomesPath, withOutcomes: true)] }
 
-    private func route(_ path: StaticString, isFull: Bool) -> MeshRoute {
+    private func route(_ path: StaticString, withOutcomes: Bool) -> MeshRoute {
         MeshRoute(path, bodyLimit: 0) { call in
             guard call.peer.federation == nil else {
                 return .refusal(403, "other_federation", "this route is only for nodes of the federation")
             }
-            let body = Task.detached { try? JSONEncoder().encode(own(isFull: isFull)) }
+            let body = Task.detached { try? JSONEncoder().encode(localHealth(withOutcomes: withOutcomes)) }
             guard let body = await body.value else {
                 return .refusal(500, "internal", "cannot encode the response")
             }
@@ -43,9 +42,9 @@ package struct HealthExchange {
         }
     }
 
-    private func own(isFull: Bool) -> NodeHealth {
+    private func localHealth(withOutcomes: Bool) -> NodeHealth {
         var health = NodeHealth(
-            at: mesh_realtime_ns() / 1_000_000, stateFreeBytes: state.freeBytes, heldEntries: state.held)
+            at: mesh_realtime_ns() / 1_000_000, stateFreeBytes: state.freeBytes, heldEntries: state.queuedCount)
         health.isIsolated = router.blocks.current?.isolation(nowSeconds: wallSeconds()) != nil
         health.wrongClocks = clocks.current
         for describe in api.registry.current.healthReports { describe(&health) }
@@ -53,7 +52,7 @@ package struct HealthExchange {
         let outcomes = router.recent.counts(now: mesh_monotonic_ns())
         let sum = outcomes.filter { $0.site == nil }.reduce(into: RequestCounts(model: "")) { $0.add($1) }
         (health.requests, health.failures, health.lastFailure) = (sum.answered + sum.failures, sum.failures, sum.reason)
-        if isFull { health.outcomes = outcomes }
+        if withOutcomes { health.outcomes = outcomes }
         return health
     }
 
@@ -67,42 +66,43 @@ package struct HealthExchange {
         } catch { return [.fail("node", "this node cannot read its own view of the mesh", "report this as a bug")] }
     }
 
-    func ask() async -> [HealthResult] {
+    func queryAll() async -> [HealthResult] {
         let others = router.view.mesh.nodes.filter {
             $0.id != router.me && ($0.state == .alive || $0.state == .suspect)
         }
-        let found = await withTaskGroup(of: HealthResult.self) { group in
-            for node in others.prefix(HealthExchange.maxNodesQueried) { group.addTask { await ask(node) } }
-            var found: [HealthResult] = []
-            for await one in group { found.append(one) }
-            return found
+        let results = await withTaskGroup(of: HealthResult.self) { group in
+            for node in others.prefix(HealthExchange.maxNodesQueried) { group.addTask { await query(node) } }
+            var results: [HealthResult] = []
+            for await result in group { results.append(result) }
+            return results
         }
-        return [HealthResult(node: router.me, health: own(isFull: true), clockAheadSeconds: 0)]
-            + found.sorted { $0.node < $1.node }
+        return [HealthResult(node: router.me, health: localHealth(withOutcomes: true), clockAheadSeconds: 0)]
+            + results.sorted { $0.node < $1.node }
     }
 
-    private func ask(_ node: NodeView, isFull: Bool = true) async -> HealthResult {
+    private func query(_ node: NodeView, withOutcomes: Bool = true) async -> HealthResult {
         guard let address = node.identity?.mesh else {
             return HealthResult(node: node.id, problem: "its address is unknown")
         }
         let startedAt: UInt64
-        let answer: BufferedHTTPResponse
+        let response: BufferedHTTPResponse
         do throws(TransportError) {
             try await mesh.awaitTurn(for: Contact(node: node.id, address: address), seconds: Self.timeoutSeconds / 2)
             startedAt = mesh_realtime_ns()
-            answer = try await mesh.post(
-                isFull ? Self.fullPath : Self.path, to: node.id, at: address, body: [], limit: Self.answerBytes,
+            response = try await mesh.post(
+                withOutcomes ? Self.outcomesPath : Self.path, to: node.id, at: address, body: [],
+                limit: Self.maxResponseBytes,
                 seconds: Self.timeoutSeconds)
         } catch { return HealthResult(node: node.id, problem: error.message) }
-        if isFull, answer.status == 404 { return await ask(node, isFull: false) }
-        let ended = mesh_realtime_ns()
-        guard answer.status == 200, let health = JSONCoding.decode(NodeHealth.self, answer.body) else {
-            let why = answer.status == 404 ? "its version does not report health" : "it answered \(answer.status)"
-            return HealthResult(node: node.id, problem: why)
+        if withOutcomes, response.status == 404 { return await query(node, withOutcomes: false) }
+        let endedAt = mesh_realtime_ns()
+        guard response.status == 200, let health = JSONCoding.decode(NodeHealth.self, response.body) else {
+            let problem = response.status == 404 ? "its version does not report health" : "it answered \(response.status)"
+            return HealthResult(node: node.id, problem: problem)
         }
         // Assume that it read its clock halfway through the exchange.
-        let here = Double(startedAt) / 2 + Double(ended) / 2
-        return HealthResult(node: node.id, health: health, clockAheadSeconds: Double(health.at) / 1e3 - here / 1e9)
+        let midpoint = Double(startedAt) / 2 + Double(endedAt) / 2
+        return HealthResult(node: node.id, health: health, clockAheadSeconds: Double(health.at) / 1e3 - midpoint / 1e9)
     }
 }
 

@@ -40,11 +40,11 @@ extension OperationsCapability {
     /// `GET /mesh/history[?site=S&model=M]`
     func showHistory(_ call: HTTPCall) async {
         let (site, model) = (call.exchange.query("site"), call.exchange.query("model"))
-        let answer = Task.detached { [history = historyFile.history] in
+        let json = Task.detached { [history = historyFile.history] in
             let changes = history.changes.filter { (site == nil || $0.site == site) && (model == nil || $0.model == model) }
             return JSONWriter.object { $0.objects("changes", changes) { $1.write(to: &$0) } }
         }
-        await call.json(answer.value)
+        await call.json(json.value)
     }
 
     func addFindings(to page: inout MetricsPage) {
@@ -77,7 +77,7 @@ extension OperationsCapability {
     }
 
     private func health() async -> (text: String, findings: [Finding]) {
-        let nodes = await healthExchange.ask()
+        let nodes = await healthExchange.queryAll()
         let outcomes = outcomes(of: nodes)
         func text(_ findings: [Finding]) -> String {
             JSONWriter.object { root in

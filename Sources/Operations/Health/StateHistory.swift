@@ -9,13 +9,13 @@ final class StateHistory: Sendable {
         var isSaved = true
     }
 
-    static let limit = 10_000
+    static let maxChanges = 10_000
     /// Keeps a flapping node or model from displacing the others.
-    static let limitPerSubject = 200
-    private static let seconds: UInt64 = 7 * 86_400
+    static let maxChangesPerSubject = 200
+    private static let retentionSeconds: UInt64 = 7 * 86_400
     private let state: Locked<State>
 
-    init(_ changes: [StateChange] = []) { state = Locked(State(changes: changes.suffix(Self.limit))) }
+    init(_ changes: [StateChange] = []) { state = Locked(State(changes: changes.suffix(Self.maxChanges))) }
 
     var changes: [StateChange] { state.withLock { $0.changes } }
 
@@ -43,13 +43,13 @@ final class StateHistory: Sendable {
             if change.state != change.was, !isNormalInitialState { all.append(change) }
         }
         guard all.count > count else { return }
-        let oldest = Timestamp.text(seconds: nowSeconds - min(nowSeconds, Self.seconds))
+        let oldest = Timestamp.text(seconds: nowSeconds - min(nowSeconds, Self.retentionSeconds))
         var counts: [[String?]: Int] = [:]
         let recent = all.reversed().filter {
             counts[$0.subject, default: 0] += 1
-            return $0.at >= oldest && counts[$0.subject, default: 0] <= Self.limitPerSubject
+            return $0.at >= oldest && counts[$0.subject, default: 0] <= Self.maxChangesPerSubject
         }
-        state.withLock { $0 = State(changes: recent.prefix(Self.limit).reversed(), isSaved: false) }
+        state.withLock { $0 = State(changes: recent.prefix(Self.maxChanges).reversed(), isSaved: false) }
     }
 }
 

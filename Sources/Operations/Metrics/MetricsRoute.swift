@@ -8,14 +8,14 @@ import Transport
 extension OperationsCapability {
     func registerMetrics(in registry: inout Registry) {
         registry.route(
-            "metrics", .get, "/metrics", role: .viewer, handler: answerMetrics,
+            "metrics", .get, "/metrics", role: .viewer, handler: serveMetrics,
             .init(
                 .node, "Metrics, in Prometheus' text format or as OpenMetrics",
                 answers: [.init(type: "text/plain", schema: .text)]))
     }
 
     /// `GET /metrics`: Prometheus' text format, or OpenMetrics if the client requests it.
-    func answerMetrics(_ call: HTTPCall) async {
+    func serveMetrics(_ call: HTTPCall) async {
         router.journal?.drain()
         var page = MetricsPage(MetricsPage.Format(accept: call.exchange.texts(.accept)))
         for add in api.registry.current.metrics { await add(&page) }
@@ -81,10 +81,10 @@ extension OperationsCapability {
     /// Adds the state and load of each model at each site.
     private func addModels(to page: inout MetricsPage) {
         let view = router.view
-        let places = view.models.flatMap { id in (view.routes[id]?.candidates ?? []).map { (id: id, candidate: $0) } }
+        let offers = view.models.flatMap { id in (view.routes[id]?.candidates ?? []).map { (id: id, candidate: $0) } }
         func gauge(_ name: String, _ help: String, _ value: (Candidate) -> Int?) {
             page.family(.gauge, name, help) { series in
-                for (id, candidate) in places {
+                for (id, candidate) in offers {
                     guard let value = value(candidate) else { continue }
                     series.add(["model": id, "site": candidate.node.siteName, "node": candidate.node.node], value)
                 }

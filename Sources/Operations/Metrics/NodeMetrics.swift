@@ -15,10 +15,10 @@ struct ProcessMetrics: Sendable {
         page.family(.gauge, "meshnode_build_info", "Always 1; the labels identify the build.") {
             $0.add(["version": Version.text], 1)
         }
-        var used = timespec()
-        clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used)
+        var cpuTime = timespec()
+        clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpuTime)
         page.family(.counter, "process_cpu_seconds_total", "CPU time used, in seconds.") {
-            $0.add([:], Double(used.tv_sec) + Double(used.tv_nsec) * 1e-9)
+            $0.add([:], Double(cpuTime.tv_sec) + Double(cpuTime.tv_nsec) * 1e-9)
         }
         page.gauge("process_start_time_seconds", "When the process started, seconds since 1970.", startedAt)
         if let bytes = residentBytes { page.gauge("process_resident_memory_bytes", "Memory in use.", bytes) }
@@ -45,7 +45,7 @@ struct ProcessMetrics: Sendable {
 }
 
 /// Metrics that show whether a node can persist its data.
-package struct StateMetrics: Sendable {
+struct StateMetrics: Sendable {
     /// The state directory.
     let directory: String
     let api: NodeAPI
@@ -55,7 +55,7 @@ package struct StateMetrics: Sendable {
     /// Free disk space, in bytes.
     var freeBytes: UInt64 { mesh_free_bytes(directory) }
     /// The number of entries in memory that are waiting to be written.
-    var held: Int { writers.reduce(0) { $0 + $1.waitingCount } }
+    var queuedCount: Int { writers.reduce(0) { $0 + $1.waitingCount } }
 
     func add(to page: inout MetricsPage) {
         page.gauge(
@@ -76,5 +76,4 @@ package struct StateMetrics: Sendable {
             }
         }
     }
-
 }

@@ -85,7 +85,7 @@ extension OperationsCapability {
     }
 
     /// `GET /mesh/load`: each model's load, as known to this node.
-    package func load(now: UInt64) -> String {
+    private func load(now: UInt64) -> String {
         let view = router.view
         return JSONWriter.object { root in
             root.field("at", Timestamp.now)

@@ -50,16 +50,16 @@ extension OperationsCapability {
     }
 
     private func describedUser(_ exchange: HTTPExchange) throws(APIError) -> UserIdentity? {
-        let given = ["user", "as"].filter { exchange.query($0) != nil }
-        guard given.count < 2 else {
+        let parameters = ["user", "as"].filter { exchange.query($0) != nil }
+        guard parameters.count < 2 else {
             throw APIError(
                 400, code: "invalid_parameter", parameter: "as", "user and as are synonyms: specify only one")
         }
-        return given.isEmpty ? nil : try DescribedUser(exchange, by: given[0]).identity
+        return parameters.isEmpty ? nil : try DescribedUser(exchange, by: parameters[0]).identity
     }
 }
 
-/// The answer of `GET /mesh/route`.
+/// The response to `GET /mesh/route`.
 private struct RouteExplanation: Encodable {
     var model: String
     var chosen: String?

@@ -66,9 +66,9 @@ extension OperationsCapability {
     /// Writes one entry per model, however many of the site's nodes have it: its best state, and the total load of the nodes in that state.
     private func models(of site: String, in view: RoutingView, _ writer: inout JSONWriter) {
         for id in view.models {
-            let places = view.routes[id]?.candidates.filter { $0.node.siteName == site } ?? []
-            guard let best = places.best else { continue }
-            let loads = places.filter { $0.state == best.state }.map { $0.load.sample() }.filter { $0.heard != 0 }
+            let candidates = view.routes[id]?.candidates.filter { $0.node.siteName == site } ?? []
+            guard let best = candidates.best else { continue }
+            let loads = candidates.filter { $0.state == best.state }.map { $0.load.sample() }.filter { $0.heard != 0 }
             func sum(_ number: (LiveLoad.Sample) -> Int) -> Int? {
                 loads.isEmpty ? nil : loads.reduce(0) { $0 + number($1) }
             }
@@ -76,7 +76,7 @@ extension OperationsCapability {
                 $0.field("id", id)
                 $0.field("state", best.state.rawValue)
                 $0.field("backend", best.variant.backend)
-                if let retirement = places.retirement { $0.fields(of: retirement) }
+                if let retirement = candidates.retirement { $0.fields(of: retirement) }
                 $0.field("slots", sum(\.slots))
                 $0.field("running", sum(\.running))
                 $0.field("waiting", sum(\.waiting))
