@@ -1,27 +1,27 @@
 // Batches of this token's user.
 
 import { h } from "./dom.js";
-import { DASH, count, many, short, span, when } from "./format.js";
+import { DASH, compact, count, duration, plural, relativeTime } from "./format.js";
 import { state } from "./marks.js";
 import { hasRoute, read } from "./node.js";
 import { bar, link, table } from "./parts.js";
 import { siteLink } from "./troubles.js";
 
-const LOOKS = { completed: "answered", failed: "failed", expired: "failed", cancelled: "stopped", cancelling: "stopped" };
+const STATES = { completed: "answered", failed: "failed", expired: "failed", cancelled: "stopped", cancelling: "stopped" };
 
 function progress(batch) {
     const { lines = 0, done = 0, failed = 0 } = batch.mesh ?? {
         lines: batch.request_counts?.total, done: batch.request_counts?.completed, failed: batch.request_counts?.failed,
     };
     return h("span", { class: "busy" }, bar((done + failed) / lines),
-        `${count(done)} of ${many(lines, "line")}${failed ? `, ${count(failed)} failed` : ""}`);
+        `${count(done)} of ${plural(lines, "line")}${failed ? `, ${count(failed)} failed` : ""}`);
 }
 
-const tokens = batch => batch.mesh ? short((batch.mesh.tokens?.input ?? 0) + (batch.mesh.tokens?.output ?? 0)) : DASH;
+const tokens = batch => batch.mesh ? compact((batch.mesh.tokens?.input ?? 0) + (batch.mesh.tokens?.output ?? 0)) : DASH;
 
-const sites = batch => (batch.mesh?.sites ?? []).map((one, index) => [
-    index ? ", " : "", link(siteLink(one.site), one.site),
-    ` ${many(one.lines, "line")}, ${short(Math.round(one.tokensPerSecond ?? 0))} tokens/s`]);
+const sites = batch => (batch.mesh?.sites ?? []).map((site, index) => [
+    index ? ", " : "", link(siteLink(site.site), site.site),
+    ` ${plural(site.lines, "line")}, ${compact(Math.round(site.tokensPerSecond ?? 0))} tokens/s`]);
 
 export const batches = {
     title: "Batches",
@@ -33,12 +33,12 @@ export const batches = {
             h("p", { class: "lead" }, "Batches owned by this token's user."),
             table("Batches, the latest first", [
                 { title: "Batch", cell: batch => h("code", {}, batch.id) },
-                { title: "State", cell: batch => state(LOOKS[batch.status] ?? "starting", batch.status.replaceAll("_", " ")) },
+                { title: "State", cell: batch => state(STATES[batch.status] ?? "starting", batch.status.replaceAll("_", " ")) },
                 { title: "Progress", cell: progress },
-                { title: "Time left", isNumber: true, cell: batch => batch.mesh?.etaSeconds ? span(batch.mesh.etaSeconds) : DASH },
+                { title: "Time left", isNumber: true, cell: batch => batch.mesh?.etaSeconds ? duration(batch.mesh.etaSeconds) : DASH },
                 { title: "Tokens", isNumber: true, cell: tokens },
                 { title: "Runs at", isWide: true, cell: batch => batch.mesh?.sites?.length ? sites(batch) : DASH },
-                { title: "Created", cell: batch => when(new Date(batch.created_at * 1000).toISOString()) },
+                { title: "Created", cell: batch => relativeTime(new Date(batch.created_at * 1000).toISOString()) },
             ], data, { key: batch => batch.id, empty: "You have no batches." }),
         ],
     ],

@@ -2,26 +2,26 @@
 
 import { h } from "./dom.js";
 import { actionButton, post } from "./dialog.js";
-import { when } from "./format.js";
+import { relativeTime } from "./format.js";
 import { call, read } from "./node.js";
-import { choice, field, table } from "./parts.js";
+import { field, selectField, table } from "./parts.js";
 
 const KINDS = [["user", "User"], ["key", "API key"], ["model", "Model"], ["peer", "Site, or SITE/NODE"]];
-const SPANS = [["", "until it is lifted"], ["3600", "for an hour"], ["86400", "for a day"], ["604800", "for a week"]];
+const DURATIONS = [["", "until it is lifted"], ["3600", "for an hour"], ["86400", "for a day"], ["604800", "for a week"]];
 const reason = () => field("Reason, for other operators", "reason", { required: true, maxlength: 500 });
-const seconds = () => choice("Duration", "seconds", SPANS, "");
-const order = values => ({ ...values, seconds: values.seconds ? Number(values.seconds) : null });
+const seconds = () => selectField("Duration", "seconds", DURATIONS, "");
+const requestBody = values => ({ ...values, seconds: values.seconds ? Number(values.seconds) : null });
 
-/** @param known preset `kind` and `subject`; the dialog asks for the rest */
-export const blockQuestion = (known = {}) => ({
-    title: known.subject ? `Block ${known.subject} at this node?` : "Block at this node",
+/** @param preset known values of `kind` and `subject`; the dialog asks for the rest */
+export const blockDialog = (preset = {}) => ({
+    title: preset.subject ? `Block ${preset.subject} at this node?` : "Block at this node",
     text: "The block applies to this node immediately: in-flight requests end within 5 seconds. Other nodes manage their own blocks.",
     action: "Block",
     fields: [
-        !known.kind && choice("Type", "kind", KINDS, "user"), !known.subject && field("Name", "subject", { required: true }),
+        !preset.kind && selectField("Type", "kind", KINDS, "user"), !preset.subject && field("Name", "subject", { required: true }),
         reason(), seconds(),
     ],
-    perform: async values => void await post("/mesh/blocks", order({ ...known, ...values })),
+    perform: async values => void await post("/mesh/blocks", requestBody({ ...preset, ...values })),
 });
 
 const isolation = isIsolated => isIsolated ? {
@@ -30,7 +30,7 @@ const isolation = isIsolated => isIsolated ? {
     perform: async () => void await post("/mesh/isolate", { isolated: false }),
 } : {
     title: "Isolate this node?", text: "It serves its own users on its own models, and nothing else.", action: "Isolate",
-    fields: [reason(), seconds()], perform: async values => void await post("/mesh/isolate", order({ isolated: true, ...values })),
+    fields: [reason(), seconds()], perform: async values => void await post("/mesh/isolate", requestBody({ isolated: true, ...values })),
 };
 
 export const blocks = {
@@ -40,14 +40,14 @@ export const blocks = {
     view: data => [
         h("h1", { tabindex: -1 }, "Blocks"),
         h("p", { class: "lead" }, "These blocks apply to this node only."),
-        data && h("p", { class: "buttons" }, actionButton("Add a block", blockQuestion()),
+        data && h("p", { class: "buttons" }, actionButton("Add a block", blockDialog()),
             actionButton(data.isolated ? "End the isolation" : "Isolate this node", isolation(data.isolated))),
         data && table("Active blocks", [
             { title: "What", cell: block => block.kind === "isolation" ? "this node is isolated" : `${block.kind} ${block.subject}` },
             { title: "Reason", isWide: true, cell: block => block.reason },
             { title: "By", cell: block => block.by },
-            { title: "Since", cell: block => when(block.at) },
-            { title: "Expires", cell: block => block.until ? when(block.until) : "when it is lifted" },
+            { title: "Since", cell: block => relativeTime(block.at) },
+            { title: "Expires", cell: block => block.until ? relativeTime(block.until) : "when it is lifted" },
             { title: "", cell: block => actionButton("Lift", {
                 title: `Lift the block on ${block.subject || "this node"}?`, action: "Lift",
                 text: `It was set by ${block.by}: ${block.reason}`,

@@ -1,7 +1,7 @@
 // Confirmation dialogs. Each change is described and confirmed once; the node then performs it and records who asked.
 
 import { h } from "./dom.js";
-import { changed } from "./known.js";
+import { notifyWatchers } from "./known.js";
 import { call } from "./node.js";
 
 /**
@@ -10,7 +10,7 @@ import { call } from "./node.js";
  * @param fields inputs for the values that are not preset
  * @param perform receives the field values; its result, if any, is shown
  */
-export function ask({ title, text, action, fields = [], perform }) {
+export function openDialog({ title, text, action, fields = [], perform }) {
     const problem = h("p", { role: "alert", class: "problem" });
     const button = h("button", { class: "strong" }, action);
     const cancel = h("button", { type: "button", onclick: () => dialog.close() }, "Cancel");
@@ -20,9 +20,9 @@ export function ask({ title, text, action, fields = [], perform }) {
             button.disabled = true;
             problem.textContent = "";
             try {
-                const shown = await perform(Object.fromEntries(new FormData(form)));
-                if (!shown) return dialog.close();
-                form.replaceChildren(h("h2", {}, title), shown, h("p", { class: "buttons" }, cancel));
+                const result = await perform(Object.fromEntries(new FormData(form)));
+                if (!result) return dialog.close();
+                form.replaceChildren(h("h2", {}, title), result, h("p", { class: "buttons" }, cancel));
                 cancel.textContent = "Close";
             } catch (error) {
                 problem.textContent = error.message;
@@ -33,14 +33,14 @@ export function ask({ title, text, action, fields = [], perform }) {
     const dialog = h("dialog", { "aria-label": title }, form);
     dialog.addEventListener("close", () => {
         dialog.remove();
-        changed();
+        notifyWatchers();
     });
     document.body.append(dialog);
     dialog.showModal();
 }
 
 /** A button that asks for confirmation. */
-export const actionButton = (text, question) => h("button", { type: "button", onclick: () => ask(question) }, text);
+export const actionButton = (text, options) => h("button", { type: "button", onclick: () => openDialog(options) }, text);
 
 export const post = (path, body = {}) => call(path, { method: "POST", body });
 

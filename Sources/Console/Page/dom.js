@@ -7,7 +7,7 @@ function fill(element, properties, children) {
         if (value === undefined || value === null || value === false) continue;
         if (name.startsWith("on")) element[name] = value;
         // The Content Security Policy forbids style attributes; single properties may be set.
-        else if (name === "style") for (const [key, one] of Object.entries(value)) element.style.setProperty(key, one);
+        else if (name === "style") for (const [key, styleValue] of Object.entries(value)) element.style.setProperty(key, styleValue);
         else element.setAttribute(name, value === true ? "" : value);
     }
     element.append(...children.flat(Infinity).filter(child => child !== undefined && child !== null && child !== false));
@@ -21,69 +21,69 @@ export const h = (name, properties, ...children) => fill(document.createElement(
 export const s = (name, properties, ...children) => fill(document.createElementNS(SVG, name), properties, children);
 
 /**
- * Updates `shown` to match `next`, changing only what differs, so focus, selection and input are preserved. Elements with
+ * Updates `current` to match `next`, changing only what differs, so focus, selection and input are preserved. Elements with
  * `data-key` are matched even if they moved; the content of elements with `data-own` is managed by their owner.
  */
-export function morph(shown, next) {
-    if (shown === next) return;
-    if (shown.nodeName !== next.nodeName || shown.dataset?.key !== next.dataset?.key) return shown.replaceWith(next);
-    if (shown.nodeType === Node.TEXT_NODE) {
-        if (shown.data !== next.data) shown.data = next.data;
+export function morph(current, next) {
+    if (current === next) return;
+    if (current.nodeName !== next.nodeName || current.dataset?.key !== next.dataset?.key) return current.replaceWith(next);
+    if (current.nodeType === Node.TEXT_NODE) {
+        if (current.data !== next.data) current.data = next.data;
         return;
     }
-    if (shown.dataset.own !== undefined) return;
-    copyAttributes(shown, next);
-    morphChildren(shown, next);
+    if (current.dataset.own !== undefined) return;
+    copyAttributes(current, next);
+    morphChildren(current, next);
 }
 
 const owners = new Map();
 
 /** Registers `update`, which is called after each render with the element whose `data-own` is `name`. */
-export const owner = (name, update) => owners.set(name, update);
+export const registerOwner = (name, update) => owners.set(name, update);
 
 export function updateOwned(root) {
-    for (const place of root.querySelectorAll("[data-own]")) owners.get(place.dataset.own)?.(place);
+    for (const element of root.querySelectorAll("[data-own]")) owners.get(element.dataset.own)?.(element);
 }
 
 const HANDLERS = ["onclick", "onsubmit", "onchange", "oninput"];
 // Preserve what the user has opened or typed.
-const KEPT = new Set(["open", "style"]);
+const PRESERVED_ATTRIBUTES = new Set(["open", "style"]);
 
-function copyAttributes(shown, next) {
-    for (const { name } of [...shown.attributes]) {
-        if (KEPT.has(name) || next.hasAttribute(name)) continue;
-        shown.removeAttribute(name);
-        if (name === "selected") shown.selected = false;
+function copyAttributes(current, next) {
+    for (const { name } of [...current.attributes]) {
+        if (PRESERVED_ATTRIBUTES.has(name) || next.hasAttribute(name)) continue;
+        current.removeAttribute(name);
+        if (name === "selected") current.selected = false;
     }
     for (const { name, value } of next.attributes) {
-        if (KEPT.has(name) || shown.getAttribute(name) === value) continue;
-        shown.setAttribute(name, value);
+        if (PRESERVED_ATTRIBUTES.has(name) || current.getAttribute(name) === value) continue;
+        current.setAttribute(name, value);
         // After the user edits a field, its attribute no longer controls the displayed value.
-        if (name === "selected") shown.selected = true;
-        if (name === "value" && "value" in shown) shown.value = value;
+        if (name === "selected") current.selected = true;
+        if (name === "value" && "value" in current) current.value = value;
     }
-    if (shown.style.cssText !== next.style.cssText) shown.style.cssText = next.style.cssText;
-    for (const name of HANDLERS) if (shown[name] !== next[name]) shown[name] = next[name];
+    if (current.style.cssText !== next.style.cssText) current.style.cssText = next.style.cssText;
+    for (const name of HANDLERS) if (current[name] !== next[name]) current[name] = next[name];
 }
 
-function morphChildren(shown, next) {
+function morphChildren(current, next) {
     const keyed = new Map();
-    for (const child of shown.children) if (child.dataset.key !== undefined) keyed.set(child.dataset.key, child);
-    let place = shown.firstChild;
+    for (const child of current.children) if (child.dataset.key !== undefined) keyed.set(child.dataset.key, child);
+    let cursor = current.firstChild;
     for (const child of [...next.childNodes]) {
         const key = child.dataset?.key;
-        const match = key === undefined ? (place?.dataset?.key === undefined ? place : null) : keyed.get(key);
+        const match = key === undefined ? (cursor?.dataset?.key === undefined ? cursor : null) : keyed.get(key);
         if (!match) {
-            shown.insertBefore(child, place);
+            current.insertBefore(child, cursor);
         } else {
-            if (match === place) place = place.nextSibling;
-            else shown.insertBefore(match, place);
+            if (match === cursor) cursor = cursor.nextSibling;
+            else current.insertBefore(match, cursor);
             morph(match, child);
         }
     }
-    while (place) {
-        const rest = place.nextSibling;
-        place.remove();
-        place = rest;
+    while (cursor) {
+        const following = cursor.nextSibling;
+        cursor.remove();
+        cursor = following;
     }
 }

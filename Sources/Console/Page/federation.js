@@ -2,10 +2,10 @@
 
 import { h } from "./dom.js";
 import { actionButton, post } from "./dialog.js";
-import { DASH, count, many, when } from "./format.js";
+import { DASH, count, plural, relativeTime } from "./format.js";
 import { state } from "./marks.js";
 import { call, read } from "./node.js";
-import { facts, field, link, section, table } from "./parts.js";
+import { definitionList, field, link, section, table } from "./parts.js";
 import { siteLink } from "./troubles.js";
 
 const invite = {
@@ -17,13 +17,13 @@ const invite = {
         field("Domains of its users, separated by spaces", "domains", { placeholder: "example.org" }),
     ],
     async perform({ site, nodes, domains }) {
-        const answer = await post("/mesh/federation/invites", {
+        const response = await post("/mesh/federation/invites", {
             site, nodes: Number(nodes), domains: domains.trim() ? domains.trim().split(/[\s,]+/) : null,
         });
-        const made = await answer.json();
+        const created = await response.json();
         return h("div", {},
-            h("p", {}, `For ${made.site}, valid until `, when(made.expiresAt), ". Copy it now:"),
-            h("code", { class: "token" }, made.token));
+            h("p", {}, `For ${created.site}, valid until `, relativeTime(created.expiresAt), ". Copy it now:"),
+            h("code", { class: "token" }, created.token));
     },
 };
 
@@ -47,17 +47,17 @@ const renew = {
 };
 
 function rollover({ bundle, members }) {
-    const there = members.filter(member => member.state === "alive");
-    const ready = there.filter(member => member.bundle >= bundle.serial).length;
-    return ready === there.length
-        ? `all ${many(there.length, "node")} trust the same roots` : `${ready} of ${many(there.length, "node")} have the new roots`;
+    const alive = members.filter(member => member.state === "alive");
+    const ready = alive.filter(member => member.bundle >= bundle.serial).length;
+    return ready === alive.length
+        ? `all ${plural(alive.length, "node")} trust the same roots` : `${ready} of ${plural(alive.length, "node")} have the new roots`;
 }
 
 const renewals = ({ renewals, failedRenewals }) =>
-    (renewals ? `renewed ${many(renewals, "time")} since startup` : "not renewed since startup")
-    + (failedRenewals ? `, ${many(failedRenewals, "attempt", "attempts")} failed since` : "");
+    (renewals ? `renewed ${plural(renewals, "time")} since startup` : "not renewed since startup")
+    + (failedRenewals ? `, ${plural(failedRenewals, "attempt", "attempts")} failed since` : "");
 
-const vouched = domains => domains.includes("*") ? "any domain" : domains.join(", ") || "none";
+const domainList = domains => domains.includes("*") ? "any domain" : domains.join(", ") || "none";
 
 export const federation = {
     title: "Federation",
@@ -65,12 +65,12 @@ export const federation = {
     async load() {
         const federation = await read("/mesh/federation");
         // Only operators can list invitations, and only at a registration authority.
-        const open = federation.self.issuer ? await read("/mesh/federation/invites").then(answer => answer.invites, () => null) : null;
+        const open = federation.self.issuer ? await read("/mesh/federation/invites").then(response => response.invites, () => null) : null;
         return { ...federation, open };
     },
     view: data => data ? [
         h("h1", { tabindex: -1 }, `Federation ${data.federation}`),
-        facts([
+        definitionList([
             ["Roots", rollover(data)], ["This node's certificate", renewals(data.self)],
             ["Revoked", data.self.revoked && "this node was revoked"],
         ]),
@@ -79,31 +79,31 @@ export const federation = {
         section("Members", table("Members", [
             { title: "Node", cell: member => link(siteLink(member.site), `${member.site}/${member.node}`) },
             { title: "State", cell: member => state(member.state) },
-            { title: "Certificate expires", cell: member => when(member.certificateExpires) },
+            { title: "Certificate expires", cell: member => relativeTime(member.certificateExpires) },
             { title: "Accepts joins and renewals", cell: member => member.issues ? "yes" : "no" },
             { title: "Trust bundle serial", isNumber: true, cell: member => count(member.bundle) },
             { title: "", cell: member => data.self.issuer && member.site !== data.self.site && actionButton("Revoke", revoke(member)) },
         ], data.members, { key: member => `${member.site}/${member.node}` })),
         data.open && section("Open invitations", table("Open invitations", [
-            { title: "Site", cell: one => one.site },
-            { title: "Nodes that may still join", isNumber: true, cell: one => count(one.nodes - one.used) },
-            { title: "Invited by", cell: one => one.createdBy },
-            { title: "Valid until", cell: one => when(one.expiresAt) },
-            { title: "", cell: one => actionButton("Withdraw", withdraw(one)) },
-        ], data.open, { key: one => one.id, empty: "None." })),
+            { title: "Site", cell: row => row.site },
+            { title: "Nodes that may still join", isNumber: true, cell: row => count(row.nodes - row.used) },
+            { title: "Invited by", cell: row => row.createdBy },
+            { title: "Valid until", cell: row => relativeTime(row.expiresAt) },
+            { title: "", cell: row => actionButton("Withdraw", withdraw(row)) },
+        ], data.open, { key: row => row.id, empty: "None." })),
         section("Admitted sites", table("Admitted sites", [
-            { title: "Site", cell: one => one.site },
-            { title: "May vouch for users of", isWide: true, cell: one => vouched(one.domains) },
-            { title: "Nodes", isNumber: true, cell: one => count(one.nodes) },
-        ], data.admissions, { key: one => one.site })),
+            { title: "Site", cell: row => row.site },
+            { title: "May vouch for users of", isWide: true, cell: row => domainList(row.domains) },
+            { title: "Nodes", isNumber: true, cell: row => count(row.nodes) },
+        ], data.admissions, { key: row => row.site })),
         section("Roots of trust", table("Roots of trust", [
-            { title: "Root", cell: root => root.subject }, { title: "Expires", cell: root => when(root.expires) },
+            { title: "Root", cell: root => root.subject }, { title: "Expires", cell: root => relativeTime(root.expires) },
             { title: "SHA-256", cell: root => h("code", {}, root.sha256.slice(0, 16)) },
         ], data.bundle.roots, { key: root => root.sha256 })),
         section("Revoked", table("Revocations", [
-            { title: "Site or node", cell: one => one.node ? `${one.site}/${one.node}` : one.site },
-            { title: "When", cell: one => when(one.revokedAt) },
-            { title: "Reason", isWide: true, cell: one => one.reason || DASH },
-        ], data.revocations, { key: one => String(one.serial), empty: "None." })),
+            { title: "Site or node", cell: row => row.node ? `${row.site}/${row.node}` : row.site },
+            { title: "When", cell: row => relativeTime(row.revokedAt) },
+            { title: "Reason", isWide: true, cell: row => row.reason || DASH },
+        ], data.revocations, { key: row => String(row.serial), empty: "None." })),
     ] : h("h1", { tabindex: -1 }, "Federation"),
 };

@@ -10,11 +10,11 @@ const NUMBER = new Intl.NumberFormat("en");
 const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
 export const count = value => isKnown(value) ? NUMBER.format(value) : DASH;
-export const short = value => isKnown(value) ? SHORT.format(value) : DASH;
-export const many = (number, one, several = `${one}s`) => `${count(number)} ${number === 1 ? one : several}`;
+export const compact = value => isKnown(value) ? SHORT.format(value) : DASH;
+export const plural = (number, one, several = `${one}s`) => `${count(number)} ${number === 1 ? one : several}`;
 
 /** `0.4 ms`, `3.2 s`, `5 min`, `2 h`, `6 days`. */
-export function span(seconds) {
+export function duration(seconds) {
     if (!isKnown(seconds)) return DASH;
     if (seconds < 1) return `${Number((seconds * 1000).toPrecision(2))} ms`;
     if (seconds < 90) return `${seconds < 10 ? Math.round(seconds * 10) / 10 : Math.round(seconds)} s`;
@@ -26,10 +26,10 @@ export function span(seconds) {
 const secondsUntil = time => (Date.parse(time) - now()) / 1000;
 
 /** `3 min ago`, or `in 5 days`; the time itself, in UTC, shows on hover. */
-export function when(time) {
+export function relativeTime(time) {
     if (!time) return DASH;
-    const left = secondsUntil(time);
-    const text = left > 1 ? `in ${span(left)}` : left > -1 ? "now" : `${span(-left)} ago`;
+    const seconds = secondsUntil(time);
+    const text = seconds > 1 ? `in ${duration(seconds)}` : seconds > -1 ? "now" : `${duration(-seconds)} ago`;
     return h("time", { datetime: time, title: utc(time) }, text);
 }
 

@@ -4,18 +4,19 @@ import { load } from "./mesh.js";
 import { call, hasToken, onToken, read } from "./node.js";
 import { events } from "./stream.js";
 
-const REQUESTS = 300;
-const EVENTS = 1000;
-const SAMPLES = 360;
+const MAX_REQUESTS = 300;
+const MAX_EVENTS = 1000;
+const MAX_SAMPLES = 360;
 /** Polling interval: load changes produce no event. */
-const READ_SECONDS = 5;
+const POLL_SECONDS = 5;
 /** Health polling interval: each check queries all nodes. */
 const HEALTH_SECONDS = 15;
-const SOONEST_MILLISECONDS = 100;
+/** Delay before a fetch that an event triggers, so that a burst of events causes one fetch. */
+const MIN_POLL_MILLISECONDS = 100;
 /** Event stream timeout. Heartbeats arrive every 5 s. */
-const SILENCE_SECONDS = 15;
+const STREAM_TIMEOUT_SECONDS = 15;
 
-export const known = {
+export const store = {
     /** The latest `/mesh/topology` response. */
     mesh: null,
     /** The latest `/mesh/health` findings, most severe first; null until the first response. */
@@ -40,19 +41,19 @@ export const watch = watcher => watchers.add(watcher);
 /** Calls `watcher` with each request that has just ended. */
 export const watchRequests = watcher => requestWatchers.add(watcher);
 
-let isTold = false;
-export function changed() {
-    if (isTold) return;
-    isTold = true;
+let isNotifyScheduled = false;
+export function notifyWatchers() {
+    if (isNotifyScheduled) return;
+    isNotifyScheduled = true;
     requestAnimationFrame(() => {
-        isTold = false;
+        isNotifyScheduled = false;
         for (const watcher of watchers) watcher();
     });
 }
 
-let ahead = 0;
+let clockOffset = 0;
 /** The node's clock, milliseconds since 1970: the browser's clock may be wrong. */
-export const now = () => Date.now() + ahead;
+export const now = () => Date.now() + clockOffset;
 
 /** All tabs share six connections per node and each event stream holds one, so hidden tabs pause. */
 const isActive = () => hasToken() && !document.hidden;
@@ -60,35 +61,35 @@ const isActive = () => hasToken() && !document.hidden;
 // The mesh
 
 let timer;
-let reading = false;
-let again = false;
+let isReading = false;
+let shouldReadAgain = false;
 
-function readSoon(milliseconds) {
+function scheduleRead(milliseconds) {
     clearTimeout(timer);
     timer = setTimeout(readMesh, milliseconds);
 }
 
 async function readMesh() {
     if (!isActive()) return;
-    if (reading) {
-        again = true;
+    if (isReading) {
+        shouldReadAgain = true;
         return;
     }
-    reading = true;
-    again = false;
+    isReading = true;
+    shouldReadAgain = false;
     try {
         const mesh = await read("/mesh/topology");
-        ahead = Date.parse(mesh.at) - Date.now();
-        known.mesh = hasToken() ? mesh : null;
-        known.problem = null;
-        noteLoads(mesh);
+        clockOffset = Date.parse(mesh.at) - Date.now();
+        store.mesh = hasToken() ? mesh : null;
+        store.problem = null;
+        recordLoads(mesh);
         readHealth();
     } catch (error) {
-        known.problem = error;
+        store.problem = error;
     }
-    reading = false;
-    changed();
-    if (isActive()) readSoon(again ? SOONEST_MILLISECONDS : READ_SECONDS * 1000);
+    isReading = false;
+    notifyWatchers();
+    if (isActive()) scheduleRead(shouldReadAgain ? MIN_POLL_MILLISECONDS : POLL_SECONDS * 1000);
 }
 
 let healthReadAt = 0;
@@ -99,137 +100,137 @@ async function readHealth() {
     healthReadAt = Date.now();
     isReadingHealth = true;
     // `readMesh` reports node errors.
-    const answer = await read("/mesh/health").catch(() => null);
+    const response = await read("/mesh/health").catch(() => null);
     isReadingHealth = false;
-    known.findings = hasToken() ? answer?.findings ?? null : null;
-    changed();
+    store.findings = hasToken() ? response?.findings ?? null : null;
+    notifyWatchers();
 }
 
-function noteLoads(mesh) {
+function recordLoads(mesh) {
     for (const site of mesh.sites) {
-        const loads = known.loads.get(site.site) ?? [];
+        const loads = store.loads.get(site.site) ?? [];
         loads.push({ at: now(), ...load(site.models) });
-        known.loads.set(site.site, loads.slice(-SAMPLES));
+        store.loads.set(site.site, loads.slice(-MAX_SAMPLES));
     }
 }
 
 // Events
 
-let last = "0";
-let listening;
+let lastEventId = "0";
+let listener;
 
 async function listen(signal) {
     const silence = new AbortController();
     let timeout;
-    const alive = () => {
+    const resetTimeout = () => {
         clearTimeout(timeout);
-        timeout = setTimeout(() => silence.abort(), SILENCE_SECONDS * 1000);
+        timeout = setTimeout(() => silence.abort(), STREAM_TIMEOUT_SECONDS * 1000);
     };
-    alive();
+    resetTimeout();
     try {
-        const answer = await call("/mesh/events", {
-            headers: { "Last-Event-ID": last }, signal: AbortSignal.any([signal, silence.signal]),
+        const response = await call("/mesh/events", {
+            headers: { "Last-Event-ID": lastEventId }, signal: AbortSignal.any([signal, silence.signal]),
         });
-        known.isLive = true;
-        changed();
-        const counted = new Response(answer.body.pipeThrough(new TransformStream({
-            transform(piece, controller) {
-                alive();
-                controller.enqueue(piece);
+        store.isLive = true;
+        notifyWatchers();
+        const monitored = new Response(response.body.pipeThrough(new TransformStream({
+            transform(chunk, controller) {
+                resetTimeout();
+                controller.enqueue(chunk);
             },
         })));
-        for await (const event of events(counted)) take(event);
+        for await (const event of events(monitored)) handleEvent(event);
     } finally {
         clearTimeout(timeout);
-        known.isLive = false;
-        changed();
+        store.isLive = false;
+        notifyWatchers();
     }
 }
 
-function take({ id, event, data, comment }) {
+function handleEvent({ id, event, data, comment }) {
     const leftOut = Number(comment?.match(/^(\d+) left out$/)?.[1] ?? 0);
-    last = id;
+    lastEventId = id;
     const entry = { ...JSON.parse(data), id, event, leftOut };
     if (event === "route") {
-        note(entry);
-        count(entry);
+        recordRequest(entry);
+        countRequest(entry);
         // Do not notify watchers of replayed events.
         if (now() - Date.parse(entry.at) < 10_000) for (const watcher of requestWatchers) watcher(entry);
     } else {
-        known.events.unshift(entry);
-        known.events.length = Math.min(known.events.length, EVENTS);
+        store.events.unshift(entry);
+        store.events.length = Math.min(store.events.length, MAX_EVENTS);
         if (event !== "batch") {
             healthReadAt = 0;
-            readSoon(SOONEST_MILLISECONDS);
+            scheduleRead(MIN_POLL_MILLISECONDS);
         }
     }
-    changed();
+    notifyWatchers();
 }
 
 /** Requests arrive in completion order but are shown by start time. */
 export const latestFirst = (a, b) => Date.parse(b.at) - Date.parse(a.at);
 
-function note(request) {
-    if (known.requests.some(one => one.requestId === request.requestId)) return;
-    known.requests.unshift(request);
-    known.requests.sort(latestFirst);
-    known.requests.length = Math.min(known.requests.length, REQUESTS);
+function recordRequest(request) {
+    if (store.requests.some(item => item.requestId === request.requestId)) return;
+    store.requests.unshift(request);
+    store.requests.sort(latestFirst);
+    store.requests.length = Math.min(store.requests.length, MAX_REQUESTS);
 }
 
 /** Counts requests separately, because the request list is capped. */
-function count({ at, site, leftOut }) {
+function countRequest({ at, site, leftOut }) {
     const second = Math.floor(Date.parse(at) / 1000);
-    const add = (where, number) => {
-        const last = known.sent.find(one => one.second === second && one.site === where);
-        if (last) last.number += number;
-        else known.sent.unshift({ second, site: where, number });
+    const add = (target, number) => {
+        const bucket = store.sent.find(item => item.second === second && item.site === target);
+        if (bucket) bucket.number += number;
+        else store.sent.unshift({ second, site: target, number });
     };
     if (site) add(site, 1);
     if (leftOut) add(null, leftOut);
     const oldest = now() / 1000 - 60;
-    known.sent = known.sent.filter(one => one.second >= oldest);
+    store.sent = store.sent.filter(item => item.second >= oldest);
 }
 
 async function keepListening(signal) {
-    for (let pause = 500; !signal.aborted; pause = Math.min(pause * 2, 10_000)) {
+    for (let delay = 500; !signal.aborted; delay = Math.min(delay * 2, 10_000)) {
         try {
             await listen(signal);
-            pause = 500;
+            delay = 500;
         } catch {
             // `readMesh` reports the error.
         }
-        if (!signal.aborted) await new Promise(done => setTimeout(done, pause));
+        if (!signal.aborted) await new Promise(done => setTimeout(done, delay));
     }
 }
 
 function resume() {
-    listening?.abort();
+    listener?.abort();
     clearTimeout(timer);
     if (!isActive()) return;
-    listening = new AbortController();
+    listener = new AbortController();
     readMesh();
-    keepListening(listening.signal);
+    keepListening(listener.signal);
 }
 
-async function begin() {
+async function handleTokenChange() {
     resume();
     if (!hasToken()) {
-        Object.assign(known, { mesh: null, findings: null, requests: [], sent: [], events: [], isLive: false });
+        Object.assign(store, { mesh: null, findings: null, requests: [], sent: [], events: [], isLive: false });
         healthReadAt = 0;
-        known.loads.clear();
-        last = "0";
-        return changed();
+        store.loads.clear();
+        lastEventId = "0";
+        return notifyWatchers();
     }
     try {
-        for (const receipt of (await read("/mesh/receipts?limit=30")).receipts.reverse()) note(receipt);
-        changed();
+        for (const receipt of (await read("/mesh/receipts?limit=30")).receipts.reverse()) recordRequest(receipt);
+        notifyWatchers();
     } catch {
         // `readMesh` reports the error.
     }
 }
 
 export function start() {
-    onToken(begin);
+    onToken(handleTokenChange);
     document.addEventListener("visibilitychange", resume);
-    begin();
+    handleTokenChange();
 }

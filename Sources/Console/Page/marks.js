@@ -1,7 +1,7 @@
 // States, by shape and word as well as colour.
 
 import { h, s } from "./dom.js";
-import { LOOKS } from "./words.js";
+import { STATE_STYLES } from "./words.js";
 
 const SHAPES = {
     good: () => s("circle", { cx: 6, cy: 6, r: 4.5 }),
@@ -12,9 +12,9 @@ const SHAPES = {
 };
 
 /** The shape alone, for use next to a text label. */
-export const mark = look => s("svg", { class: `mark ${look}`, viewBox: "0 0 12 12", "aria-hidden": "true" }, SHAPES[look]());
+export const mark = style => s("svg", { class: `mark ${style}`, viewBox: "0 0 12 12", "aria-hidden": "true" }, SHAPES[style]());
 
 /** A state with its shape. */
-export function state(word, text = word) {
-    return h("span", { class: "state" }, mark(LOOKS[word] ?? "idle"), text);
+export function state(name, text = name) {
+    return h("span", { class: "state" }, mark(STATE_STYLES[name] ?? "idle"), text);
 }

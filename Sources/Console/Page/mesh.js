@@ -2,15 +2,15 @@
 
 export const nameOf = (site, node) => `${site.site}/${node.node}`;
 
-export const isOwn = (mesh, site) => site.site === mesh.self.site;
+export const isLocalSite = (mesh, site) => site.site === mesh.self.site;
 
-const isThere = node => node.state === "alive" || node.state === "suspect";
+const isReachable = node => node.state === "alive" || node.state === "suspect";
 
 /** A site's state in one word: that of its best node. */
 export function siteState(site) {
     const order = ["alive", "suspect", "unreachable", "dead", "left"];
-    const best = order.find(word => site.nodes.some(node => node.state === word)) ?? "unknown";
-    return best === "alive" && site.nodes.filter(isThere).every(node => node.draining) ? "draining" : best;
+    const best = order.find(state => site.nodes.some(node => node.state === state)) ?? "unknown";
+    return best === "alive" && site.nodes.filter(isReachable).every(node => node.draining) ? "draining" : best;
 }
 
 /** The link from this node to a site: the fastest of the links to its nodes. */
@@ -35,17 +35,17 @@ export function load(models) {
 
 /** Every model with the sites that offer it, keyed by model ID. */
 export function models(mesh) {
-    const found = new Map();
+    const byModel = new Map();
     for (const site of mesh.sites) {
         for (const model of site.models) {
-            if (!found.has(model.id)) found.set(model.id, []);
-            found.get(model.id).push({ ...model, site: site.site });
+            if (!byModel.has(model.id)) byModel.set(model.id, []);
+            byModel.get(model.id).push({ ...model, site: site.site });
         }
     }
-    return new Map([...found].sort(([a], [b]) => a.localeCompare(b)));
+    return new Map([...byModel].sort(([a], [b]) => a.localeCompare(b)));
 }
 
 const ORDER = ["running", "starting", "queued", "stopped", "maintenance", "unknown", "failed", "offline", "disconnected"];
 
 /** A model's best state across all sites. */
-export const bestState = places => ORDER.find(word => places.some(place => place.state === word)) ?? "unknown";
+export const bestState = places => ORDER.find(state => places.some(place => place.state === state)) ?? "unknown";

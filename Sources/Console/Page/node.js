@@ -15,40 +15,40 @@ export function setToken(token) {
 export const onToken = listener => listeners.add(listener);
 
 /** An error with a user-facing message. `status` is the HTTP status, or 0 if there was no response. */
-export class Refusal extends Error {
+export class ApiError extends Error {
     constructor(status, message) {
         super(message);
         this.status = status;
     }
 }
 
-async function refusal(answer) {
-    if (answer.status === 401) return new Refusal(401, "This token is not known to this node, or has expired.");
+async function errorFrom(response) {
+    if (response.status === 401) return new ApiError(401, "This token is not known to this node, or has expired.");
     let message;
     try {
-        message = (await answer.json()).error.message;
+        message = (await response.json()).error.message;
     } catch {
-        message = `The node returned HTTP ${answer.status}.`;
+        message = `The node returned HTTP ${response.status}.`;
     }
-    return new Refusal(answer.status, message);
+    return new ApiError(response.status, message);
 }
 
 /** Sends a request with the token. Throws unless the response is successful. */
 export async function call(path, { method = "GET", body, headers, signal } = {}) {
     const fields = { Authorization: `Bearer ${sessionStorage.getItem(KEY)}`, ...headers };
     if (body !== undefined) fields["Content-Type"] = "application/json";
-    let answer;
+    let response;
     try {
-        answer = await fetch(path, {
+        response = await fetch(path, {
             method, headers: fields, body: body === undefined ? undefined : JSON.stringify(body), signal, cache: "no-store",
         });
     } catch (error) {
         if (error.name === "AbortError") throw error;
-        throw new Refusal(0, "This node is not responding.");
+        throw new ApiError(0, "This node is not responding.");
     }
-    if (answer.ok) return answer;
-    const problem = await refusal(answer);
-    if (answer.status === 401) setToken(null);
+    if (response.ok) return response;
+    const problem = await errorFrom(response);
+    if (response.status === 401) setToken(null);
     throw problem;
 }
 

@@ -26,29 +26,29 @@ export function table(caption, columns, rows, { key, empty = "None.", rowClass }
 }
 
 /** A definition list. Entries with unknown values are omitted. */
-export const facts = entries => h("dl", { class: "facts" }, entries
+export const definitionList = entries => h("dl", { class: "facts" }, entries
     .filter(([, value]) => value !== null && value !== undefined && value !== false)
     .map(([term, value]) => h("div", {}, h("dt", {}, term), h("dd", {}, value))));
 
 /** A bar for a fraction from 0 to 1. The caller puts a label next to it. */
-export const bar = (share, look = "") => h("span", {
-    class: `bar ${look}`, "aria-hidden": "true", style: { "--share": Math.min(Math.max(share || 0, 0), 1) },
+export const bar = (share, variant = "") => h("span", {
+    class: `bar ${variant}`, "aria-hidden": "true", style: { "--share": Math.min(Math.max(share || 0, 0), 1) },
 });
 
 /** Busy slots out of the total. */
-export const busy = ({ running, slots, waiting }) => slots
+export const slotUsage = ({ running, slots, waiting }) => slots
     ? h("span", { class: "busy" }, bar(running / slots, running >= slots ? "full" : ""),
         `${count(running)} of ${count(slots)}${waiting ? ` + ${count(waiting)} waiting` : ""}`)
     : h("span", { class: "muted" }, "–");
 
 /** A select field whose value is part of the page URL. */
-export const choice = (label, name, options, chosen) => h("label", {}, label, h("select", { name },
+export const selectField = (label, name, options, chosen) => h("label", {}, label, h("select", { name },
     options.map(([value, text]) => h("option", { value, selected: value === chosen }, text))));
 
 export const field = (label, name, properties) => h("label", {}, label, h("input", { name, autocomplete: "off", ...properties }));
 
 /** A form whose fields become the query of the page URL. */
-export function filter(page, ...fields) {
+export function filterForm(page, ...fields) {
     const apply = form => {
         const query = new URLSearchParams([...new FormData(form)].filter(([, value]) => value)).toString();
         location.hash = query ? `${page}?${query}` : page;

@@ -1,7 +1,7 @@
 // Map layout: this node's site is at the center, the others around it in name order, at a distance that grows with
 // round-trip time. A slow link is long, and an unreachable site is at the edge.
 
-import { isOwn, linkTo } from "./mesh.js";
+import { isLocalSite, linkTo } from "./mesh.js";
 
 /** Fractions of the distance from the center to the edge. */
 const NEAREST = 0.42;
@@ -12,10 +12,10 @@ let low = Infinity;
 let high = -Infinity;
 
 /** `{ center, sites: [{ site, link, x, y }], rings: [{ milliseconds, rx, ry }] }` for a map of the given size in pixels. */
-export function places(mesh, width, height, { side, end }) {
+export function layout(mesh, width, height, { side, end }) {
     const center = { x: width / 2, y: height / 2 - end / 3 };
     const [rx, ry] = [width / 2 - side, height / 2 - end];
-    const others = mesh.sites.filter(site => !isOwn(mesh, site)).map(site => ({ site, link: linkTo(mesh, site) }));
+    const others = mesh.sites.filter(site => !isLocalSite(mesh, site)).map(site => ({ site, link: linkTo(mesh, site) }));
     const measured = others.map(other => other.link.milliseconds).filter(milliseconds => milliseconds > 0);
     if (measured.length) {
         low = Math.min(low, Math.floor(Math.log10(Math.min(...measured))));

@@ -1,16 +1,16 @@
 // Request page: a timeline of attempts and the routing candidates.
 
 import { h } from "./dom.js";
-import { count, span, utc } from "./format.js";
+import { count, duration, utc } from "./format.js";
 import { candidates } from "./model.js";
 import { read } from "./node.js";
-import { facts, link, section } from "./parts.js";
+import { definitionList, link, section } from "./parts.js";
 import { outcome } from "./requests.js";
 import { modelLink, siteLink } from "./troubles.js";
-import { LOOKS, REASONS, outcomeKind } from "./words.js";
+import { REASONS, STATE_STYLES, outcomeKind } from "./words.js";
 
 /** The steps of a receipt's decision, each with its target. */
-function tries(decision) {
+function attempts(decision) {
     let { places } = decision;
     return decision.steps.map(step => {
         places = step.places ?? places;
@@ -19,22 +19,22 @@ function tries(decision) {
     });
 }
 
-const ENDS = { clientGone: "The client disconnected", outrun: "Another attempt was faster", refused: "The site was full" };
-const sentence = text => text[0].toUpperCase() + text.slice(1);
+const ATTEMPT_RESULTS = { clientGone: "The client disconnected", outrun: "Another attempt was faster", refused: "The site was full" };
+const capitalize = text => text[0].toUpperCase() + text.slice(1);
 
 function timeline(decision) {
-    const steps = tries(decision);
-    const whole = Math.max(...steps.map(step => step.afterSeconds + step.tookSeconds), 0.001);
-    const share = seconds => `${100 * seconds / whole}%`;
+    const steps = attempts(decision);
+    const totalSeconds = Math.max(...steps.map(step => step.afterSeconds + step.tookSeconds), 0.001);
+    const share = seconds => `${100 * seconds / totalSeconds}%`;
     return h("ol", { class: "timeline" }, steps.map(step => h("li", {},
         h("strong", {}, step.place),
         h("span", { class: "track", "aria-hidden": "true" }, h("span", {
-            class: LOOKS[outcomeKind(step.ended)] ?? "idle",
+            class: STATE_STYLES[outcomeKind(step.ended)] ?? "idle",
             style: { left: share(step.afterSeconds), width: `max(${share(step.tookSeconds)}, 3px)` },
         })),
-        h("p", {}, `${step.afterSeconds > 0.0005 ? `${span(step.afterSeconds)} later` : "Immediately"}: `
+        h("p", {}, `${step.afterSeconds > 0.0005 ? `${duration(step.afterSeconds)} later` : "Immediately"}: `
             + `${REASONS[step.reason] ?? "no candidates remained"}. `
-            + (step.ended && `${ENDS[step.ended] ?? sentence(step.ended)}, after ${span(step.tookSeconds)}.`)))));
+            + (step.ended && `${ATTEMPT_RESULTS[step.ended] ?? capitalize(step.ended)}, after ${duration(step.tookSeconds)}.`)))));
 }
 
 export const request = {
@@ -42,10 +42,10 @@ export const request = {
     load: ({ name }) => read(`/mesh/receipts/${encodeURIComponent(name)}`),
     view(receipt, { name }) {
         if (!receipt) return h("h1", { tabindex: -1 }, "Request");
-        const chosen = receipt.decision && tries(receipt.decision)[0]?.place.split("/");
+        const chosen = receipt.decision && attempts(receipt.decision)[0]?.place.split("/");
         return [
             h("h1", { tabindex: -1 }, `Request for ${receipt.model}`),
-            facts([
+            definitionList([
                 ["Outcome", outcome(receipt.outcome)],
                 ["Received", utc(receipt.at)], ["User", receipt.user], ["Entry node", receipt.entry],
                 ["Ran at", receipt.site && link(siteLink(receipt.site), receipt.site)],

@@ -5,9 +5,9 @@ import { DASH, clock, count } from "./format.js";
 import { latestFirst } from "./known.js";
 import { state } from "./marks.js";
 import { read, withQuery } from "./node.js";
-import { choice, field, filter, link, table } from "./parts.js";
+import { field, filterForm, link, selectField, table } from "./parts.js";
 import { modelLink, siteLink } from "./troubles.js";
-import { BRIEFLY, OUTCOMES, outcomeKind } from "./words.js";
+import { OUTCOMES, SHORT_REASONS, outcomeKind } from "./words.js";
 
 export const requestLink = request => `#/request/${encodeURIComponent(request.requestId)}`;
 
@@ -17,16 +17,16 @@ export function outcome(text) {
 }
 
 export const requestTable = receipts => table("Requests, the latest first", [
-    { title: "Time, UTC", cell: one => link(requestLink(one), clock(one.at)) },
-    { title: "Outcome", isWide: true, cell: one => outcome(one.outcome) },
-    { title: "Model", cell: one => link(modelLink(one.model), one.model) },
-    { title: "Site", cell: one => one.site ? link(siteLink(one.site), one.site) : DASH },
-    { title: "Routing reason", cell: one => BRIEFLY[one.reason] ?? DASH },
-    { title: "Attempts", isNumber: true, cell: one => count(one.tries) },
-    { title: "User", cell: one => one.user ?? DASH },
-], receipts.toSorted(latestFirst), { key: one => one.requestId, empty: "None." });
+    { title: "Time, UTC", cell: receipt => link(requestLink(receipt), clock(receipt.at)) },
+    { title: "Outcome", isWide: true, cell: receipt => outcome(receipt.outcome) },
+    { title: "Model", cell: receipt => link(modelLink(receipt.model), receipt.model) },
+    { title: "Site", cell: receipt => receipt.site ? link(siteLink(receipt.site), receipt.site) : DASH },
+    { title: "Routing reason", cell: receipt => SHORT_REASONS[receipt.reason] ?? DASH },
+    { title: "Attempts", isNumber: true, cell: receipt => count(receipt.tries) },
+    { title: "User", cell: receipt => receipt.user ?? DASH },
+], receipts.toSorted(latestFirst), { key: receipt => receipt.requestId, empty: "None." });
 
-const options = words => [["", "any"], ...Object.entries(words)];
+const options = labels => [["", "any"], ...Object.entries(labels)];
 
 const SINCE = [["", "the beginning"], ["15m", "15 minutes"], ["1h", "an hour"], ["24h", "a day"], ["7d", "a week"]];
 
@@ -40,12 +40,12 @@ export const requests = {
             h("h1", { tabindex: -1 }, "Requests"),
             h("p", { class: "lead" },
                 "Requests received by this node. Those with errors are retained longer; of the others, only the most recent."),
-            filter("#/requests",
+            filterForm("#/requests",
                 field("Model", "model", { value: value("model") }),
                 field("Attempted site", "site", { value: value("site") }),
-                choice("Routing reason", "reason", options(BRIEFLY), value("reason")),
-                choice("Outcome", "outcome", options(OUTCOMES), value("outcome")),
-                choice("Since", "since", SINCE, value("since"))),
+                selectField("Routing reason", "reason", options(SHORT_REASONS), value("reason")),
+                selectField("Outcome", "outcome", options(OUTCOMES), value("outcome")),
+                selectField("Since", "since", SINCE, value("since"))),
             data && requestTable(data.receipts),
         ];
     },

@@ -3,16 +3,16 @@
  * `EventSource` cannot send a token.
  * (WHATWG HTML, 9.2.6.)
  */
-export async function* events(answer) {
-    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
-    let held = "";
+export async function* events(response) {
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    let partialLine = "";
     let event = { data: [] };
     try {
         while (true) {
             const { value, done } = await reader.read();
             if (done) return;
-            const lines = (held + value).split(/\r?\n/);
-            held = lines.pop();
+            const lines = (partialLine + value).split(/\r?\n/);
+            partialLine = lines.pop();
             for (const line of lines) {
                 if (line === "") {
                     if (!event.data.length) continue;

@@ -1,10 +1,10 @@
 // Usage page: consumption and remaining quotas.
 
 import { h } from "./dom.js";
-import { columns } from "./chart.js";
-import { count, many, short, span } from "./format.js";
+import { columnChart } from "./chart.js";
+import { compact, count, duration, plural } from "./format.js";
 import { read, withQuery } from "./node.js";
-import { bar, choice, filter, section, table } from "./parts.js";
+import { bar, filterForm, section, selectField, table } from "./parts.js";
 
 const BY = [["user", "User"], ["model", "Model"], ["site", "Serving site"], ["project", "Project"], ["institution", "Institution"],
     ["key", "API key"], ["peer", "Other node"]];
@@ -12,20 +12,20 @@ const SINCE = [["24h", "a day"], ["7d", "a week"], ["30d", "30 days"]];
 const SCOPE = [["entered", "arrived at this node"], ["served", "ran at this node"]];
 
 const tokens = row => row.inputTokens + row.outputTokens;
-const sum = (rows, of) => rows.reduce((total, row) => total + of(row), 0);
+const sum = (rows, value) => rows.reduce((total, row) => total + value(row), 0);
 
-const inOrder = days => days
+const dailyTokens = days => days
     .toSorted((a, b) => a.day.localeCompare(b.day)).map(row => ({ name: row.day.slice(5), value: tokens(row) }));
 
 function limits(quotas) {
     const used = quota => quota.limit ? 1 - quota.remaining / quota.limit : 1;
     return table("Limits, most used first", [
         { title: "Subject", cell: quota => quota.subject || quota.rule },
-        { title: "Limit", cell: quota => `${short(quota.limit)} ${quota.unit}, ${quota.window}` },
+        { title: "Limit", cell: quota => `${compact(quota.limit)} ${quota.unit}, ${quota.window}` },
         { title: "Used", cell: quota => h("span", { class: "busy" },
             bar(used(quota), quota.remaining <= 0 ? "full" : ""), `${Math.round(used(quota) * 100)} %`) },
         { title: "Remaining", isNumber: true, cell: quota => count(quota.remaining) },
-        { title: "Resets", isNumber: true, cell: quota => quota.resetSeconds ? `in ${span(quota.resetSeconds)}` : "now" },
+        { title: "Resets", isNumber: true, cell: quota => quota.resetSeconds ? `in ${duration(quota.resetSeconds)}` : "now" },
         { title: "Rule", cell: quota => quota.rule },
     ], quotas, {
         key: quota => [quota.rule, quota.subject, quota.unit, quota.window].join(" "),
@@ -47,17 +47,17 @@ export const usage = {
     },
     view(data, { query }) {
         const by = query.get("by") ?? "user";
-        const most = Math.max(...data?.rows.map(tokens) ?? [], 1);
+        const max = Math.max(...data?.rows.map(tokens) ?? [], 1);
         return [
             h("h1", { tabindex: -1 }, "Usage"),
-            filter("#/usage", choice("By", "by", BY, by), choice("Since", "since", SINCE, query.get("since") ?? "7d"),
-                choice("Requests that", "scope", SCOPE, query.get("scope") ?? "entered")),
+            filterForm("#/usage", selectField("By", "by", BY, by), selectField("Since", "since", SINCE, query.get("since") ?? "7d"),
+                selectField("Requests that", "scope", SCOPE, query.get("scope") ?? "entered")),
             data && [
-                h("p", { class: "lead" }, `${many(sum(data.days, row => row.requests), "request")}, ${short(sum(data.days, tokens))} tokens`),
-                data.days.length > 1 && section("Tokens per day", columns(inOrder(data.days), "tokens")),
+                h("p", { class: "lead" }, `${plural(sum(data.days, row => row.requests), "request")}, ${compact(sum(data.days, tokens))} tokens`),
+                data.days.length > 1 && section("Tokens per day", columnChart(dailyTokens(data.days), "tokens")),
                 section("Top usage", table("Usage, the most tokens first", [
-                    { title: BY.find(([word]) => word === by)?.[1] ?? by, cell: row => row[by] || "none" },
-                    { title: "Tokens", cell: row => h("span", { class: "busy" }, bar(tokens(row) / most), short(tokens(row))) },
+                    { title: BY.find(([name]) => name === by)?.[1] ?? by, cell: row => row[by] || "none" },
+                    { title: "Tokens", cell: row => h("span", { class: "busy" }, bar(tokens(row) / max), compact(tokens(row))) },
                     { title: "Input", isNumber: true, cell: row => count(row.inputTokens) },
                     { title: "Cached input", isNumber: true, cell: row => count(row.cachedTokens) },
                     { title: "Output", isNumber: true, cell: row => count(row.outputTokens) },

@@ -15,7 +15,7 @@ export const REASONS = {
 };
 
 /** Short forms of the reasons, for lists. */
-export const BRIEFLY = {
+export const SHORT_REASONS = {
     home: "free local slot", affinity: "prompt in its cache", spill: "earliest start", only: "only candidate",
     failover: "failover", bounce: "previous site full", direct: "node unavailable", continued: "took over a stream",
     pinned: "named by request or policy", hedged: "hedged request",
@@ -29,7 +29,7 @@ export const OUTCOMES = {
 export const outcomeKind = outcome => outcome.split(":", 1)[0];
 
 /** The style of each state. Shape and colour carry the same information. */
-export const LOOKS = {
+export const STATE_STYLES = {
     alive: "good", running: "good", up: "good", answered: "good", refused: "idle", outrun: "idle", retried: "idle",
     suspect: "doubt", starting: "begins", queued: "begins", draining: "doubt", maintenance: "idle", stopped: "idle",
     left: "idle", unknown: "idle", clientGone: "idle", interrupted: "bad",
