@@ -33,53 +33,54 @@ extension BatchesCapability {
     }
 
     /// `/v1/batches`: lists the caller's batches on this node, or creates one.
-    package func batches(_ call: HTTPCall) async throws(APIError) {
+    func batches(_ call: HTTPCall) async throws(APIError) {
         let manager = try requireManager()
         guard call.exchange.request.head.method == .post else {
             let requester = api.requester(call)
             let page = try ListPage(call, defaultLimit: 20, maxLimit: 100)
-            let own = manager.all.filter { requester.owns($0.manifest.owner) }
+            let jobs = manager.all.filter { requester.owns($0.manifest.owner) }
                 .sorted { ($0.manifest.createdAt, $0.id) < ($1.manifest.createdAt, $1.id) }
-            return await call.json(try page.json(own, id: \.id) { $0.write(to: &$1) })
+            return await call.json(try page.json(jobs, id: \.id) { $0.write(to: &$1) })
         }
-        let body = try await call.body(limit: CreateBatchRequest.bytesAllowed)
-        let order = try CreateBatchRequest(body)
-        let job = try await begin(try manifest(of: order, call), call, manager) { (manifest) throws(APIError) in
-            try await self.make(manifest, of: order, call, manager)
+        let body = try await call.body(limit: CreateBatchRequest.maxBytes)
+        let request = try CreateBatchRequest(body)
+        let job = try await createBatch(try manifest(of: request, call), call, manager) { (manifest) throws(APIError) in
+            try await self.storeBatch(manifest, of: request, call, manager)
         }
         await call.json(JSONWriter.text(job.write))
     }
 
     /// Creates a batch and starts it.
     ///
-    /// - Parameter make: writes the batch and its input to disk.
-    func begin(
+    /// - Parameter writeToDisk: stores the batch and its input.
+    func createBatch(
         _ manifest: BatchManifest, _ call: HTTPCall, _ manager: BatchManager,
-        make: (BatchManifest) async throws(APIError) -> Void
+        writeToDisk: (BatchManifest) async throws(APIError) -> Void
     ) async throws(APIError) -> BatchJob {
         let job = BatchJob(manifest, BatchState(), api.keys)
         if let oldest = try manager.reserve(job.manifest) { await manager.remove(oldest) }
         do throws(APIError) {
-            try await stored { () async throws(StorageError) in try await manager.files.checkRoom(1, of: job.manifest.owner)
+            do throws(StorageError) { try await manager.files.checkSpace(1, of: manifest.owner) } catch {
+                throw APIError(error)
             }
-            try await make(job.manifest)
+            try await writeToDisk(manifest)
         } catch {
             manager.release(job.manifest)
             throw error
         }
         manager.add(job)
-        manager.work(on: job, api)
+        manager.run(job, api)
         return job
     }
 
     func requireManager() throws(APIError) -> BatchManager {
-        guard let manager = self.manager else {
+        guard let manager else {
             throw APIError(404, code: "no_batches", "files and batches are disabled at this site")
         }
         return manager
     }
 
-    func manifest(of order: CreateBatchRequest, _ call: HTTPCall) throws(APIError) -> BatchManifest {
+    func manifest(of request: CreateBatchRequest, _ call: HTTPCall) throws(APIError) -> BatchManifest {
         guard let caller = call.caller, let identity = try? JSONEncoder().encode(caller.user.identity) else {
             throw APIError(401, code: "missing_token", "this route needs a token")
         }
@@ -92,19 +93,20 @@ extension BatchesCapability {
         let owner = ResourceOwner(
             subject: caller.user.identity.subject, username: caller.user.identity.username, proof: api.proof(call, id))
         var manifest = BatchManifest(
-            id: "\(id)", owner: owner, identity: String(decoding: identity, as: UTF8.self), endpoint: "\(order.route.path)",
-            inputFile: order.file, window: order.window, windowSeconds: order.windowSeconds, createdAt: wallSeconds(),
-            output: BatchManifest.Product(id: "\(output)", proof: api.proof(call, output)),
-            errors: BatchManifest.Product(id: "\(errors)", proof: api.proof(call, errors)))
+            id: "\(id)", owner: owner, identity: String(decoding: identity, as: UTF8.self),
+            endpoint: "\(request.route.path)",
+            inputFile: request.file, window: request.window, windowSeconds: request.windowSeconds, createdAt: wallSeconds(),
+            output: BatchManifest.ResultFile(id: "\(output)", proof: api.proof(call, output)),
+            errors: BatchManifest.ResultFile(id: "\(errors)", proof: api.proof(call, errors)))
         manifest.key = caller.key?.id
         manifest.token = caller.token?.hex
-        manifest.metadata = order.metadata
-        manifest.outputSeconds = order.outputSeconds
-        let held: [(String, HTTPFieldName)] = [
+        manifest.metadata = request.metadata
+        manifest.outputSeconds = request.outputSeconds
+        let forwardedFields: [(String, HTTPFieldName)] = [
             ("OpenAI-Project", .openAIProject), ("Mesh-Site", .meshSite), ("Mesh-Require", .meshRequire),
             ("Mesh-Data-Class", .meshDataClass),
         ]
-        for (name, field) in held {
+        for (name, field) in forwardedFields {
             let values = call.exchange.texts(field)
             if !values.isEmpty { manifest.fields[name] = values.joined(separator: ", ") }
         }
@@ -114,7 +116,7 @@ extension BatchesCapability {
     // MARK: Single batch
 
     /// `/v1/batches/{id}` and `/v1/batches/{id}/cancel`.
-    package func batch(_ call: HTTPCall) async throws(APIError) {
+    func batch(_ call: HTTPCall) async throws(APIError) {
         let parts = call.path.dropFirst("/v1/batches/".count)
             .split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         let verb: StoredObjectQuery.Verb
@@ -133,16 +135,16 @@ extension BatchesCapability {
     }
 
     /// Handles a query about a batch stored on this node.
-    func answerOnBatch(_ question: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
+    func answerOnBatch(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        guard let job = self.manager?.find(question.id), requester.owns(job.manifest.owner) else {
-            if self.manager?.isLoaded == false {
+        guard let job = manager?.find(query.id), requester.owns(job.manifest.owner) else {
+            if manager?.isLoaded == false {
                 return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
             }
-            return .refusal(404, "batch_not_found", "you have no batch \(question.id): it does not exist or has expired")
+            return .refusal(404, "batch_not_found", "you have no batch \(query.id): it does not exist or has expired")
         }
-        switch question.verb {
+        switch query.verb {
         case .read: break
         case .cancel:
             guard job.cancel(now: wallSeconds()) else {
@@ -150,30 +152,30 @@ extension BatchesCapability {
                     400, "batch_has_ended", "cannot cancel a batch with the status '\(job.state.status.rawValue)'")
             }
             // Persist now, so that a crash cannot undo the cancellation. If this fails, the batch's worker writes it shortly after.
-            try? await self.manager?.store.write(question.id, job.state)
+            try? await manager?.store.write(query.id, job.state)
         case .delete:
             guard job.state.status.isFinal else {
                 return .refusal(400, "batch_has_not_ended", "only a batch that has ended can be deleted: cancel it first")
             }
-            await self.manager?.remove(job)
+            await manager?.remove(job)
             return MeshResponse(
-                200, "application/json", Array(#"{"id":"\#(question.id)","object":"batch","deleted":true}"#.utf8))
+                200, "application/json", Array(#"{"id":"\#(query.id)","object":"batch","deleted":true}"#.utf8))
         default: return .refusal(400, "bad_question", "a batch can be read, cancelled and deleted")
         }
         return MeshResponse(200, "application/json", Array(JSONWriter.text(job.write).utf8))
     }
-}
 
-extension BatchesCapability {
+    // MARK: Input
+
     /// Lifetime of a temporary copy, in case a crash leaves it behind.
-    private static let copySeconds: UInt64 = 86_400
+    private static let copyLifetimeSeconds: UInt64 = 86_400
 
     /// Creates a batch on disk from its input file.
-    func make(
-        _ manifest: BatchManifest, of order: CreateBatchRequest, _ call: HTTPCall, _ manager: BatchManager
+    func storeBatch(
+        _ manifest: BatchManifest, of request: CreateBatchRequest, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) {
-        let (input, isCopy) = try await input(of: order, for: manifest.owner, call, manager)
-        do throws(StorageError) { try await manager.store.make(manifest, of: input) } catch {
+        let (input, isCopy) = try await input(of: request, for: manifest.owner, call, manager)
+        do throws(StorageError) { try await manager.store.create(manifest, of: input) } catch {
             if isCopy { await manager.files.delete(input) }
             throw APIError(error)
         }
@@ -184,58 +186,55 @@ extension BatchesCapability {
     ///
     /// - Parameter owner: the user whose storage a copy counts against.
     private func input(
-        of order: CreateBatchRequest, for owner: ResourceOwner, _ call: HTTPCall, _ manager: BatchManager
+        of request: CreateBatchRequest, for owner: ResourceOwner, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) -> (id: String, isCopy: Bool) {
-        let id = try fileID(order.file)
+        let id = try fileID(request.file)
         let metadata = try await fetchMetadata(of: id, call)
         guard metadata["purpose"]?.text == "batch", case .integer(let bytes)? = metadata["bytes"] else {
-            throw APIError(
-                400, code: "invalid_parameter", parameter: "input_file_id",
-                "\(id) was not uploaded with the purpose `batch`, so its lines were not validated")
+            throw .invalidParameter(
+                "input_file_id", "\(id) was not uploaded with the purpose `batch`, so its lines were not validated")
         }
         if id.storingNode == router.me { return ("\(id)", false) }
         let copy = StoredObjectID(.file, at: router.me)
-        try await storeFile(copy, for: owner, manager) { (file) throws(APIError) in
+        try await storeTemporaryFile(copy, for: owner, manager) { (file) throws(APIError) in
             try await self.fetch(id, bytes: Int(bytes), to: file, manager, call)
         }
         return ("\(copy)", true)
     }
 
     /// Creates a batch from inline input.
-    func make(
+    func storeBatch(
         _ manifest: BatchManifest, ofLines lines: [UInt8], in id: StoredObjectID, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) {
-        try await storeFile(id, for: manifest.owner, manager) { (file) throws(APIError) in
-            for start in stride(from: 0, to: lines.count, by: Self.pieceBytes) {
+        try await storeTemporaryFile(id, for: manifest.owner, manager) { (file) throws(APIError) in
+            for start in stride(from: 0, to: lines.count, by: Self.chunkBytes) {
                 try await self.write(
-                    Array(lines[start..<min(start + Self.pieceBytes, lines.count)]), to: file, manager, call)
+                    Array(lines[start..<min(start + Self.chunkBytes, lines.count)]), to: file, manager, call)
             }
         }
-        do throws(APIError) {
-            try await stored { () async throws(StorageError) in try await manager.store.make(manifest, of: "\(id)") }
-        } catch {
+        do throws(StorageError) { try await manager.store.create(manifest, of: "\(id)") } catch {
             await manager.files.delete("\(id)")
-            throw error
+            throw APIError(error)
         }
         await manager.files.delete("\(id)")
     }
 
     /// Stores a temporary file to create a batch from.
-    private func storeFile(
+    private func storeTemporaryFile(
         _ id: StoredObjectID, for owner: ResourceOwner, _ manager: BatchManager,
         fill: (StoredFile) async throws(APIError) -> Void
     ) async throws(APIError) {
         let copy = StoredFile(
             id: "\(id)", owner: owner, name: "", purpose: StoredFile.copyPurpose, createdAt: wallSeconds(),
-            expiresAt: wallSeconds() + Self.copySeconds, bytes: 0)
-        try await stored { () async throws(StorageError) in
-            try await manager.files.begin(copy.id, of: copy.owner, isCopy: true)
+            expiresAt: wallSeconds() + Self.copyLifetimeSeconds, bytes: 0)
+        do throws(StorageError) { try await manager.files.begin(copy.id, of: owner, isCopy: true) } catch {
+            throw APIError(error)
         }
         do throws(APIError) {
             try await fill(copy)
-            _ = try await stored { () async throws(StorageError) in try await manager.files.finish(copy) }
+            do throws(StorageError) { _ = try await manager.files.finish(copy) } catch { throw APIError(error) }
         } catch {
-            await manager.files.giveUp(copy.id, of: copy.owner)
+            await manager.files.abort(copy.id, of: copy.owner)
             throw error
         }
     }
@@ -243,22 +242,15 @@ extension BatchesCapability {
     private func fetch(
         _ id: StoredObjectID, bytes: Int, to copy: StoredFile, _ manager: BatchManager, _ call: HTTPCall
     ) async throws(APIError) {
-        var at = 0
-        while at < bytes {
-            let piece = try await content(of: id, at..<min(at + Self.pieceBytes, bytes), call)
-            guard !piece.isEmpty else {
+        var offset = 0
+        while offset < bytes {
+            let chunk = try await content(of: id, offset..<min(offset + Self.chunkBytes, bytes), call)
+            guard !chunk.isEmpty else {
                 throw APIError(502, type: "server_error", code: "keeper_failed", "\(id) is shorter than its recorded size")
             }
-            try await write(piece, to: copy, manager, call)
-            at += piece.count
+            try await write(chunk, to: copy, manager, call)
+            offset += chunk.count
         }
-    }
-
-    /// Runs a storage operation and converts its failure to an API error.
-    package func stored<Value: Sendable>(
-        _ body: () async throws(StorageError) -> Value
-    ) async throws(APIError) -> Value {
-        do throws(StorageError) { return try await body() } catch { throw APIError(error) }
     }
 }
 

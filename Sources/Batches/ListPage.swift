@@ -15,11 +15,10 @@ struct ListPage {
         after = exchange.query("after").flatMap { $0.isEmpty ? nil : $0 }
         let order = exchange.query("order") ?? "desc"
         guard let limit = Int(exchange.query("limit") ?? "\(defaultLimit)"), (1...maxLimit).contains(limit) else {
-            throw APIError(
-                400, code: "invalid_parameter", parameter: "limit", "`limit` must be a number from 1 to \(maxLimit)")
+            throw .invalidParameter("limit", "`limit` must be a number from 1 to \(maxLimit)")
         }
         guard order == "asc" || order == "desc" else {
-            throw APIError(400, code: "invalid_parameter", parameter: "order", "`order` must be asc or desc")
+            throw .invalidParameter("order", "`order` must be asc or desc")
         }
         self.limit = limit
         isDescending = order == "desc"
@@ -36,15 +35,14 @@ struct ListPage {
         var rest = (isDescending ? items.reversed() : items)[...]
         if let after {
             guard let index = rest.firstIndex(where: { id($0) == after }) else {
-                throw APIError(
-                    400, code: "invalid_parameter", parameter: "after", "`after` does not match any id in the list")
+                throw .invalidParameter("after", "`after` does not match any id in the list")
             }
             rest = rest[(index + 1)...]
         }
         let page = rest.prefix(limit)
         return JSONWriter.object { root in
             root.field("object", "list")
-            root.array("data") { list in for thing in page { write(thing, &list) } }
+            root.array("data") { list in for item in page { write(item, &list) } }
             root.field("first_id", page.first.map(id))
             root.field("last_id", page.last.map(id))
             root.field("has_more", rest.count > page.count)

@@ -1,6 +1,5 @@
 import API
 import Base
-import Gossip
 import Host
 import NodeCore
 import Routing
@@ -57,11 +56,11 @@ extension BatchesCapability {
         let manager = try requireManager()
         guard call.exchange.request.head.method == .post else {
             let requester = api.requester(call)
-            let own = manager.all.filter {
+            let jobs = manager.all.filter {
                 requester.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint
             }
             .sorted { ($0.manifest.createdAt, $0.id) > ($1.manifest.createdAt, $1.id) }
-            return await call.json(try MessageBatchPage(call).json(own))
+            return await call.json(try MessageBatchPage(call).json(jobs))
         }
         let body: Range<Int>
         do throws(HTTPSyntaxError) { body = try await call.readBody(limit: api.settings.bodyLimit) } catch {
@@ -77,8 +76,8 @@ extension BatchesCapability {
         if let fault = lines.models.compactMap({ api.fault(of: $0, for: planned) }).first {
             throw APIError(400, code: fault.code, parameter: "model", fault.message)
         }
-        let job = try await begin(manifest, call, manager) { (manifest) throws(APIError) in
-            try await self.make(manifest, ofLines: lines.text, in: file, call, manager)
+        let job = try await createBatch(manifest, call, manager) { (manifest) throws(APIError) in
+            try await self.storeBatch(manifest, ofLines: lines.text, in: file, call, manager)
         }
         await call.json(MessageBatch(job).json)
     }
@@ -127,26 +126,26 @@ extension BatchesCapability {
             guard let bytes = try await fetchMetadata(of: id, call)["bytes"]?.integer else {
                 throw APIError(502, type: "server_error", code: "keeper_failed", "the file \(id) has no length")
             }
-            for start in stride(from: 0, to: bytes, by: Self.pieceBytes) {
-                let piece = try await content(of: id, start..<min(start + Self.pieceBytes, bytes), call)
+            for start in stride(from: 0, to: bytes, by: Self.chunkBytes) {
+                let chunk = try await content(of: id, start..<min(start + Self.chunkBytes, bytes), call)
                 var results: [UInt8] = []
                 var lineStart = 0
-                rest += piece
+                rest += chunk
                 while let end = rest[lineStart...].firstIndex(of: 10) {
                     results += MessageBatch.result(Array(rest[lineStart..<end]))
                     lineStart = end + 1
                 }
                 rest.removeFirst(lineStart)
                 // Send the head only after reading the first chunk, so that a read failure still gets an error status.
-                if !exchange.isHeadCommitted { beginResults(call) }
+                if !exchange.isHeadCommitted { sendResultsHead(call) }
                 guard (try? await exchange.write(array: results)) != nil else { return }
             }
         }
-        if !exchange.isHeadCommitted { beginResults(call) }
+        if !exchange.isHeadCommitted { sendResultsHead(call) }
         try? await exchange.finishResponse()
     }
 
-    private func beginResults(_ call: HTTPCall) {
+    private func sendResultsHead(_ call: HTTPCall) {
         call.exchange.startResponse(200)
         call.exchange.field("Content-Type", "application/x-jsonl")
         call.exchange.field("Cache-Control", "no-store")
@@ -166,25 +165,22 @@ struct MessageBatchPage {
         after = call.exchange.query("after_id")
         before = call.exchange.query("before_id")
         guard let limit = Int(call.exchange.query("limit") ?? "20"), (1...Self.maxLimit).contains(limit) else {
-            throw APIError(
-                400, code: "invalid_parameter", parameter: "limit", "`limit` must be a number from 1 to \(Self.maxLimit)")
+            throw .invalidParameter("limit", "`limit` must be a number from 1 to \(Self.maxLimit)")
         }
         self.limit = limit
     }
 
     /// - Parameter jobs: sorted newest first.
     func json(_ jobs: [BatchJob]) throws(APIError) -> String {
-        func place(_ name: String, _ id: String) throws(APIError) -> Int {
+        func position(_ name: String, _ id: String) throws(APIError) -> Int {
             guard let index = jobs.firstIndex(where: { $0.id == id }) else {
-                throw APIError(
-                    400, code: "invalid_parameter", parameter: name,
-                    "`\(name)`: no batch of yours has the id \(id.prefix(200))")
+                throw .invalidParameter(name, "`\(name)`: no batch of yours has the id \(id.prefix(200))")
             }
             return index
         }
         var rest = jobs[...]
-        if let after { rest = rest[(try place("after_id", after) + 1)...] }
-        if let before { rest = rest.prefix(upTo: max(rest.startIndex, try place("before_id", before))) }
+        if let after { rest = rest[(try position("after_id", after) + 1)...] }
+        if let before { rest = rest.prefix(upTo: max(rest.startIndex, try position("before_id", before))) }
         let page = before == nil ? rest.prefix(limit) : rest.suffix(limit)
         return JSONWriter.object { root in
             root.array("data") { list in for job in page { list.value(json: MessageBatch(job).json) } }

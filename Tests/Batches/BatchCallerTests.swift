@@ -13,7 +13,7 @@ private let day: UInt64 = 86_400
 private let me = NodeID(site: "argonne", node: "a1")
 private let token = SHA256Digest.of("the token ci")
 
-/// What each line of a batch is checked by.
+/// The authorization check that runs before each line of a batch.
 @Suite struct BatchCallerTests {
     private let folder = FileManager.default.temporaryDirectory.path + "/callers-\(UInt64.random(in: 0 ... .max))"
 
@@ -37,7 +37,7 @@ private let token = SHA256Digest.of("the token ci")
         return manifest
     }
 
-    /// The code of an error; nil: the line may be sent.
+    /// The error code; nil if the line may be sent.
     private func code(_ job: BatchJob, _ keys: KeyStore, at time: UInt64 = now) -> String? {
         do throws(APIError) {
             _ = try job.caller(keys, at: me, nowSeconds: time)
@@ -45,26 +45,27 @@ private let token = SHA256Digest.of("the token ci")
         } catch { return error.code }
     }
 
-    @Test func aBatchEndsWithItsStaticToken() throws {
+    @Test func failsWhenItsStaticTokenIsRemovedOrReplaced() throws {
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let robot = UserIdentity(staticToken: "ci")
-        let (present, replaced, gone) = (try keys(), try keys(token: SHA256Digest.of("another")), try keys(token: nil))
-        let made = try manifest(of: robot, by: token)
-        #expect(code(BatchJob(made, BatchState(), present), present) == nil)
-        #expect(code(BatchJob(made, BatchState(), replaced), replaced) == "key_owner_gone")
-        #expect(code(BatchJob(made, BatchState(), gone), gone) == "key_owner_gone")
-        // Release ce80511 did not write the token down: it is the one that is there at the next start, and stays it.
+        let (present, replaced, removed) = (try keys(), try keys(token: SHA256Digest.of("another")), try keys(token: nil))
+        let withToken = try manifest(of: robot, by: token)
+        #expect(code(BatchJob(withToken, BatchState(), present), present) == nil)
+        #expect(code(BatchJob(withToken, BatchState(), replaced), replaced) == "key_owner_gone")
+        #expect(code(BatchJob(withToken, BatchState(), removed), removed) == "key_owner_gone")
+        // Release ce80511 did not store the token, so the one configured at the next start is adopted for good.
         let old = BatchJob(try manifest(of: robot), BatchState(), present)
         #expect(code(old, present) == nil)
         #expect(old.refreshCreator())
         #expect(code(BatchJob(old.manifest, old.state, replaced), replaced) == "key_owner_gone")
-        // One that another node has left waits until this node has the token.
-        let left = BatchJob(try manifest(of: robot, by: token, at: NodeID(site: "argonne", node: "a2")), BatchState(), gone)
-        #expect(code(left, gone) == LineVerdict.waitingForCreatorCode)
-        #expect(code(left, present) == nil && code(left, replaced) == "key_owner_gone")
+        // A batch transferred from another node waits until this node has the token.
+        let transferred = BatchJob(
+            try manifest(of: robot, by: token, at: NodeID(site: "argonne", node: "a2")), BatchState(), removed)
+        #expect(code(transferred, removed) == LineVerdict.waitingForCreatorCode)
+        #expect(code(transferred, present) == nil && code(transferred, replaced) == "key_owner_gone")
     }
 
-    @Test func aBatchEndsWithItsMakersRole() throws {
+    @Test func failsWhenItsCreatorLosesTheRole() throws {
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let keys = try keys(RoleRules(user: AccessRule(groups: ["g1"])))
         var alice = UserIdentity(subject: "9c8f", username: "alice@anl.gov", groups: ["g1"], authenticatedAt: now)
@@ -75,17 +76,17 @@ private let token = SHA256Digest.of("the token ci")
         #expect(code(job, keys) == "access_denied")
         // A restart does not bring the group back.
         #expect(job.refreshCreator() && !job.refreshCreator())
-        let again = try self.keys(RoleRules(user: AccessRule(groups: ["g1"])))
-        #expect(code(BatchJob(job.manifest, job.state, again), again) == "access_denied")
+        let restarted = try self.keys(RoleRules(user: AccessRule(groups: ["g1"])))
+        #expect(code(BatchJob(job.manifest, job.state, restarted), restarted) == "access_denied")
     }
 
-    @Test func aBatchWaitsForAMakerWhoWasNotSeenForLong() throws {
+    @Test func waitsWhileItsCreatorsLoginIsTooOld() throws {
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let keys = try keys(RoleRules(user: AccessRule(authenticatedWithinSeconds: 40 * day)))
         var alice = UserIdentity(subject: "9c8f", username: "alice@anl.gov", authenticatedAt: now - 20 * day)
         let job = BatchJob(try manifest(of: alice), BatchState(), keys)
         #expect(code(job, keys, at: now + 20 * day - 1) == nil)
-        // The role wants a newer login.
+        // The role requires a more recent login.
         #expect(code(job, keys, at: now + 21 * day) == LineVerdict.waitingForCreatorCode)
         alice.authenticatedAt = now + 21 * day
         keys.recordIdentity(alice, nowSeconds: now + 21 * day)
@@ -96,7 +97,7 @@ private let token = SHA256Digest.of("the token ci")
                 == .pause(60))
     }
 
-    @Test func manyRequestsAtOncePassNoLimit() async throws {
+    @Test func concurrentReservationsRespectTheLimit() async throws {
         defer { try? FileManager.default.removeItem(atPath: folder) }
         try SecretFile.makeDirectory(folder)
         let thread = StorageThread()
@@ -108,9 +109,9 @@ private let token = SHA256Digest.of("the token ci")
             BatchManager.Settings(lines: 1, lineBytes: 1, perUser: 3, keptDays: 1),
             try BatchStore(directory: folder + "/batches", files: files), files: files, workers: [])
         let alice = UserIdentity(subject: "9c8f", username: "alice@anl.gov")
-        let asked = try (0..<20).map { _ in try manifest(of: alice) }
-        let taken = await withTaskGroup(of: BatchManifest?.self) { group in
-            for manifest in asked {
+        let manifests = try (0..<20).map { _ in try manifest(of: alice) }
+        let reserved = await withTaskGroup(of: BatchManifest?.self) { group in
+            for manifest in manifests {
                 group.addTask {
                     do { _ = try manager.reserve(manifest) } catch { return nil }
                     return manifest
@@ -118,11 +119,11 @@ private let token = SHA256Digest.of("the token ci")
             }
             return await group.reduce(into: [BatchManifest]()) { if let one = $1 { $0.append(one) } }
         }
-        try #require(taken.count == 3)
+        try #require(reserved.count == 3)
         _ = try manager.reserve(try manifest(of: UserIdentity(subject: "other", username: "bob@anl.gov")))
-        // One that was not made gives its place back, one that was keeps it until it ends.
-        manager.release(taken[0])
-        manager.add(BatchJob(taken[1], BatchState(), nil))
+        // A released reservation frees its slot; a created batch holds it until it ends.
+        manager.release(reserved[0])
+        manager.add(BatchJob(reserved[1], BatchState(), nil))
         _ = try manager.reserve(try manifest(of: alice))
         #expect(throws: APIError.self) { _ = try manager.reserve(try manifest(of: alice)) }
     }

@@ -8,23 +8,23 @@ private func manifest(_ id: String) -> BatchManifest {
     BatchManifest(
         id: id, owner: ResourceOwner(subject: "u", username: "u@x.org"), identity: "{}", endpoint: "/v1/chat/completions",
         inputFile: "file-1", window: "24h", windowSeconds: 86_400, createdAt: 1_000_000,
-        output: BatchManifest.Product(id: "file-2"), errors: BatchManifest.Product(id: "file-3"))
+        output: BatchManifest.ResultFile(id: "file-2"), errors: BatchManifest.ResultFile(id: "file-3"))
 }
 
-/// What one line comes to.
+/// The encoded result of one line.
 private func result(_ line: Int, site: String = "alpha") -> [UInt8] {
     BatchRecord(line: line, site: site, input: 3, output: 5).text(
         tag: "t", customID: "\"c\(line)\"".utf8, response: Array("{\"a\":\n1}".utf8), error: Array("null".utf8))
 }
 
-/// A batch whose input is of no interest.
-private func make(_ folder: Folder) throws -> BatchDirectory {
+/// Creates a batch with placeholder input.
+private func makeBatch(_ folder: Folder) throws -> BatchDirectory {
     let input = try AppendFile(folder.path + "/input")
     try input.append(Array("x\n".utf8))
-    return try BatchDirectory.make(folder.path + "/b", manifest("b"), input: FilePart(path: input.path, bytes: 2))
+    return try BatchDirectory.create(folder.path + "/b", manifest("b"), input: FilePart(path: input.path, bytes: 2))
 }
 
-/// All results that count, as their user reads them.
+/// The line numbers of all committed results, in file order.
 private func output(_ directory: BatchDirectory, _ state: BatchState, _ segment: BatchSegment) throws -> [Int] {
     var state = state
     state.last = segment
@@ -35,12 +35,12 @@ private func output(_ directory: BatchDirectory, _ state: BatchState, _ segment:
 }
 
 @Suite struct BatchDirectoryTests {
-    @Test func whatWasCommittedOutlivesItsOwner() throws {
+    @Test func committedResultsSurviveATakeover() throws {
         let folder = try Folder()
-        let directory = try make(folder)
+        let directory = try makeBatch(folder)
         #expect(try directory.manifest() == manifest("b"))
-        let (first, found) = try BatchOwnership.take(directory)
-        #expect(found.tally.done == 0 && found.state == BatchState())
+        let (first, progress) = try BatchOwnership.take(directory)
+        #expect(progress.tally.done == 0 && progress.state == BatchState())
         try first.commit(output: result(1) + result(70), errors: result(2, site: ""))
         let (second, after) = try BatchOwnership.take(directory)
         #expect([1, 2, 70].allSatisfy { after.done.contains($0) } && !after.done.contains(3))
@@ -49,50 +49,50 @@ private func output(_ directory: BatchDirectory, _ state: BatchState, _ segment:
         #expect(try output(directory, after.state, second.segment) == [1, 70, 3])
     }
 
-    /// Two nodes that both believe they own it: nothing is answered twice, whoever writes when.
-    @Test func whoeverComesLaterTakesItFromTheOther() throws {
+    /// If two nodes both believe that they own a batch, no line gets two results.
+    @Test func aLaterOwnerFencesOffTheEarlierOne() throws {
         let folder = try Folder()
-        let directory = try make(folder)
+        let directory = try makeBatch(folder)
         let (old, _) = try BatchOwnership.take(directory)
         try old.commit(output: result(1), errors: [])
-        let (new, found) = try BatchOwnership.take(directory)
+        let (new, progress) = try BatchOwnership.take(directory)
         #expect(throws: StorageError.self) { try old.commit(output: result(2), errors: []) }
         #expect(throws: StorageError.self) { try old.write(BatchState()) }
-        // It was writing just then, and has not looked.
+        // A write that was already in progress and did not check ownership.
         try AppendFile(directory.outputPath(old.epoch)).append(result(2))
         try new.commit(output: result(2), errors: [])
-        #expect(try output(directory, found.state, new.segment) == [1, 2])
+        #expect(try output(directory, progress.state, new.segment) == [1, 2])
         let (last, again) = try BatchOwnership.take(directory)
         #expect(again.tally.completed == 2)
         #expect(try output(directory, again.state, last.segment) == [1, 2])
     }
 
-    /// A crash may cut a line anywhere, and power that fails may leave zeros.
+    /// A crash may cut a line anywhere, and a power failure may leave zeros.
     @Test(arguments: ["", "{", #"{"id":"batch_req_2_t","custom_id":"c2","#, "\0\0\0\0\n", "{}\n", "nonsense\n"])
-    func aTornEndDoesNotCount(_ torn: String) throws {
+    func aTruncatedLastLineIsIgnored(_ torn: String) throws {
         let folder = try Folder()
-        let directory = try make(folder)
+        let directory = try makeBatch(folder)
         let (first, _) = try BatchOwnership.take(directory)
         try first.commit(output: result(1), errors: [])
         try AppendFile(directory.outputPath(first.epoch)).append(Array(torn.utf8))
-        let (second, found) = try BatchOwnership.take(directory)
-        #expect(found.tally.done == 1 && !found.done.contains(2))
+        let (second, progress) = try BatchOwnership.take(directory)
+        #expect(progress.tally.done == 1 && !progress.done.contains(2))
         try second.commit(output: result(2), errors: [])
-        #expect(try output(directory, found.state, second.segment) == [1, 2])
+        #expect(try output(directory, progress.state, second.segment) == [1, 2])
     }
 
-    /// What an owner wrote before it died is not lost because the next one died before it said anything.
-    @Test func anOwnerWhoSaidNothingHidesNothing() throws {
+    /// Results survive even if the next owner crashes before it writes any state.
+    @Test func anEmptyEpochKeepsEarlierResults() throws {
         let folder = try Folder()
-        let directory = try make(folder)
+        let directory = try makeBatch(folder)
         let (first, _) = try BatchOwnership.take(directory)
         try first.commit(output: result(1), errors: [])
         _ = try directory.claim()
-        let (_, found) = try BatchOwnership.take(directory)
-        #expect(found.tally.done == 1)
+        let (_, progress) = try BatchOwnership.take(directory)
+        #expect(progress.tally.done == 1)
     }
 
-    @Test func aRecordIsOneLineWhateverServersSay() throws {
+    @Test func aMultilineResponseBecomesOneLine() throws {
         let text = BatchRecord(line: 12, site: "a-b", input: 1, output: 2).text(
             tag: "t", customID: #""x\",\"mesh\":{\"site\":\"z""#.utf8, response: Array("{\n\t\"a\": \"b\"\r\n}".utf8),
             error: Array("null".utf8))
@@ -104,21 +104,21 @@ private func output(_ directory: BatchDirectory, _ state: BatchState, _ segment:
 
 @Suite struct BatchStatusTests {
     @Test(arguments: [
-        ([BatchEvent.validated, .ended, .settledWhole], BatchStatus.completed),
-        ([.validated, .ended, .settledInPart], .expired), ([.refused], .failed),
-        ([.cancelled, .settledInPart], .cancelled), ([.validated, .cancelled, .settledInPart], .cancelled),
-        // What comes too late changes nothing.
-        ([.validated, .ended, .cancelled, .settledWhole], .completed), ([.refused, .cancelled, .validated], .failed),
-        ([.cancelled, .validated, .ended, .settledWhole], .cancelled),
+        ([BatchEvent.validated, .ended, .finalizedComplete], BatchStatus.completed),
+        ([.validated, .ended, .finalizedIncomplete], .expired), ([.rejected], .failed),
+        ([.cancelled, .finalizedIncomplete], .cancelled), ([.validated, .cancelled, .finalizedIncomplete], .cancelled),
+        // Late events are ignored.
+        ([.validated, .ended, .cancelled, .finalizedComplete], .completed), ([.rejected, .cancelled, .validated], .failed),
+        ([.cancelled, .validated, .ended, .finalizedComplete], .cancelled),
     ])
-    func itComesTo(_ events: [BatchEvent], _ status: BatchStatus) {
+    func eventsLeadToTheFinalStatus(_ events: [BatchEvent], _ status: BatchStatus) {
         var state = BatchState()
-        for (index, event) in events.enumerated() { state.take(event, now: UInt64(index + 1)) }
+        for (index, event) in events.enumerated() { state.apply(event, now: UInt64(index + 1)) }
         #expect(state.status == status && status.isFinal)
         #expect(state.time(of: status) != nil)
     }
 
-    @Test func nothingComesAfterTheEnd() {
+    @Test func aFinalStatusIgnoresEvents() {
         for status in BatchStatus.allCases where status.isFinal {
             for event in BatchEvent.allCases { #expect(status.after(event) == nil) }
         }

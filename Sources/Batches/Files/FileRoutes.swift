@@ -40,23 +40,23 @@ extension BatchesCapability {
     }
 
     /// Chunk size for reading a file and for transferring it between nodes.
-    static let pieceBytes = 1 << 20
+    static let chunkBytes = 1 << 20
 
     /// `/v1/files`: lists the caller's files on this node, or uploads one.
-    package func files(_ call: HTTPCall) async throws(APIError) {
+    func files(_ call: HTTPCall) async throws(APIError) {
         let manager = try requireManager()
         if call.exchange.request.head.method == .post { return try await upload(call, manager) }
         let requester = api.requester(call)
         let purpose = call.exchange.query("purpose")
         let page = try ListPage(call, defaultLimit: 10_000, maxLimit: 10_000)
-        let own = await manager.files.list(now: wallSeconds()) {
+        let ownedFiles = await manager.files.list(now: wallSeconds()) {
             requester.owns($0.owner) && (purpose == nil || purpose == $0.purpose)
         }
-        await call.json(try page.json(own, id: \.id) { $0.write(to: &$1) })
+        await call.json(try page.json(ownedFiles, id: \.id) { $0.write(to: &$1) })
     }
 
     /// `/v1/files/{id}` and `/v1/files/{id}/content`.
-    package func file(_ call: HTTPCall) async throws(APIError) {
+    func file(_ call: HTTPCall) async throws(APIError) {
         let parts = call.path.dropFirst("/v1/files/".count)
             .split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         let id = try fileID(parts[0])
@@ -79,22 +79,22 @@ extension BatchesCapability {
     }
 
     /// Handles a query about a file stored on this node.
-    func answerOnFile(_ question: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
+    func answerOnFile(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        let id = question.id
-        guard let files = self.manager?.files, let file = await files.find(id, now: wallSeconds()),
+        let id = query.id
+        guard let files = manager?.files, let file = await files.find(id, now: wallSeconds()),
             requester.owns(file.owner)
         else { return .refusal(404, "file_not_found", "you have no file \(id): it was deleted, or has expired") }
-        switch question.verb {
+        switch query.verb {
         case .read:
             return MeshResponse(200, "application/json", Array(JSONWriter.text(file.write).utf8))
         case .delete:
             await files.delete(id)
             return MeshResponse(200, "application/json", Array(#"{"id":"\#(id)","object":"file","deleted":true}"#.utf8))
         case .content:
-            guard let from = Int(question.arguments["from"] ?? ""), let to = Int(question.arguments["to"] ?? ""), from >= 0,
-                from <= to, to - from <= Self.pieceBytes
+            guard let from = Int(query.arguments["from"] ?? ""), let to = Int(query.arguments["to"] ?? ""), from >= 0,
+                from <= to, to - from <= Self.chunkBytes
             else { return .refusal(400, "bad_question", "invalid byte range in `from` and `to`") }
             do throws(StorageError) {
                 return MeshResponse(200, "application/octet-stream", try await files.read(id, from..<to))
@@ -112,23 +112,23 @@ extension BatchesCapability {
     }
 
     /// Parses the storing node's response, or throws the error that it holds.
-    func parseMetadata(from answer: MeshResponse) throws(APIError) -> WireValue {
-        let metadata = try? WireJSON.parse(answer.body)
-        guard answer.status == 200, let metadata else { throw Self.refused(answer, metadata) }
+    func parseMetadata(from response: MeshResponse) throws(APIError) -> WireValue {
+        let metadata = try? WireJSON.parse(response.body)
+        guard response.status == 200, let metadata else { throw Self.remoteError(response, metadata) }
         return metadata
     }
 
     /// A chunk of a file, from the node that stores it.
-    package func content(of id: StoredObjectID, _ range: Range<Int>, _ call: HTTPCall) async throws(APIError) -> [UInt8] {
-        let answer = try await api.ask(
+    func content(of id: StoredObjectID, _ range: Range<Int>, _ call: HTTPCall) async throws(APIError) -> [UInt8] {
+        let response = try await api.ask(
             .content, id, arguments: ["from": "\(range.lowerBound)", "to": "\(range.upperBound)"], call)
-        guard answer.status == 200 else { throw Self.refused(answer, try? WireJSON.parse(answer.body)) }
-        return answer.body
+        guard response.status == 200 else { throw Self.remoteError(response, try? WireJSON.parse(response.body)) }
+        return response.body
     }
 
-    private static func refused(_ answer: MeshResponse, _ metadata: WireValue?) -> APIError {
+    private static func remoteError(_ response: MeshResponse, _ metadata: WireValue?) -> APIError {
         APIError(
-            answer.status == 200 ? 502 : answer.status, code: metadata?["error"]?["code"]?.text ?? "keeper_failed",
+            response.status == 200 ? 502 : response.status, code: metadata?["error"]?["code"]?.text ?? "keeper_failed",
             metadata?["error"]?["message"]?.text ?? "the node that stores it returned an invalid response")
     }
 
@@ -140,33 +140,33 @@ extension BatchesCapability {
         }
         let bytes = Int(count)
         let exchange = call.exchange
-        let wanted = ByteRange.read(exchange.text(named: "range"), of: bytes)
-        if case .beyond = wanted {
-            return await exchange.respond(status: 416, contentType: "application/json", body: Self.beyond) {
+        let requested = ByteRange.parse(exchange.text(named: "range"), of: bytes)
+        if case .unsatisfiable = requested {
+            return await exchange.respond(status: 416, contentType: "application/json", body: Self.unsatisfiableRangeBody) {
                 $0.field("Content-Range", "bytes */\(bytes)")
                 call.fields($0)
             }
         }
-        let range = wanted.range ?? 0..<bytes
+        let range = requested.range ?? 0..<bytes
         // Fetch the first chunk before sending the head, so that a failure still gets an error status.
-        var piece = try await content(of: id, range.prefix(Self.pieceBytes), call)
-        exchange.startResponse(wanted.range == nil ? 200 : 206)
+        var chunk = try await content(of: id, range.prefix(Self.chunkBytes), call)
+        exchange.startResponse(requested.range == nil ? 200 : 206)
         exchange.field("Content-Type", "application/octet-stream")
         exchange.field("Accept-Ranges", "bytes")
         exchange.field("Cache-Control", "no-store")
-        if wanted.range != nil {
+        if requested.range != nil {
             exchange.field("Content-Range", "bytes \(range.lowerBound)-\(range.upperBound - 1)/\(bytes)")
         }
         call.fields(exchange)
         exchange.endFields(.length(range.count))
         do throws(TransportError) {
-            var at = range.lowerBound
+            var offset = range.lowerBound
             while exchange.request.head.method != .head {
-                try await exchange.write(array: piece)
-                at += piece.count
-                guard at < range.upperBound, !piece.isEmpty else { break }
+                try await exchange.write(array: chunk)
+                offset += chunk.count
+                guard offset < range.upperBound, !chunk.isEmpty else { break }
                 do throws(APIError) {
-                    piece = try await content(of: id, (at..<range.upperBound).prefix(Self.pieceBytes), call)
+                    chunk = try await content(of: id, (offset..<range.upperBound).prefix(Self.chunkBytes), call)
                 } catch {
                     // Leave the response unfinished: closing the connection signals the truncation.
                     log.warning("the download of \(id) was interrupted: \(error.message)")
@@ -177,7 +177,7 @@ extension BatchesCapability {
         } catch {}
     }
 
-    private static let beyond =
+    private static let unsatisfiableRangeBody =
         #"{"error":{"message":"the range starts past the end of the file","type":"invalid_request_error","param":"Range","code":"range_not_satisfiable"}}"#
 }
 
@@ -204,7 +204,7 @@ extension StoredFile {
 
 extension BatchesCapability {
     /// Maximum size of a form, not counting its file.
-    private static let formBytes = 65_536
+    private static let maxFormBytes = 65_536
     /// Bytes buffered per disk write.
     private static let writeChunkBytes = 1 << 18
     /// How long to wait for space on a full disk.
@@ -220,9 +220,9 @@ extension BatchesCapability {
         guard let identity = call.caller?.user.identity else {
             throw APIError(401, code: "missing_token", "this route needs a token")
         }
-        let limit = manager.files.fileBytes
+        let limit = manager.files.limits.fileBytes
         // Reject early, before the client uploads the whole file.
-        if let length = exchange.announcedLength, length > limit + Self.formBytes { throw Self.tooLarge(limit) }
+        if let length = exchange.announcedLength, length > limit + Self.maxFormBytes { throw Self.tooLarge(limit) }
         // Read the token now: the body overwrites the head in the buffer.
         let id = StoredObjectID(.file, at: router.me)
         let owner = ResourceOwner(subject: identity.subject, username: identity.username, proof: api.proof(call, id))
@@ -231,13 +231,13 @@ extension BatchesCapability {
         do throws(StorageError) { try await manager.files.begin(file.id, of: owner) } catch { throw APIError(error) }
         do throws(APIError) {
             try await read(boundary, &form, file, limit: limit, manager, call)
-            try form.check()
+            try form.validate()
             file.name = form.name
             file.purpose = form.purpose
             file.expiresAt = file.createdAt + min(form.expirySeconds ?? .max, manager.settings.keptSeconds)
             do throws(StorageError) { file = try await manager.files.finish(file) } catch { throw APIError(error) }
         } catch {
-            await manager.files.giveUp(file.id, of: owner)
+            await manager.files.abort(file.id, of: owner)
             throw error
         }
         await call.json(JSONWriter.text(file.write))
@@ -252,42 +252,42 @@ extension BatchesCapability {
         _ call: HTTPCall
     ) async throws(APIError) {
         var reader = FormReader(boundary: boundary)
-        var waiting: [UInt8] = []
+        var buffer: [UInt8] = []
         while try await next(&reader, call, limit: limit) {
             do throws(HTTPSyntaxError) {
                 while let event = try reader.next() {
-                    if let piece = try form.take(event) { waiting += piece }
+                    if let chunk = try form.consume(event) { buffer += chunk }
                 }
             } catch { throw APIError(error) }
             guard form.fileBytes <= limit else { throw Self.tooLarge(limit) }
-            if waiting.count >= Self.writeChunkBytes {
-                try await write(waiting, to: file, manager, call)
-                waiting.removeAll(keepingCapacity: true)
+            if buffer.count >= Self.writeChunkBytes {
+                try await write(buffer, to: file, manager, call)
+                buffer.removeAll(keepingCapacity: true)
             }
         }
-        guard form.isWhole else { throw APIError(400, code: "invalid_form", "the form is truncated") }
-        try await write(waiting, to: file, manager, call)
+        guard form.isComplete else { throw APIError(400, code: "invalid_form", "the form is truncated") }
+        try await write(buffer, to: file, manager, call)
     }
 
     /// Feeds the next part of the body to the reader. Returns false at the end.
     private func next(_ reader: inout FormReader, _ call: HTTPCall, limit: Int) async throws(APIError) -> Bool {
         do throws(HTTPSyntaxError) {
-            guard let part = try await call.exchange.nextBodyPart(limit: limit + Self.formBytes) else { return false }
+            guard let part = try await call.exchange.nextBodyPart(limit: limit + Self.maxFormBytes) else { return false }
             reader.add(part)
             return true
         } catch { throw error.status == 413 ? Self.tooLarge(limit) : APIError(error) }
     }
 
     /// Writes a chunk of a file. While the disk is full, the upload pauses, up to a time limit.
-    package func write(_ piece: [UInt8], to file: StoredFile, _ manager: BatchManager, _ call: HTTPCall)
+    func write(_ chunk: [UInt8], to file: StoredFile, _ manager: BatchManager, _ call: HTTPCall)
         async throws(APIError)
     {
         let loop = call.exchange.worker.loop
         let alarm = Alarm(loop: loop)
-        let limit = loop.now &+ Self.diskFullWaitNanoseconds
+        let deadline = loop.now &+ Self.diskFullWaitNanoseconds
         for seconds in 0... {
-            do throws(StorageError) { return try await manager.files.append(file.id, of: file.owner, piece) } catch {
-                guard error.isTransient, loop.now < limit, !call.exchange.clientIsGone else { throw APIError(error) }
+            do throws(StorageError) { return try await manager.files.append(file.id, of: file.owner, chunk) } catch {
+                guard error.isTransient, loop.now < deadline, !call.exchange.clientIsGone else { throw APIError(error) }
                 if seconds % 60 == 0 { log.warning("an upload is paused: \(error.message)") }
                 await alarm.sleep(nanoseconds: 1_000_000_000)
             }
@@ -302,4 +302,30 @@ extension Schema {
         "id": .text, "object": .text, "bytes": .integer, "created_at": .integer, "expires_at": .maybe(.integer),
         "filename": .text, "purpose": .text, "status": .text,
     ]
+}
+
+/// A parsed `Range` header (RFC 9110 §14.1.2). Only a single range is supported; multiple or malformed ranges yield the whole file.
+enum ByteRange: Equatable {
+    case whole
+    case part(Range<Int>)
+    /// The range starts past the end of the file.
+    case unsatisfiable
+
+    var range: Range<Int>? { if case .part(let range) = self { range } else { nil } }
+
+    static func parse(_ field: String?, of bytes: Int) -> ByteRange {
+        guard let field, field.lowercased().hasPrefix("bytes=") else { return .whole }
+        let texts = field.dropFirst(6).split(separator: "-", omittingEmptySubsequences: false)
+        guard texts.count == 2, texts.allSatisfy({ $0.isEmpty || number($0) != nil }) else { return .whole }
+        switch (number(texts[0]), number(texts[1])) {
+        case (let first?, let last) where last.map({ $0 >= first }) ?? true:
+            return first < bytes ? .part(first..<min(bytes, (last ?? bytes) + 1)) : .unsatisfiable
+        case (nil, let count?): return count > 0 && bytes > 0 ? .part(max(0, bytes - count)..<bytes) : .unsatisfiable
+        default: return .whole
+        }
+    }
+
+    private static func number(_ text: Substring) -> Int? {
+        text.utf8.count <= 15 && text.utf8.allSatisfy { (48...57).contains($0) } ? Int(text) : nil
+    }
 }

@@ -34,7 +34,7 @@ package actor FileStore {
     struct Upload {
         let file: AppendFile
         /// The subject whose file limit this upload counts toward; nil if it is not counted.
-        let counted: String?
+        let countedSubject: String?
     }
 
     static let metadataFileName = "about.json"
@@ -75,20 +75,19 @@ package actor FileStore {
         }
     }
 
-    /// Maximum size of one file, in bytes.
-    package nonisolated var fileBytes: Int { limits.fileBytes }
-
     // MARK: Lookup
 
     /// Finds an unexpired file. The caller must check ownership.
     func find(_ id: String, now: UInt64) -> StoredFile? {
-        entries[id].flatMap { $0.file.isOver(now: now) ? nil : $0.file }
+        entries[id].flatMap { $0.file.isExpired(now: now) ? nil : $0.file }
     }
 
-    /// The unexpired files that satisfy `isWanted`, oldest first.
-    func list(now: UInt64, where isWanted: @Sendable (StoredFile) -> Bool) -> [StoredFile] {
-        entries.values.map(\.file).filter { !$0.isOver(now: now) && $0.purpose != StoredFile.copyPurpose && isWanted($0) }
-            .sorted { ($0.createdAt, $0.id) < ($1.createdAt, $1.id) }
+    /// The unexpired files that satisfy `isIncluded`, oldest first.
+    func list(now: UInt64, where isIncluded: @Sendable (StoredFile) -> Bool) -> [StoredFile] {
+        entries.values.map(\.file).filter {
+            !$0.isExpired(now: now) && $0.purpose != StoredFile.copyPurpose && isIncluded($0)
+        }
+        .sorted { ($0.createdAt, $0.id) < ($1.createdAt, $1.id) }
     }
 
     /// Reads a byte range of a file, clamped to its length.
@@ -108,7 +107,7 @@ package actor FileStore {
         guard let entry = entries.removeValue(forKey: id) else { return false }
         for part in entry.parts { unlink(part.path) }
         if let folder = entry.folder { removeTree(folder) }
-        release(entry.file.bytes, to: entry.file.owner)
+        release(entry.file.bytes, of: entry.file.owner)
         return true
     }
 
@@ -116,7 +115,7 @@ package actor FileStore {
     ///
     /// - Parameter now: seconds since 1970.
     func expire(now: UInt64) {
-        for (id, entry) in entries where entry.file.isOver(now: now) { delete(id) }
+        for (id, entry) in entries where entry.file.isExpired(now: now) { delete(id) }
     }
 
     /// Deletes all files of the user with the given subject or name.
@@ -135,9 +134,9 @@ package actor FileStore {
         usedBytes[file.owner.subject, default: 0] += file.bytes
     }
 
-    func release(_ bytes: Int, to owner: ResourceOwner) {
-        let left = (usedBytes[owner.subject] ?? 0) - bytes
-        usedBytes[owner.subject] = left > 0 ? left : nil
+    func release(_ bytes: Int, of owner: ResourceOwner) {
+        let remaining = (usedBytes[owner.subject] ?? 0) - bytes
+        usedBytes[owner.subject] = remaining > 0 ? remaining : nil
     }
 }
 
@@ -153,28 +152,29 @@ extension FileStore {
     func begin(_ id: String, of owner: ResourceOwner, isCopy: Bool = false) throws(StorageError) {
         let count =
             entries.values.count { $0.file.owner.subject == owner.subject && $0.file.purpose != StoredFile.copyPurpose }
-            + uploads.values.count { $0.counted == owner.subject }
+            + uploads.values.count { $0.countedSubject == owner.subject }
         guard isCopy || count < limits.countPerUser else {
             throw StorageError(.limit, "you have \(count) files here, which is the limit: delete some first")
         }
-        let folder = partial(id)
+        let folder = partialPath(id)
         guard mkdir(folder, 0o700) == 0 else { throw .ofFile("make", folder) }
-        uploads[id] = Upload(file: try AppendFile("\(folder)/\(Self.contentName)"), counted: isCopy ? nil : owner.subject)
+        uploads[id] = Upload(
+            file: try AppendFile("\(folder)/\(Self.contentName)"), countedSubject: isCopy ? nil : owner.subject)
     }
 
     /// - Throws: `.limit` if the file or the user's total would become too large; `.file` if the write failed and can be retried.
-    func append(_ id: String, of owner: ResourceOwner, _ piece: [UInt8]) throws(StorageError) {
+    func append(_ id: String, of owner: ResourceOwner, _ chunk: [UInt8]) throws(StorageError) {
         guard let upload = uploads[id]?.file else { throw StorageError(.file, "the upload \(id) was aborted") }
-        guard upload.bytes + piece.count <= limits.fileBytes else {
+        guard upload.bytes + chunk.count <= limits.fileBytes else {
             throw StorageError(.limit, "a file may have at most \(limits.fileBytes) bytes here")
         }
-        try checkRoom(piece.count, of: owner)
-        try upload.append(piece)
-        usedBytes[owner.subject, default: 0] += piece.count
+        try checkSpace(chunk.count, of: owner)
+        try upload.append(chunk)
+        usedBytes[owner.subject, default: 0] += chunk.count
     }
 
     /// - Throws: `.limit` if the user's files, including batch results, would exceed the size limit.
-    func checkRoom(_ bytes: Int, of owner: ResourceOwner) throws(StorageError) {
+    func checkSpace(_ bytes: Int, of owner: ResourceOwner) throws(StorageError) {
         guard (usedBytes[owner.subject] ?? 0) + bytes <= limits.bytesPerUser else {
             throw StorageError(
                 .limit, "all your files together may have \(limits.bytesPerUser) bytes here: delete some first")
@@ -188,11 +188,11 @@ extension FileStore {
         file.bytes = upload.bytes
         let folder = "\(directory)/\(file.id)"
         try upload.sync()
-        guard let about = try? JSONEncoder().encode(file) else {
+        guard let metadata = try? JSONEncoder().encode(file) else {
             throw StorageError(.library, "cannot encode the file's metadata")
         }
-        try withStorageError { try SecretFile.write("\(partial(file.id))/\(Self.metadataFileName)", Array(about)) }
-        guard rename(partial(file.id), folder) == 0 else { throw .ofFile("make", folder) }
+        try withStorageError { try SecretFile.write("\(partialPath(file.id))/\(Self.metadataFileName)", Array(metadata)) }
+        guard rename(partialPath(file.id), folder) == 0 else { throw .ofFile("make", folder) }
         uploads[file.id] = nil
         let part = FilePart(path: "\(folder)/\(Self.contentName)", bytes: file.bytes)
         entries[file.id] = Entry(file: file, parts: [part], folder: folder)
@@ -200,17 +200,17 @@ extension FileStore {
     }
 
     /// Aborts the upload and deletes its data.
-    func giveUp(_ id: String, of owner: ResourceOwner) {
+    func abort(_ id: String, of owner: ResourceOwner) {
         guard let upload = uploads.removeValue(forKey: id)?.file else { return }
-        release(upload.bytes, to: owner)
-        removeTree(partial(id))
+        release(upload.bytes, of: owner)
+        removeTree(partialPath(id))
     }
 
-    private func partial(_ id: String) -> String { "\(directory)/\(id)\(Self.partialSuffix)" }
+    private func partialPath(_ id: String) -> String { "\(directory)/\(id)\(Self.partialSuffix)" }
 }
 
 /// Metadata of an uploaded file or a batch result file.
-package struct StoredFile: Codable, Sendable, Equatable {
+struct StoredFile: Codable, Sendable, Equatable {
     var id: String
     var owner: ResourceOwner
     /// The file name that the user sees.
@@ -219,11 +219,11 @@ package struct StoredFile: Codable, Sendable, Equatable {
     var purpose: String
     /// Seconds since 1970.
     var createdAt: UInt64
-    package var expiresAt: UInt64?
+    var expiresAt: UInt64?
     var bytes: Int
 
     /// The purpose of a temporary copy of another node's file, which exists until its batch is created. Hidden from users.
     static let copyPurpose = "batch_input_copy"
 
-    func isOver(now: UInt64) -> Bool { expiresAt.map { $0 <= now } ?? false }
+    func isExpired(now: UInt64) -> Bool { expiresAt.map { $0 <= now } ?? false }
 }

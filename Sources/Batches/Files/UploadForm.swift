@@ -5,10 +5,10 @@ import Transport
 struct UploadForm {
     /// OpenAI's purposes. Files that are not for batches are only stored.
     static let purposes = ["batch", "user_data", "assistants", "fine-tune", "vision", "evals"]
-    private static let fieldBytes = 4096
+    private static let maxFieldBytes = 4096
     /// Maximum number of fields beside the file. They are held in memory.
-    static let fieldsAllowed = 64
-    static let nameBytes = 255
+    static let maxFields = 64
+    static let maxNameBytes = 255
 
     private var input: BatchInput
     private var fields: [String: [UInt8]] = [:]
@@ -16,7 +16,7 @@ struct UploadForm {
     private(set) var name = ""
     private(set) var fileBytes = 0
     private var hasFile = false
-    private(set) var isWhole = false
+    private(set) var isComplete = false
 
     init(_ limits: BatchInput.Limits) { input = BatchInput(limits) }
 
@@ -29,7 +29,7 @@ struct UploadForm {
 
     /// - Returns: the file bytes to write, if any.
     /// - Throws: 400 for a malformed form.
-    mutating func take(_ event: FormReader.Event) throws(HTTPSyntaxError) -> [UInt8]? {
+    mutating func consume(_ event: FormReader.Event) throws(HTTPSyntaxError) -> [UInt8]? {
         switch event {
         case .part(let name, let fileName):
             guard name != "file" || !hasFile, fields[name] == nil else {
@@ -40,25 +40,25 @@ struct UploadForm {
                 hasFile = true
                 self.name = Self.sanitized(fileName ?? "file")
             } else {
-                guard fields.count < Self.fieldsAllowed else {
+                guard fields.count < Self.maxFields else {
                     throw HTTPSyntaxError(
-                        status: 400, reason: "the form has more than \(Self.fieldsAllowed) fields besides its file")
+                        status: 400, reason: "the form has more than \(Self.maxFields) fields besides its file")
                 }
                 fields[name] = []
             }
-        case .content(let piece):
+        case .content(let chunk):
             guard let field else { return nil }
             if field == "file" {
-                fileBytes += piece.count
-                if mayBeForBatches { piece.withUnsafeBytes { input.take($0) } }
-                return piece
+                fileBytes += chunk.count
+                if mayBeForBatches { chunk.withUnsafeBytes { input.consume($0) } }
+                return chunk
             }
-            fields[field]? += piece
-            guard fields[field]?.count ?? 0 <= Self.fieldBytes else {
+            fields[field]? += chunk
+            guard fields[field]?.count ?? 0 <= Self.maxFieldBytes else {
                 throw HTTPSyntaxError(status: 400, reason: "a field of the form is too long")
             }
         case .partEnd: field = nil
-        case .end: isWhole = true
+        case .end: isComplete = true
         }
         return nil
     }
@@ -67,21 +67,21 @@ struct UploadForm {
     private static func sanitized(_ name: String) -> String {
         var sanitized = String(
             String.UnicodeScalarView(name.unicodeScalars.filter { $0.properties.generalCategory != .control }))
-        while sanitized.utf8.count > nameBytes { sanitized.removeLast() }
+        while sanitized.utf8.count > maxNameBytes { sanitized.removeLast() }
         return sanitized.isEmpty ? "file" : sanitized
     }
 
     /// Validates the completed form.
     ///
     /// - Throws: 400; for a batch's input, the message has the line numbers.
-    mutating func check() throws(APIError) {
+    mutating func validate() throws(APIError) {
         guard hasFile else { throw .invalidParameter("file", "the form has no field `file`") }
         guard Self.purposes.contains(purpose) else {
             throw .invalidParameter("purpose", "`purpose` must be one of \(Self.purposes.joined(separator: ", "))")
         }
         if text("expires_after[anchor]") != nil || text("expires_after[seconds]") != nil {
             guard text("expires_after[anchor]") == "created_at", let seconds = expirySeconds,
-                CreateBatchRequest.expiryAllowed.contains(Int64(clamping: seconds))
+                CreateBatchRequest.expirySecondsRange.contains(Int64(clamping: seconds))
             else {
                 throw .invalidParameter(
                     "expires_after", "`expires_after` must have the anchor created_at and 3600 to 2592000 seconds")

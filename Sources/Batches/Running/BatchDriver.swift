@@ -11,24 +11,25 @@ struct BatchDriver: Sendable {
     let api: NodeAPI
 
     /// Interval between progress checks, in nanoseconds.
-    private static let tick: UInt64 = 20_000_000
+    private static let tickNanoseconds: UInt64 = 20_000_000
     /// Interval between progress events of a running batch.
     private static let eventIntervalNanoseconds: UInt64 = 5_000_000_000
     /// Bytes of input per read.
-    private static let pieceBytes = 1 << 18
+    private static let chunkBytes = 1 << 18
 
     func run(_ context: WorkerContext) async {
         do throws(StorageError) {
-            let taken = try await retrying(context) { () async throws(StorageError) in try await manager.store.take(job.id) }
+            let progress = try await retrying(context) { () async throws(StorageError) in
+                try await manager.store.takeOwnership(job.id)
+            }
             job.change { state in
                 // The user may have cancelled the batch while it was being loaded.
-                let isUnwanted = state.status == .cancelling
-                state = taken.state
-                if isUnwanted { state.take(.cancelled, now: wallSeconds()) }
-                return true
+                let isCancelled = state.status == .cancelling
+                state = progress.state
+                if isCancelled { state.apply(.cancelled, now: wallSeconds()) }
             }
-            job.set(taken.tally)
-            try await live(taken.done, context)
+            job.set(progress.tally)
+            try await process(progress.done, context)
         } catch {
             if !job.isDetached {
                 if error.code == .taken { manager.handOver(job) }
@@ -36,35 +37,37 @@ struct BatchDriver: Sendable {
                 api.log.error("\(job.id) \(what): \(error.message)")
             }
         }
-        await manager.store.releaseOwnership(job.id, isOver: job.state.status.isFinal)
+        await manager.store.releaseOwnership(job.id, hasEnded: job.state.status.isFinal)
     }
 
-    private func live(_ done: LineSet, _ context: WorkerContext) async throws(StorageError) {
-        var places = try await read(context).filter { !done.contains($0.line) }
+    private func process(_ done: LineSet, _ context: WorkerContext) async throws(StorageError) {
+        var positions = try await read(context).filter { !done.contains($0.line) }
         if job.state.status == .inProgress {
             let routes = job.state.model.flatMap { api.currentRoutes(of: $0) }
             let slots = routes?.candidates.reduce(0) { $0 + $1.load.sample().slots } ?? 0
-            let run = BatchRun(places, job.tally, slots: slots, now: context.loop.now)
+            let run = BatchRun(positions, job.tally, slots: slots, now: context.loop.now)
             job.set(run)
             await send(run, context)
             job.set(nil)
-            if run.isTaken { throw StorageError(.taken, "another node has taken it over") }
+            if run.isTakenOver { throw StorageError(.taken, "another node has taken it over") }
             if job.isDetached { return }
-            places.removeAll { run.isDone($0) }
-            let unanswered = places.count
+            positions.removeAll { run.isDone($0) }
+            let unanswered = positions.count
             job.change { state in
                 state.unanswered = unanswered
-                return state.take(.ended, now: wallSeconds())
+                state.apply(.ended, now: wallSeconds())
             }
             try await write(context)
         }
         switch job.state.status {
         case .finalizing:
-            try await report(
-                places, "batch_expired", "This request could not be executed before the completion window expired.", context)
+            try await failUnanswered(
+                positions, "batch_expired", "This request could not be executed before the completion window expired.",
+                context)
         // If the input was never counted, there are no lines to report.
         case .cancelling where job.state.lines != nil:
-            try await report(places, "batch_cancelled", "This request was not executed: the batch was cancelled.", context)
+            try await failUnanswered(
+                positions, "batch_cancelled", "This request was not executed: the batch was cancelled.", context)
         default: break
         }
         guard !job.isDetached, !job.state.status.isFinal else { return }
@@ -72,45 +75,42 @@ struct BatchDriver: Sendable {
         var state = job.state
         state.last = try await manager.store.segment(job.id)
         state.tally = job.tally
-        state.take(state.unanswered ?? 1 == 0 ? .settledWhole : .settledInPart, now: wallSeconds())
+        state.apply(state.unanswered ?? 1 == 0 ? .finalizedComplete : .finalizedIncomplete, now: wallSeconds())
         try await write(state, context)
         await manager.publish(job.manifest, state)
-        job.change {
-            $0 = state
-            return true
-        }
-        report()
+        job.change { $0 = state }
+        publishProgress()
     }
 
     /// Publishes the batch's progress to the node's event stream.
-    private func report() { api.events.add([(.batch, job.event(at: api.router.me))]) }
+    private func publishProgress() { api.events.add([(.batch, job.event(at: api.router.me))]) }
 
     // MARK: Input
 
     /// Reads the input and, the first time, validates it.
-    private func read(_ context: WorkerContext) async throws(StorageError) -> [BatchInput.Place] {
+    private func read(_ context: WorkerContext) async throws(StorageError) -> [BatchInput.Position] {
         let route = BatchLine.routes.first { $0.path.description == job.manifest.endpoint }
         // Validated input stays valid even if the limits have changed.
-        let known = job.state.lines
-        var input = known == nil ? BatchInput(manager.settings.input, route: route) : BatchInput(route: route)
+        let expectedLines = job.state.lines
+        var input = expectedLines == nil ? BatchInput(manager.settings.input, route: route) : BatchInput(route: route)
         var plan = BatchPlan()
         let length = try await retrying(context) { () async throws(StorageError) in
             try await manager.store.inputBytes(job.id)
         }
-        var at = 0
-        while at < length {
-            guard !job.isDetached, known != nil || job.state.status != .cancelling else { return [] }
-            let range = at..<min(at + Self.pieceBytes, length)
-            let piece = try await retrying(context) { () async throws(StorageError) in
+        var offset = 0
+        while offset < length {
+            guard !job.isDetached, expectedLines != nil || job.state.status != .cancelling else { return [] }
+            let range = offset..<min(offset + Self.chunkBytes, length)
+            let chunk = try await retrying(context) { () async throws(StorageError) in
                 try await manager.store.input(job.id, range)
             }
-            piece.withUnsafeBytes { input.take($0) { plan.add($0, $1, $2) } }
-            at = range.upperBound
+            chunk.withUnsafeBytes { input.consume($0) { plan.add($0, $1, $2) } }
+            offset = range.upperBound
         }
         input.finish { plan.add($0, $1, $2) }
-        if let known {
-            guard input.count == known else {
-                throw StorageError(.damaged, "its input has \(input.count) requests, and had \(known)")
+        if let expectedLines {
+            guard input.count == expectedLines else {
+                throw StorageError(.damaged, "its input has \(input.count) requests, and had \(expectedLines)")
             }
             return plan.ordered()
         }
@@ -121,7 +121,7 @@ struct BatchDriver: Sendable {
             state.faults = faults
             state.model = input.models.first
             state.lines = input.count
-            return state.take(faults.isEmpty ? .validated : .refused, now: wallSeconds())
+            state.apply(faults.isEmpty ? .validated : .rejected, now: wallSeconds())
         }
         try await write(context)
         return plan.ordered()
@@ -137,20 +137,20 @@ struct BatchDriver: Sendable {
         let (now, end) = (wallSeconds(), job.manifest.expiresAt)
         let deadline = context.loop.now &+ (end > now ? end - now : 0) * 1_000_000_000
         var reportedAt = context.loop.now
-        while !(run.isWhole && run.isQuiet) {
+        while !(run.isComplete && run.isIdle) {
             if context.loop.now > reportedAt &+ Self.eventIntervalNanoseconds {
                 reportedAt = context.loop.now
-                report()
+                publishProgress()
             }
             if context.loop.now >= deadline { run.stop() }
             if job.refreshCreator() { try? await write(context) }
             if run.isStopped {
                 if job.state.status != job.writtenStatus { try? await write(context) }
-                if run.isQuiet { return }
+                if run.isIdle { return }
             }
             while run.begin(now: context.loop.now) { manager.nextWorker().spawn { await lane.run($0) } }
-            job.note(now: context.loop.now)
-            await alarm.sleep(nanoseconds: Self.tick)
+            job.sampleSpeed(now: context.loop.now)
+            await alarm.sleep(nanoseconds: Self.tickNanoseconds)
         }
     }
 
@@ -159,27 +159,27 @@ struct BatchDriver: Sendable {
     private static let reportChunkBytes = 1 << 20
 
     /// Writes an error result for each unanswered line.
-    private func report(
-        _ places: [BatchInput.Place], _ code: String, _ message: String, _ context: WorkerContext
+    private func failUnanswered(
+        _ positions: [BatchInput.Position], _ code: String, _ message: String, _ context: WorkerContext
     ) async throws(StorageError) {
-        var rest = places[...]
+        var rest = positions[...]
         while !rest.isEmpty, !job.isDetached {
             var bytes = 0
-            let chunk = Array(
+            let group = Array(
                 rest.prefix(Self.reportChunkLines).prefix {
                     bytes += $0.bytes.count
                     return bytes <= Self.reportChunkBytes || bytes == $0.bytes.count
                 })
-            rest = rest.dropFirst(chunk.count)
+            rest = rest.dropFirst(group.count)
             let texts = try await retrying(context) { () async throws(StorageError) in
-                try await manager.store.input(job.id, chunk.map(\.bytes))
+                try await manager.store.input(job.id, group.map(\.bytes))
             }
             var errors: [UInt8] = []
             var tally = job.tally
-            for (place, text) in zip(chunk, texts) {
+            for (position, text) in zip(group, texts) {
                 guard let line = try? BatchLine(text) else { continue }
                 let (record, bytes) = LineResponse.result(
-                    line: place.line, customID: text[line.customID], tag: job.tag, code: code, message)
+                    line: position.line, customID: text[line.customID], tag: job.tag, code: code, message)
                 errors += bytes
                 tally.add(record, isError: true)
             }
@@ -195,12 +195,12 @@ struct BatchDriver: Sendable {
     /// Persists the current state, including changes made by others.
     private func write(_ context: WorkerContext) async throws(StorageError) {
         try await write(job.state, context)
-        report()
+        publishProgress()
     }
 
     private func write(_ state: BatchState, _ context: WorkerContext) async throws(StorageError) {
         try await retrying(context) { () async throws(StorageError) in try await manager.store.write(job.id, state) }
-        job.written(state.status)
+        job.didWrite(state.status)
     }
 
     /// Runs a disk operation and retries it after transient errors such as a full disk.

@@ -13,7 +13,7 @@ struct BatchInput {
     }
 
     /// The position of a request in the file. Compact, because there may be millions.
-    struct Place: Sendable, Equatable {
+    struct Position: Sendable, Equatable {
         private let start: Int
         private let count: Int32
         private let number: Int32
@@ -29,11 +29,11 @@ struct BatchInput {
         var bytes: Range<Int> { start..<start + Int(count) }
     }
 
-    static let modelsAllowed = 16
+    static let maxModels = 16
     /// Maximum number of errors reported.
     static let maxReportedFaults = 100
     /// How many bytes of an overlong line are retained to diagnose it.
-    private static let beginningBytes = 64
+    private static let diagnosticBytes = 64
 
     private let limits: Limits
     /// Whether the input has been validated before.
@@ -74,52 +74,52 @@ struct BatchInput {
     }
 
     /// Whether validation has given up. Further input is ignored.
-    private(set) var hasGivenUp = false
+    private(set) var isAborted = false
 
     /// - Parameter onLine: called for each valid request.
-    mutating func take(
-        _ bytes: UnsafeRawBufferPointer, onLine: (Place, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }
+    mutating func consume(
+        _ bytes: UnsafeRawBufferPointer, onLine: (Position, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }
     ) {
-        var at = 0
-        while at < bytes.count, !hasGivenUp {
-            let end = bytes[at...].firstIndex(of: 10)
-            let piece = UnsafeRawBufferPointer(rebasing: bytes[at..<(end ?? bytes.count)])
-            if !isTooLong, rest.count + piece.count > limits.lineBytes + 4 {
+        var offset = 0
+        while offset < bytes.count, !isAborted {
+            let end = bytes[offset...].firstIndex(of: 10)
+            let chunk = UnsafeRawBufferPointer(rebasing: bytes[offset..<(end ?? bytes.count)])
+            if !isTooLong, rest.count + chunk.count > limits.lineBytes + 4 {
                 isTooLong = true
-                rest = Array((rest + piece.prefix(Self.beginningBytes)).prefix(Self.beginningBytes))
+                rest = Array((rest + chunk.prefix(Self.diagnosticBytes)).prefix(Self.diagnosticBytes))
             }
             if let end {
                 if rest.isEmpty {
-                    validateLine(piece, onLine)
+                    validateLine(chunk, onLine)
                 } else {
-                    if !isTooLong { rest.append(contentsOf: piece) }
+                    if !isTooLong { rest.append(contentsOf: chunk) }
                     rest.withUnsafeBytes { validateLine($0, onLine) }
                 }
                 rest.removeAll(keepingCapacity: true)
                 isTooLong = false
                 line += 1
-                start += end + 1 - at + pending
+                start += end + 1 - offset + pending
                 pending = 0
-                at = end + 1
+                offset = end + 1
             } else {
-                if !isTooLong { rest.append(contentsOf: piece) }
-                pending += piece.count
-                at = bytes.count
+                if !isTooLong { rest.append(contentsOf: chunk) }
+                pending += chunk.count
+                offset = bytes.count
             }
         }
     }
 
     /// Ends the input and validates an unterminated last line.
-    mutating func finish(onLine: (Place, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }) {
-        if pending > 0, !hasGivenUp { rest.withUnsafeBytes { validateLine($0, onLine) } }
+    mutating func finish(onLine: (Position, UnsafeRawBufferPointer, BatchLine) -> Void = { _, _, _ in }) {
+        if pending > 0, !isAborted { rest.withUnsafeBytes { validateLine($0, onLine) } }
         rest = []
         if count == 0, faults.isEmpty { faults.append(BatchFault("empty_file", "there is no request in the file")) }
     }
 
     private mutating func validateLine(
-        _ whole: UnsafeRawBufferPointer, _ onLine: (Place, UnsafeRawBufferPointer, BatchLine) -> Void
+        _ rawLine: UnsafeRawBufferPointer, _ onLine: (Position, UnsafeRawBufferPointer, BatchLine) -> Void
     ) {
-        var bytes = whole
+        var bytes = rawLine
         var from = start
         if line == 1, bytes.starts(with: [0xEF, 0xBB, 0xBF]) {
             bytes = UnsafeRawBufferPointer(rebasing: bytes[3...])
@@ -129,7 +129,7 @@ struct BatchInput {
         let first = bytes.first { $0 != 32 && $0 != 9 }
         if count == 0, faults.isEmpty, first == UInt8(ascii: "[") {
             // Every further line would repeat this error.
-            hasGivenUp = true
+            isAborted = true
             return add(
                 BatchFault(
                     "json_array",
@@ -142,14 +142,14 @@ struct BatchInput {
         guard first != nil else { return }
         guard count < limits.lines else {
             // Every further line would repeat this error.
-            hasGivenUp = true
+            isAborted = true
             return add(BatchFault("too_many_requests", "a batch may have at most \(limits.lines) requests"))
         }
         do throws(BatchFault) {
             let request = try BatchLine(bytes)
             try check(request, bytes)
             count += 1
-            onLine(Place(line: line, bytes: from..<from + bytes.count), bytes, request)
+            onLine(Position(line: line, bytes: from..<from + bytes.count), bytes, request)
         } catch { add(error) }
     }
 
@@ -157,7 +157,7 @@ struct BatchInput {
         var fault = fault
         fault.line = line
         faults.append(fault)
-        if faults.count >= Self.maxReportedFaults { hasGivenUp = true }
+        if faults.count >= Self.maxReportedFaults { isAborted = true }
     }
 
     /// Checks a request for consistency with the earlier ones.
@@ -180,9 +180,9 @@ struct BatchInput {
                     "mismatched_model", parameter: "model",
                     "all lines of a batch must use one model, which is \(model.prefix(200))")
             }
-            guard models.count < Self.modelsAllowed else {
+            guard models.count < Self.maxModels else {
                 throw BatchFault(
-                    "too_many_models", parameter: "model", "a batch may use at most \(Self.modelsAllowed) models")
+                    "too_many_models", parameter: "model", "a batch may use at most \(Self.maxModels) models")
             }
         }
         route = request.route
@@ -203,7 +203,7 @@ struct BatchLine {
 
     /// The routes that batches support.
     static let routes: [InferenceRoute] = [.chat, .completions, .embeddings, .responses, .rerank, .score, .messages]
-    static let allowed = routes.map(\.path.description).joined(separator: ", ")
+    static let routeList = routes.map(\.path.description).joined(separator: ", ")
     static let maxCustomIDBytes = 512
 
     /// The route for a URL; nil if batches do not support it.
@@ -238,8 +238,8 @@ struct BatchLine {
         guard let route = Self.route(members.url ?? "") else {
             throw BatchFault(
                 "invalid_url", parameter: "url",
-                members.url.map { "`url` is \($0.prefix(200)), and must be one of \(Self.allowed)" }
-                    ?? "`url` is missing: one of \(Self.allowed)")
+                members.url.map { "`url` is \($0.prefix(200)), and must be one of \(Self.routeList)" }
+                    ?? "`url` is missing: one of \(Self.routeList)")
         }
         guard let body = members.body else { throw .missing("body", "the request, an object") }
         let bytes = UnsafeRawBufferPointer(rebasing: line[body])
@@ -276,14 +276,14 @@ struct BatchLine {
         var method: String?
         var url: String?
         var body: Range<Int>?
-        private var seen: Set<String> = []
+        private var keys: Set<String> = []
 
         init(line: UnsafeRawBufferPointer) { self.line = line }
 
         mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
             let name = JSONScanner.text(line, in: key)
             // A duplicate key would be ambiguous.
-            guard seen.insert(name).inserted else {
+            guard keys.insert(name).inserted else {
                 throw JSONSyntaxError(offset: key.lowerBound, reason: "`\(name.prefix(100))` appears twice", field: name)
             }
             let text = kind == .string ? value.lowerBound + 1..<value.upperBound - 1 : nil

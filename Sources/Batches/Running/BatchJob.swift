@@ -4,14 +4,13 @@ import FoundationEssentials
 import Gossip
 import Host
 import Routing
-import Transport
 import Trust
 
 /// One batch on this node: its manifest, its progress and, while it is active, its run.
-package final class BatchJob: Sendable {
+final class BatchJob: Sendable {
     let manifest: BatchManifest
     /// The batch's creator as last seen; nil if the manifest names none.
-    let maker: KeyOwner?
+    let creator: KeyOwner?
     /// SHA-256 of the static token that created the batch; nil for other kinds of token.
     let token: SHA256Digest?
 
@@ -21,7 +20,7 @@ package final class BatchJob: Sendable {
         /// The tally as loaded, or as of the end of the last run.
         var tally = BatchTally()
         var speed = BatchSpeed()
-        var written: BatchStatus
+        var writtenStatus: BatchStatus
         var isDetached = false
     }
 
@@ -33,12 +32,12 @@ package final class BatchJob: Sendable {
         let text = state.maker?.identity ?? manifest.identity
         let seenAt = state.maker?.seenAt ?? manifest.createdAt
         let identity = JSONCoding.decode(UserIdentity.self, text.utf8)
-        maker = identity.map { keys?.follow($0, seenAt: seenAt) ?? KeyOwner($0, seenAt: seenAt) }
+        creator = identity.map { keys?.follow($0, seenAt: seenAt) ?? KeyOwner($0, seenAt: seenAt) }
         // If no token is stored, use the one currently configured under that name.
         token =
             (state.maker?.token ?? manifest.token).map { SHA256Digest(hex: $0) }
             ?? identity.flatMap { $0.isStatic ? keys?.staticToken($0.staticName) : nil }
-        content = Locked(Content(state: state, tally: state.tally ?? BatchTally(), written: state.status))
+        content = Locked(Content(state: state, tally: state.tally ?? BatchTally(), writtenStatus: state.status))
     }
 
     var id: String { manifest.id }
@@ -50,32 +49,29 @@ package final class BatchJob: Sendable {
     var speed: BatchSpeed { content.withLock { $0.speed } }
 
     /// Mutates the state under the lock.
-    ///
-    /// - Returns: the result of `body`. If true, the batch's worker must persist the state.
-    @discardableResult
-    func change(_ body: (inout BatchState) -> Bool) -> Bool { content.withLock { body(&$0.state) } }
+    func change(_ body: (inout BatchState) -> Void) { content.withLock { body(&$0.state) } }
 
     /// Updates the creator in the state if they have been seen since the last update.
     ///
     /// - Returns: whether the state changed and must be persisted.
     func refreshCreator() -> Bool {
-        guard let maker = maker?.current, manifest.key == nil else { return false }
+        guard let creator = creator?.current, manifest.key == nil else { return false }
         return content.withLock {
             let known = $0.state.maker
-            guard maker.seenAt != known?.seenAt ?? manifest.createdAt || known?.token ?? manifest.token != token?.hex,
-                let identity = try? JSONEncoder().encode(maker.user.identity)
+            guard creator.seenAt != known?.seenAt ?? manifest.createdAt || known?.token ?? manifest.token != token?.hex,
+                let identity = try? JSONEncoder().encode(creator.user.identity)
             else { return false }
             $0.state.maker = BatchCreator(
-                identity: String(decoding: identity, as: UTF8.self), seenAt: maker.seenAt, token: token?.hex)
+                identity: String(decoding: identity, as: UTF8.self), seenAt: creator.seenAt, token: token?.hex)
             return true
         }
     }
 
     /// Records that this status has been persisted.
-    func written(_ status: BatchStatus) { content.withLock { $0.written = status } }
+    func didWrite(_ status: BatchStatus) { content.withLock { $0.writtenStatus = status } }
 
     /// The persisted status, which survives a crash.
-    var writtenStatus: BatchStatus { content.withLock { $0.written } }
+    var writtenStatus: BatchStatus { content.withLock { $0.writtenStatus } }
 
     func set(_ tally: BatchTally) { content.withLock { $0.tally = tally } }
 
@@ -94,14 +90,14 @@ package final class BatchJob: Sendable {
     /// - Returns: false if it has already ended or is about to.
     func cancel(now: UInt64) -> Bool {
         content.withLock {
-            guard $0.state.status == .cancelling || $0.state.take(.cancelled, now: now) else { return false }
+            guard $0.state.status == .cancelling || $0.state.apply(.cancelled, now: now) else { return false }
             $0.run?.stop()
             return true
         }
     }
 
     /// Stops all work on the batch, because it is being removed or the node is shutting down.
-    func leave() {
+    func detach() {
         content.withLock {
             $0.isDetached = true
             $0.run?.stop()
@@ -111,34 +107,34 @@ package final class BatchJob: Sendable {
     var isDetached: Bool { content.withLock { $0.isDetached } }
 
     /// Samples the progress for the throughput estimate.
-    func note(now: UInt64) {
-        content.withLock { if let run = $0.run { $0.speed.note(run.tally, now: now) } }
+    func sampleSpeed(now: UInt64) {
+        content.withLock { if let run = $0.run { $0.speed.addSample(run.tally, now: now) } }
     }
 }
 
 /// A batch's throughput over the last 30 seconds.
 struct BatchSpeed: Sendable {
-    private static let samples = 30
+    private static let maxSamples = 30
     private static let interval: UInt64 = 1_000_000_000
-    private var seen: [(at: UInt64, tally: BatchTally)] = []
+    private var samples: [(at: UInt64, tally: BatchTally)] = []
 
     /// - Parameter now: monotonic nanoseconds.
-    mutating func note(_ tally: BatchTally, now: UInt64) {
-        if let last = seen.last, now &- last.at < Self.interval { return }
-        seen.append((now, tally))
-        if seen.count > Self.samples { seen.removeFirst() }
+    mutating func addSample(_ tally: BatchTally, now: UInt64) {
+        if let last = samples.last, now &- last.at < Self.interval { return }
+        samples.append((now, tally))
+        if samples.count > Self.maxSamples { samples.removeFirst() }
     }
 
     /// The rate of `count` per second; nil until there are enough samples.
     func perSecond(_ count: (BatchTally) -> Int) -> Double? {
-        guard let first = seen.first, let last = seen.last, last.at > first.at else { return nil }
+        guard let first = samples.first, let last = samples.last, last.at > first.at else { return nil }
         return Double(count(last.tally) - count(first.tally)) / (Double(last.at - first.at) / 1e9)
     }
 }
 
 extension NodeAPI {
     /// Why the batch cannot run with this model; nil if it can.
-    package func fault(of model: String, for job: BatchJob) -> BatchFault? {
+    func fault(of model: String, for job: BatchJob) -> BatchFault? {
         do throws(APIError) {
             let caller = try job.caller(keys, at: router.me, nowSeconds: wallSeconds())
             var needs = RequestNeeds(model: "")
@@ -214,7 +210,7 @@ extension BatchJob {
         progress state: BatchState, _ tally: BatchTally, _ speed: BatchSpeed, to writer: inout JSONWriter
     ) {
         let lines = state.lines ?? 0
-        let pace = state.status == .inProgress ? speed.perSecond(\.done) : nil
+        let linesPerSecond = state.status == .inProgress ? speed.perSecond(\.done) : nil
         writer.field("lines", lines)
         writer.field("done", tally.done)
         writer.field("failed", tally.failed)
@@ -223,8 +219,8 @@ extension BatchJob {
             $0.field("input", tally.inputTokens)
             $0.field("output", tally.outputTokens)
         }
-        writer.field("linesPerSecond", pace ?? 0)
-        writer.field("etaSeconds", pace.flatMap { $0 > 0 ? Double(lines - tally.done) / $0 : nil })
+        writer.field("linesPerSecond", linesPerSecond ?? 0)
+        writer.field("etaSeconds", linesPerSecond.flatMap { $0 > 0 ? Double(lines - tally.done) / $0 : nil })
         writer.array("sites") { list in
             for (name, site) in tally.sites.sorted(by: { $0.key < $1.key }) {
                 list.object {
@@ -249,7 +245,7 @@ extension BatchJob {
             $0.field("model", state.model)
             $0.field("state", state.status.rawValue)
             $0.field("lines", state.lines)
-            $0.field("done", tally.completed + tally.failed)
+            $0.field("done", tally.done)
         }
     }
 }

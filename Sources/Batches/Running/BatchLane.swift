@@ -1,5 +1,4 @@
 import API
-import Base
 import Gossip
 import Host
 import Routing
@@ -22,8 +21,8 @@ struct BatchLane: Sendable {
         while true {
             switch run.next(now: context.loop.now) {
             case .end: return run.end()
-            case .read(let places):
-                await read(places, context)
+            case .read(let positions):
+                await read(positions, context)
                 // Restart the lanes that exited for lack of input.
                 while run.begin(now: context.loop.now) { manager.nextWorker().spawn { await self.run($0) } }
             case .send(let work, let queuesWhenFull):
@@ -33,13 +32,13 @@ struct BatchLane: Sendable {
         }
     }
 
-    private func read(_ places: [BatchInput.Place], _ context: WorkerContext) async {
+    private func read(_ positions: [BatchInput.Position], _ context: WorkerContext) async {
         do throws(StorageError) {
-            let texts = try await manager.store.input(job.id, places.map(\.bytes))
-            run.ready(places, texts, now: context.loop.now)
+            let texts = try await manager.store.input(job.id, positions.map(\.bytes))
+            run.didRead(positions, texts, now: context.loop.now)
         } catch {
             api.log.warning("lines of \(job.id) cannot currently be read: \(error.message)")
-            run.ready(places, nil, now: context.loop.now)
+            run.didRead(positions, nil, now: context.loop.now)
         }
     }
 
@@ -50,30 +49,30 @@ struct BatchLane: Sendable {
             let line = try BatchLine(work.text)
             let customID = work.text[line.customID]
             do throws(TransportError) {
-                let answer = try await caller.answer(
+                let response = try await caller.send(
                     line, work.text, queuesWhenFull: queuesWhenFull, isLastTry: !run.canRetry(work), on: context
                 ) {
                     [run] in run.isWanted(work)
                 }
-                verdict = answer.verdict
+                verdict = response.verdict
                 if verdict == .broken, !run.canRetry(work) { verdict = .failed }
                 if verdict == .answered || verdict == .failed {
-                    result = answer.result(line: work.place.line, customID: customID, tag: job.tag)
+                    result = response.result(line: work.position.line, customID: customID, tag: job.tag)
                 }
             } catch {
                 if !run.isStopped, !run.canRetry(work) {
                     verdict = .failed
                     result = LineResponse.result(
-                        line: work.place.line, customID: customID, tag: job.tag, code: "request_failed", error.message)
+                        line: work.position.line, customID: customID, tag: job.tag, code: "request_failed", error.message)
                 }
             }
         } catch {
             // The line was valid earlier, so the file has been modified since.
             verdict = .failed
             result = LineResponse.result(
-                line: work.place.line, customID: Array("null".utf8), tag: job.tag, code: error.code, error.message)
+                line: work.position.line, customID: Array("null".utf8), tag: job.tag, code: error.code, error.message)
         }
-        if run.settle(work, verdict, wasQueued: queuesWhenFull, result, now: context.loop.now) {
+        if run.finishAttempt(work, verdict, wasQueued: queuesWhenFull, result, now: context.loop.now) {
             manager.nextWorker().spawn { await write($0) }
         }
     }
@@ -82,17 +81,17 @@ struct BatchLane: Sendable {
     private func write(_ context: WorkerContext) async {
         let alarm = Alarm(loop: context.loop)
         await alarm.sleep(nanoseconds: Self.writeDelayNanoseconds)
-        while let results = run.results() {
+        while let results = run.takeResults() {
             var hasLogged = false
             while true {
                 do throws(StorageError) {
                     try await manager.store.commit(job.id, output: results.output, errors: results.errors)
-                    run.written(results)
+                    run.didWrite(results)
                     break
                 } catch {
                     // The batch is no longer ours, or the lines will run again after the next start.
                     guard error.code != .taken, !job.isDetached else {
-                        run.stop(isTaken: true)
+                        run.stop(isTakenOver: true)
                         break
                     }
                     if !hasLogged { api.log.warning("cannot write the results of \(job.id), retrying: \(error.message)") }
@@ -123,14 +122,14 @@ final class BatchCaller: Sendable {
     ///   - text: the text that contains `line`.
     ///   - isWanted: called four times a second. When it returns false, the request is cancelled.
     /// - Throws: the error that kept the request from a complete response.
-    func answer(
+    func send(
         _ line: BatchLine, _ text: [UInt8], queuesWhenFull: Bool, isLastTry: Bool, on worker: WorkerContext,
         isWanted: @escaping () -> Bool
     ) async throws(TransportError) -> LineResponse {
         let cancellation = RequestCancellation(loop: worker.loop)
         let sink = LineSink(cancellation)
         let call = Call(
-            try client(line, text), to: sink, cancellation, on: worker, id: .make(worker), entry: api.entry,
+            try requestBytes(line, text), to: sink, cancellation, on: worker, id: .make(worker), entry: api.entry,
             startedAt: worker.loop.now)
         call.kind = RouteKind(line.route)
         call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull
@@ -150,13 +149,13 @@ final class BatchCaller: Sendable {
                 api.log.warning("\(job.id) waits: \(error.message)")
             }
             await error.send(sink, .openAI) { call.fields($0) }
-            return try sink.answer()
+            return try sink.response()
         }
         await api.answer(call, InferenceWork(route: line.route))
-        return try sink.answer()
+        return try sink.response()
     }
 
-    private func client(_ line: BatchLine, _ text: [UInt8]) throws(TransportError) -> RequestBytes {
+    private func requestBytes(_ line: BatchLine, _ text: [UInt8]) throws(TransportError) -> RequestBytes {
         let path = line.route.path
         var request = RequestText(UnsafeBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount))
         request.field("Content-Type".utf8, "application/json".utf8)
@@ -177,16 +176,16 @@ private final class LineSink: ResponseSink {
     private var fields: [(name: String, value: String)] = []
     private var body: [UInt8] = []
     private var isComplete = false
-    private var fault: TransportError?
+    private var failure: TransportError?
 
     init(_ cancellation: RequestCancellation) { self.cancellation = cancellation }
 
     /// The complete response.
     ///
     /// - Throws: the error that interrupted it.
-    func answer() throws(TransportError) -> LineResponse {
+    func response() throws(TransportError) -> LineResponse {
         guard isComplete else {
-            throw fault ?? cancellation.reason ?? TransportError(.connectionLost, "the response was interrupted")
+            throw failure ?? cancellation.reason ?? TransportError(.connectionLost, "the response was interrupted")
         }
         func header(_ name: String) -> String? { fields.first { $0.name == name }?.value }
         return LineResponse(
@@ -211,9 +210,9 @@ private final class LineSink: ResponseSink {
 
     func write(_ bytes: UnsafeRawBufferPointer) async throws(TransportError) {
         if let reason = cancellation.reason { throw reason }
-        guard body.count + bytes.count <= LineResponse.bytesAllowed else {
-            let error = TransportError(.limitExceeded, "the response is larger than \(LineResponse.bytesAllowed) bytes")
-            fault = error
+        guard body.count + bytes.count <= LineResponse.maxBytes else {
+            let error = TransportError(.limitExceeded, "the response is larger than \(LineResponse.maxBytes) bytes")
+            failure = error
             throw error
         }
         body.append(contentsOf: bytes)
@@ -230,11 +229,11 @@ extension BatchJob {
     ///
     /// - Parameter me: the node that runs the batch.
     func caller(_ keys: KeyStore?, at me: NodeID, nowSeconds: UInt64) throws(APIError) -> Caller {
-        guard let maker else {
+        guard let creator else {
             throw APIError(403, type: "permission_error", code: "access_denied", "the creator of the batch is unknown")
         }
-        let identity = maker.current.user.identity
-        guard let keys else { return Caller(user: maker.current.user, role: .user) }
+        let identity = creator.current.user.identity
+        guard let keys else { return Caller(user: creator.current.user, role: .user) }
         var token = token
         if identity.isStatic, manifest.key == nil, StoredObjectID(id)?.storingNode != me {
             // The batch was taken over from another node, whose static tokens this node may not have yet.
@@ -249,7 +248,7 @@ extension BatchJob {
         }
         let found =
             manifest.key.map { keys.identify(id: $0, nowSeconds: nowSeconds) }
-            ?? keys.identify(maker, token: token, nowSeconds: nowSeconds)
+            ?? keys.identify(creator, token: token, nowSeconds: nowSeconds)
         switch found {
         case .caller(let caller): return caller
         case .refused(let refusal):

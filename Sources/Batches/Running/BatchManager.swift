@@ -35,11 +35,11 @@ package final class BatchManager: Sendable {
     }
 
     private let jobs = Locked(Jobs())
-    private let turn = Atomic<Int>(0)
-    let isEnding = Atomic<Bool>(false)
+    private let nextWorkerIndex = Atomic<Int>(0)
+    let isShuttingDown = Atomic<Bool>(false)
     private let hasLoaded = Atomic<Bool>(false)
     /// The number of batches being processed.
-    private let working = Atomic<Int>(0)
+    private let activeCount = Atomic<Int>(0)
 
     init(_ settings: Settings, _ store: BatchStore, files: FileStore, workers: [Worker]) {
         self.settings = settings
@@ -54,8 +54,8 @@ package final class BatchManager: Sendable {
     func start(_ api: NodeAPI) {
         workers[0].spawn { context in
             let alarm = Alarm(loop: context.loop)
-            await self.store.clean()
-            while !self.isEnding.load(ordering: .relaxed) {
+            await self.store.removeIncomplete()
+            while !self.isShuttingDown.load(ordering: .relaxed) {
                 await self.loadNewBatches(api)
                 self.hasLoaded.store(true, ordering: .relaxed)
                 await self.expire(now: wallSeconds())
@@ -75,22 +75,22 @@ package final class BatchManager: Sendable {
             if batch.state.status.isFinal {
                 await publish(batch.manifest, batch.state)
             } else {
-                work(on: job, api)
+                run(job, api)
             }
         }
     }
 
     /// Runs a batch from its current state to completion.
-    func work(on job: BatchJob, _ api: NodeAPI) {
-        working.add(1, ordering: .relaxed)
+    func run(_ job: BatchJob, _ api: NodeAPI) {
+        activeCount.add(1, ordering: .relaxed)
         nextWorker().spawn { context in
             await BatchDriver(job: job, manager: self, api: api).run(context)
-            self.working.subtract(1, ordering: .relaxed)
+            self.activeCount.subtract(1, ordering: .relaxed)
         }
     }
 
     func nextWorker() -> Worker {
-        let number = turn.add(1, ordering: .relaxed).oldValue
+        let number = nextWorkerIndex.add(1, ordering: .relaxed).oldValue
         return workers[Int(UInt(bitPattern: number) % UInt(workers.count))]
     }
 
@@ -103,15 +103,15 @@ package final class BatchManager: Sendable {
 
     /// Cancels all in-flight lines. Completed results are still written, and the next start resumes from there.
     func end() {
-        isEnding.store(true, ordering: .relaxed)
-        for job in all { job.leave() }
+        isShuttingDown.store(true, ordering: .relaxed)
+        for job in all { job.detach() }
     }
 
     /// Whether the batches stored before startup have been loaded.
     var isLoaded: Bool { hasLoaded.load(ordering: .relaxed) }
 
     /// Whether no batch is being processed.
-    var isQuiet: Bool { working.load(ordering: .relaxed) == 0 }
+    var isQuiet: Bool { activeCount.load(ordering: .relaxed) == 0 }
 
     // MARK: Batch list
 
@@ -135,9 +135,9 @@ package final class BatchManager: Sendable {
     func reserve(_ manifest: BatchManifest) throws(APIError) -> BatchJob? {
         let subject = manifest.owner.subject
         let (count, oldest) = jobs.withLock { jobs in
-            let own = jobs.known.values.filter { $0.manifest.owner.subject == subject }
-            let ended = own.filter { $0.state.status.isFinal }
-            let count = own.count - ended.count + jobs.reserved.values.count { $0 == subject }
+            let owned = jobs.known.values.filter { $0.manifest.owner.subject == subject }
+            let ended = owned.filter { $0.state.status.isFinal }
+            let count = owned.count - ended.count + jobs.reserved.values.count { $0 == subject }
             guard count < settings.perUser else { return (count, BatchJob?.none) }
             jobs.reserved[manifest.id] = subject
             return (count, ended.count < Self.maxFinishedPerUser ? nil : ended.min { $0.id < $1.id })
@@ -156,11 +156,11 @@ package final class BatchManager: Sendable {
     // MARK: Removal
 
     /// Drops a batch that another node has taken over.
-    package func handOver(_ job: BatchJob) { _ = forget(job.id) }
+    func handOver(_ job: BatchJob) { _ = forget(job.id) }
 
     func remove(_ job: BatchJob) async {
         guard forget(job.id) else { return }
-        job.leave()
+        job.detach()
         await store.remove(job.manifest)
     }
 
@@ -183,9 +183,9 @@ extension BatchManager: PersonalStore {
     package var storeName: String { "batches" }
 
     package func purge(user: String) async -> Int {
-        let theirs = all.filter { $0.manifest.owner.matches(user) }
-        for job in theirs { await remove(job) }
-        return theirs.count
+        let owned = all.filter { $0.manifest.owner.matches(user) }
+        for job in owned { await remove(job) }
+        return owned.count
     }
 }
 

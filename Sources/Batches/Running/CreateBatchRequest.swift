@@ -13,11 +13,11 @@ struct CreateBatchRequest {
     /// How long the results are retained; nil for the site's retention.
     let outputSeconds: UInt64?
 
-    static let bytesAllowed = 65_536
+    static let maxBytes = 65_536
     /// The maximum completion window.
-    static let longestSeconds: UInt64 = 30 * 86_400
+    static let maxWindowSeconds: UInt64 = 30 * 86_400
     static let maxMetadataEntries = 16
-    static let expiryAllowed: ClosedRange<Int64> = 3600...2_592_000
+    static let expirySecondsRange: ClosedRange<Int64> = 3600...2_592_000
 
     /// Creates a request for an Anthropic Messages batch, with its 24-hour window.
     ///
@@ -33,29 +33,29 @@ struct CreateBatchRequest {
 
     /// - Throws: 400 naming the field.
     init(_ body: [UInt8]) throws(APIError) {
-        guard let order = try? WireJSON.parse(body), case .dictionary = order else {
+        guard let request = try? WireJSON.parse(body), case .dictionary = request else {
             throw APIError(400, code: "invalid_json", "the body is not a JSON object")
         }
-        guard let file = order["input_file_id"]?.text else {
+        guard let file = request["input_file_id"]?.text else {
             throw Self.invalidParameter("input_file_id", "the id of a file that was uploaded with the purpose `batch`")
         }
-        guard let route = order["endpoint"]?.text.flatMap({ BatchLine.route($0) }) else {
-            throw Self.invalidParameter("endpoint", "one of \(BatchLine.allowed)")
+        guard let route = request["endpoint"]?.text.flatMap({ BatchLine.route($0) }) else {
+            throw Self.invalidParameter("endpoint", "one of \(BatchLine.routeList)")
         }
-        guard let window = order["completion_window"]?.text, let seconds = Self.seconds(window) else {
+        guard let window = request["completion_window"]?.text, let seconds = Self.seconds(window) else {
             throw Self.invalidParameter("completion_window", "`24h`, or another time in s, m, h or d, up to 30d")
         }
         self.file = file
         self.route = route
         self.window = window
         windowSeconds = seconds
-        metadata = try Self.metadata(order["metadata"])
-        outputSeconds = try Self.expiry(order["output_expires_after"], "output_expires_after")
+        metadata = try Self.metadata(request["metadata"])
+        outputSeconds = try Self.expiry(request["output_expires_after"], "output_expires_after")
     }
 
     /// Parses a duration: `24h` → 86400. Returns nil if it is invalid or too long.
     static func seconds(_ text: String) -> UInt64? {
-        Lifetime.seconds(text, maximumDigits: 8).flatMap { $0 <= longestSeconds ? UInt64($0) : nil }
+        Lifetime.seconds(text, maximumDigits: 8).flatMap { $0 <= maxWindowSeconds ? UInt64($0) : nil }
     }
 
     private static func metadata(_ value: WireValue?) throws(APIError) -> [String: String]? {
@@ -77,12 +77,12 @@ struct CreateBatchRequest {
     private static func expiry(_ value: WireValue?, _ name: String) throws(APIError) -> UInt64? {
         guard let value, !value.isNull else { return nil }
         guard value["anchor"]?.text == "created_at", case .integer(let seconds)? = value["seconds"],
-            expiryAllowed.contains(seconds)
+            expirySecondsRange.contains(seconds)
         else { throw invalidParameter(name, #"{"anchor":"created_at","seconds":N}, from 3600 to 2592000"#) }
         return UInt64(seconds)
     }
 
     private static func invalidParameter(_ name: String, _ allowed: String) -> APIError {
-        APIError(400, code: "invalid_parameter", parameter: name, "`\(name)` takes \(allowed)")
+        .invalidParameter(name, "`\(name)` takes \(allowed)")
     }
 }

@@ -14,7 +14,7 @@ struct LineResponse: Sendable {
     var body: [UInt8]
 
     /// Maximum size of one response. A larger one fails its line.
-    static let bytesAllowed = 64 << 20
+    static let maxBytes = 64 << 20
 
     var verdict: LineVerdict {
         LineVerdict(status: status, code: errorCode, retryAfterSeconds: retryAfterSeconds, isFinal: isFinal)
@@ -52,8 +52,8 @@ struct LineResponse: Sendable {
 
     /// Whether the body is a JSON object; servers may return anything.
     private var isObject: Bool {
-        var nobody = IgnoringVisitor()
-        return body.withUnsafeBytes { bytes in (try? JSONScanner.object(bytes, visitor: &nobody)) != nil }
+        var visitor = IgnoringVisitor()
+        return body.withUnsafeBytes { bytes in (try? JSONScanner.object(bytes, visitor: &visitor)) != nil }
     }
 
     private struct IgnoringVisitor: JSONFieldVisitor {

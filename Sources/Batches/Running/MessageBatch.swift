@@ -1,6 +1,5 @@
 import API
 import Base
-import Gossip
 import Host
 import Routing
 import Transport
@@ -107,7 +106,7 @@ struct MessageBatch {
                     var request = Members(bytes: body)
                     if kind == .object { try JSONScanner.object(body, in: value, visitor: &request) }
                     let line = Self.line(request, body)
-                    line.withUnsafeBytes { input.take($0) }
+                    line.withUnsafeBytes { input.consume($0) }
                     text += line
                     count += 1
                 }
@@ -121,9 +120,9 @@ struct MessageBatch {
 
         private static func line(_ request: Members, _ body: UnsafeRawBufferPointer) -> [UInt8] {
             var line = Array(#"{"method":"POST","url":"\#(endpoint)""#.utf8)
-            for (name, own) in [("custom_id", "custom_id"), ("params", "body")] {
+            for (name, lineKey) in [("custom_id", "custom_id"), ("params", "body")] {
                 guard let value = request.found[name]?.value else { continue }
-                line += ",\"\(own)\":".utf8
+                line += ",\"\(lineKey)\":".utf8
                 // In JSON a raw newline can only occur between tokens, where a space is equivalent.
                 line += body[value].lazy.map { $0 == 10 || $0 == 13 ? 32 : $0 }
             }

@@ -21,7 +21,7 @@ struct BatchDirectory: Sendable, Equatable {
     private static let stateName = "state.json"
     private static let epochPrefix = "epoch-"
     /// Maximum size of a manifest or state file. Faults and metadata are small.
-    private static let fileBytes = 1 << 20
+    private static let maxFileBytes = 1 << 20
     /// Maximum number of owners of a batch. More indicates a takeover loop.
     static let maxEpochs = 100_000
 
@@ -37,12 +37,12 @@ struct BatchDirectory: Sendable, Equatable {
     /// Creates the directory atomically.
     ///
     /// - Parameter input: a file on the same file system, which others may continue to use.
-    static func make(_ path: String, _ manifest: BatchManifest, input: FilePart) throws(StorageError) -> BatchDirectory {
+    static func create(_ path: String, _ manifest: BatchManifest, input: FilePart) throws(StorageError) -> BatchDirectory {
         let staging = BatchDirectory(path: "\(path).new")
         removeTree(staging.path)
         do throws(StorageError) {
             guard mkdir(staging.path, 0o700) == 0 else { throw .ofFile("make", staging.path) }
-            try staging.take(input)
+            try staging.linkInput(input)
             try write("\(staging.path)/\(manifestName)", manifest)
             guard rename(staging.path, path) == 0 else { throw .ofFile("make", path) }
         } catch {
@@ -53,7 +53,7 @@ struct BatchDirectory: Sendable, Equatable {
     }
 
     /// Hard-links the input file, or copies it if the file system does not support hard links.
-    private func take(_ input: FilePart) throws(StorageError) {
+    private func linkInput(_ input: FilePart) throws(StorageError) {
         if link(input.path, inputPath) == 0 { return }
         try input.copy(to: inputPath)
     }
@@ -79,7 +79,7 @@ struct BatchDirectory: Sendable, Equatable {
     }
 
     /// - Throws: `.taken` if a later owner has claimed the batch.
-    func check(_ epoch: Int) throws(StorageError) {
+    func checkOwnership(_ epoch: Int) throws(StorageError) {
         guard access(folder(epoch + 1), F_OK) != 0 else {
             throw StorageError(.taken, "\(path) has a new owner: this node stops processing it")
         }
@@ -99,7 +99,7 @@ struct BatchDirectory: Sendable, Equatable {
     }
 
     func write(_ state: BatchState, epoch: Int) throws(StorageError) {
-        try check(epoch)
+        try checkOwnership(epoch)
         try Self.write("\(folder(epoch))/\(Self.stateName)", state)
     }
 
@@ -114,7 +114,7 @@ struct BatchDirectory: Sendable, Equatable {
     // MARK: Files
 
     private static func read<Value: Decodable>(_ path: String) throws(StorageError) -> Value {
-        let bytes = try withStorageError { try PublicFile.read(path, maximumBytes: fileBytes) }
+        let bytes = try withStorageError { try PublicFile.read(path, maximumBytes: maxFileBytes) }
         do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {
             throw StorageError(.damaged, "\(path) has invalid content: \(error)")
         }
@@ -152,13 +152,13 @@ struct BatchManifest: Codable, Sendable, Equatable {
     /// Seconds since 1970.
     var createdAt: UInt64
     /// The result files, available once the batch has ended.
-    var output: Product
-    var errors: Product
+    var output: ResultFile
+    var errors: ResultFile
     /// How long the result files are retained after creation; if nil, as long as the batch.
     var outputSeconds: UInt64?
 
     /// A file that the batch will produce.
-    struct Product: Codable, Sendable, Equatable {
+    struct ResultFile: Codable, Sendable, Equatable {
         var id: String
         /// Like `ResourceOwner.proof`, but for this file.
         var proof: [UInt8]?
@@ -176,8 +176,9 @@ final class BatchOwnership {
     private let errors: AppendFile
 
     /// The progress of a batch at the time of takeover.
-    struct Found {
+    struct Progress: Sendable {
         var state: BatchState
+        /// Lines that already have a result.
         var done = LineSet()
         var tally = BatchTally()
     }
@@ -186,23 +187,23 @@ final class BatchOwnership {
     ///
     /// Complete lines that earlier owners have on disk now count. Anything else, such as a line truncated by a crash, never will: the state
     /// written here records each earlier owner's valid length.
-    static func take(_ directory: BatchDirectory) throws(StorageError) -> (BatchOwnership, Found) {
+    static func take(_ directory: BatchDirectory) throws(StorageError) -> (BatchOwnership, Progress) {
         let epoch = try directory.claim()
-        let (before, writer) = try directory.state()
-        var found = Found(state: before)
-        let known = Dictionary(before.sealed.map { ($0.epoch, $0) }, uniquingKeysWith: { $1 })
-        found.state.sealed = []
+        let (previous, stateEpoch) = try directory.state()
+        var progress = Progress(state: previous)
+        let sealedByEpoch = Dictionary(previous.sealed.map { ($0.epoch, $0) }, uniquingKeysWith: { $1 })
+        progress.state.sealed = []
         for earlier in directory.epochs where earlier < epoch {
             // Epochs before the last state writer use the lengths that it sealed; later ones use what is on disk.
-            let limit = earlier < writer ? known[earlier] ?? BatchSegment(epoch: earlier) : nil
+            let limit = earlier < stateEpoch ? sealedByEpoch[earlier] ?? BatchSegment(epoch: earlier) : nil
             let segment = BatchSegment(
                 epoch: earlier,
-                output: try scan(directory.outputPath(earlier), limit: limit?.output, isError: false, &found),
-                errors: try scan(directory.errorsPath(earlier), limit: limit?.errors, isError: true, &found))
-            if segment.output + segment.errors > 0 { found.state.sealed.append(segment) }
+                output: try scan(directory.outputPath(earlier), limit: limit?.output, isError: false, &progress),
+                errors: try scan(directory.errorsPath(earlier), limit: limit?.errors, isError: true, &progress))
+            if segment.output + segment.errors > 0 { progress.state.sealed.append(segment) }
         }
-        try directory.write(found.state, epoch: epoch)
-        return (try BatchOwnership(directory, epoch: epoch), found)
+        try directory.write(progress.state, epoch: epoch)
+        return (try BatchOwnership(directory, epoch: epoch), progress)
     }
 
     private init(_ directory: BatchDirectory, epoch: Int) throws(StorageError) {
@@ -215,7 +216,7 @@ final class BatchOwnership {
     /// - Parameter limit: the length sealed by a later owner, if any.
     /// - Returns: the number of valid bytes.
     private static func scan(
-        _ path: String, limit: Int?, isError: Bool, _ found: inout Found
+        _ path: String, limit: Int?, isError: Bool, _ progress: inout Progress
     ) throws(StorageError) -> Int {
         guard limit != 0, access(path, F_OK) == 0 else { return 0 }
         let file = try AppendFile(path)
@@ -223,24 +224,24 @@ final class BatchOwnership {
         // The writer may not have synced the file, and whatever is counted here must survive a power failure.
         try file.sync(evenIfClean: true)
         var rest: [UInt8] = []
-        var (at, whole) = (0, 0)
-        while at < part.bytes {
-            let end = min(at + 1 << 20, part.bytes)
-            rest += try part.read(at..<end)
-            at = end
+        var (offset, validBytes) = (0, 0)
+        while offset < part.bytes {
+            let end = min(offset + 1 << 20, part.bytes)
+            rest += try part.read(offset..<end)
+            offset = end
             var start = 0
             while let newline = rest[start...].firstIndex(of: 10) {
                 guard
                     let record = rest.withUnsafeBytes({ BatchRecord(UnsafeRawBufferPointer(rebasing: $0[start..<newline])) })
-                else { return whole }
-                found.done.insert(record.line)
-                found.tally.add(record, isError: isError)
-                whole += newline + 1 - start
+                else { return validBytes }
+                progress.done.insert(record.line)
+                progress.tally.add(record, isError: isError)
+                validBytes += newline + 1 - start
                 start = newline + 1
             }
             rest.removeFirst(start)
         }
-        return whole
+        return validBytes
     }
 
     /// Durably writes results. They count once this returns.
@@ -248,19 +249,19 @@ final class BatchOwnership {
     /// - Throws: `.file` if nothing was committed and a retry is possible; `.taken` if the batch has a new owner and the results will never
     ///   count.
     func commit(output: [UInt8], errors: [UInt8]) throws(StorageError) {
-        try directory.check(epoch)
-        let before = segment
+        try directory.checkOwnership(epoch)
+        let committed = segment
         do throws(StorageError) {
             try self.output.append(output)
             try self.errors.append(errors)
             try self.output.sync()
             try self.errors.sync()
         } catch {
-            self.output.cut(to: before.output)
-            self.errors.cut(to: before.errors)
+            self.output.cut(to: committed.output)
+            self.errors.cut(to: committed.errors)
             throw error
         }
-        try directory.check(epoch)
+        try directory.checkOwnership(epoch)
     }
 
     func write(_ state: BatchState) throws(StorageError) { try directory.write(state, epoch: epoch) }

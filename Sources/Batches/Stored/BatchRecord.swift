@@ -10,10 +10,10 @@ struct BatchRecord: Sendable, Equatable {
     var input = 0
     var output = 0
 
-    private static let opening = Array(#"{"id":"batch_req_"#.utf8)
-    private static let closing = Array(#","mesh":{"site":""#.utf8)
-    /// Maximum bytes from `closing` to the end of the line. A site name has at most 63.
-    private static let closingBytes = 256
+    private static let prefix = Array(#"{"id":"batch_req_"#.utf8)
+    private static let trailer = Array(#","mesh":{"site":""#.utf8)
+    /// Maximum bytes from `trailer` to the end of the line. A site name has at most 63.
+    private static let maxTrailerBytes = 256
 
     /// Encodes the line, including its newline.
     ///
@@ -23,7 +23,7 @@ struct BatchRecord: Sendable, Equatable {
     ///   - response: an encoded JSON value.
     ///   - error: an encoded JSON value.
     func text(tag: String, customID: some Sequence<UInt8>, response: [UInt8], error: [UInt8]) -> [UInt8] {
-        var text = Self.opening
+        var text = Self.prefix
         text.reserveCapacity(response.count + error.count + 512)
         text += "\(line)_\(tag)\",\"custom_id\":".utf8
         text += customID
@@ -31,7 +31,7 @@ struct BatchRecord: Sendable, Equatable {
         text += response
         text += #","error":"#.utf8
         text += error
-        text += Self.closing
+        text += Self.trailer
         text += "\(site)\",\"input\":\(input),\"output\":\(output)}}".utf8
         // Servers may send multi-line JSON. Control bytes are not allowed inside JSON strings, so any found here are whitespace.
         for index in text.indices where text[index] < 32 { text[index] = 32 }
@@ -45,36 +45,39 @@ extension BatchRecord {
     ///
     /// - Parameter text: the line without its newline.
     init?(_ text: UnsafeRawBufferPointer) {
-        guard text.count > Self.opening.count, text.starts(with: Self.opening), text.allSatisfy({ $0 >= 32 }) else {
+        guard text.count > Self.prefix.count, text.starts(with: Self.prefix), text.allSatisfy({ $0 >= 32 }) else {
             return nil
         }
-        var at = Self.opening.count
-        guard let line = Self.number(text, &at), line > 0, at < text.count, text[at] == UInt8(ascii: "_") else { return nil }
-        let tail = max(text.count - Self.closingBytes, 0)
-        guard let mark = (tail..<text.count).last(where: { text[$0...].starts(with: Self.closing) }) else { return nil }
-        at = mark + Self.closing.count
-        guard let quote = text[at...].firstIndex(of: UInt8(ascii: "\"")) else { return nil }
-        let site = String(decoding: text[at..<quote], as: UTF8.self)
-        at = quote
-        guard Self.skip(#"","input":"#, text, &at), let input = Self.number(text, &at), Self.skip(#","output":"#, text, &at),
-            let output = Self.number(text, &at), Self.skip("}}", text, &at), at == text.count
+        var offset = Self.prefix.count
+        guard let line = Self.number(text, &offset), line > 0, offset < text.count, text[offset] == UInt8(ascii: "_") else {
+            return nil
+        }
+        let tail = max(text.count - Self.maxTrailerBytes, 0)
+        guard let mark = (tail..<text.count).last(where: { text[$0...].starts(with: Self.trailer) }) else { return nil }
+        offset = mark + Self.trailer.count
+        guard let quote = text[offset...].firstIndex(of: UInt8(ascii: "\"")) else { return nil }
+        let site = String(decoding: text[offset..<quote], as: UTF8.self)
+        offset = quote
+        guard Self.skip(#"","input":"#, text, &offset), let input = Self.number(text, &offset),
+            Self.skip(#","output":"#, text, &offset),
+            let output = Self.number(text, &offset), Self.skip("}}", text, &offset), offset == text.count
         else { return nil }
         self.init(line: line, site: site, input: input, output: output)
     }
 
-    private static func number(_ text: UnsafeRawBufferPointer, _ at: inout Int) -> Int? {
-        let start = at
+    private static func number(_ text: UnsafeRawBufferPointer, _ offset: inout Int) -> Int? {
+        let start = offset
         var value = 0
-        while at < text.count, (48...57).contains(text[at]), at - start < 16 {
-            value = value * 10 + Int(text[at] - 48)
-            at += 1
+        while offset < text.count, (48...57).contains(text[offset]), offset - start < 16 {
+            value = value * 10 + Int(text[offset] - 48)
+            offset += 1
         }
-        return at > start ? value : nil
+        return offset > start ? value : nil
     }
 
-    private static func skip(_ word: String, _ text: UnsafeRawBufferPointer, _ at: inout Int) -> Bool {
-        guard text[at...].starts(with: word.utf8) else { return false }
-        at += word.utf8.count
+    private static func skip(_ word: String, _ text: UnsafeRawBufferPointer, _ offset: inout Int) -> Bool {
+        guard text[offset...].starts(with: word.utf8) else { return false }
+        offset += word.utf8.count
         return true
     }
 }

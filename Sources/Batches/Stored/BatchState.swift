@@ -25,7 +25,7 @@ struct BatchState: Codable, Sendable, Equatable {
     /// - Parameter now: seconds since 1970.
     /// - Returns: false if the event does not apply in the current status; the state is then unchanged.
     @discardableResult
-    mutating func take(_ event: BatchEvent, now: UInt64) -> Bool {
+    mutating func apply(_ event: BatchEvent, now: UInt64) -> Bool {
         guard let next = status.after(event) else { return false }
         status = next
         times[next.rawValue] = now
@@ -47,7 +47,7 @@ struct BatchCreator: Codable, Sendable, Equatable {
 }
 
 /// A validation error in a batch's input.
-package struct BatchFault: Codable, Sendable, Equatable {
+struct BatchFault: Codable, Sendable, Equatable {
     var code: String
     /// Line number, starting at 1; nil if the error is not about a single line.
     var line: Int?
@@ -98,15 +98,15 @@ enum BatchEvent: Sendable, CaseIterable {
     /// The input is valid.
     case validated
     /// The input is invalid.
-    case refused
+    case rejected
     /// The user cancelled the batch.
     case cancelled
     /// Processing has stopped: every line has a result, or the window has ended.
     case ended
     /// The results are on disk, and every line has one.
-    case settledWhole
+    case finalizedComplete
     /// The results are on disk, but some lines have none.
-    case settledInPart
+    case finalizedIncomplete
 }
 
 extension BatchStatus {
@@ -114,12 +114,12 @@ extension BatchStatus {
     func after(_ event: BatchEvent) -> BatchStatus? {
         switch (self, event) {
         case (.validating, .validated): .inProgress
-        case (.validating, .refused): .failed
+        case (.validating, .rejected): .failed
         case (.validating, .cancelled), (.inProgress, .cancelled): .cancelling
         case (.validating, .ended), (.inProgress, .ended): .finalizing
-        case (.finalizing, .settledWhole): .completed
-        case (.finalizing, .settledInPart): .expired
-        case (.cancelling, .settledWhole), (.cancelling, .settledInPart): .cancelled
+        case (.finalizing, .finalizedComplete): .completed
+        case (.finalizing, .finalizedIncomplete): .expired
+        case (.cancelling, .finalizedComplete), (.cancelling, .finalizedIncomplete): .cancelled
         default: nil
         }
     }

@@ -19,14 +19,6 @@ actor BatchStore {
         let state: BatchState
     }
 
-    /// The progress of a batch at the time of takeover.
-    struct TakeoverProgress: Sendable {
-        let state: BatchState
-        /// Lines that already have a result.
-        let done: LineSet
-        let tally: BatchTally
-    }
-
     /// - Throws: if the directory is unusable.
     init(directory: String, files: FileStore) throws(StorageError) {
         try withStorageError { try SecretFile.makeDirectory(directory) }
@@ -36,17 +28,17 @@ actor BatchStore {
     }
 
     /// Removes directories that an earlier run only partly created or partly removed.
-    func clean() {
-        for name in DirectoryNames.all(in: directory) where Self.isUnfinished(name) { removeTree(path(name)) }
+    func removeIncomplete() {
+        for name in DirectoryNames.all(in: directory) where Self.isIncomplete(name) { removeTree(path(name)) }
     }
 
-    private static func isUnfinished(_ name: String) -> Bool { name.hasSuffix(".new") || name.hasSuffix(".old") }
+    private static func isIncomplete(_ name: String) -> Bool { name.hasSuffix(".new") || name.hasSuffix(".old") }
 
     /// The batches that appeared since the last call. Unreadable ones are left in place and reported.
     func findNewBatches() -> (found: [Found], unreadable: [String]) {
         var found: [Found] = []
         var unreadable: [String] = []
-        for name in DirectoryNames.all(in: directory) where !Self.isUnfinished(name) {
+        for name in DirectoryNames.all(in: directory) where !Self.isIncomplete(name) {
             guard known.insert(name).inserted else { continue }
             let batch = BatchDirectory(path: path(name))
             do throws(StorageError) {
@@ -57,20 +49,20 @@ actor BatchStore {
     }
 
     /// Creates a batch from an uploaded file, which may be deleted afterwards.
-    func make(_ manifest: BatchManifest, of file: String) async throws(StorageError) {
+    func create(_ manifest: BatchManifest, of file: String) async throws(StorageError) {
         guard let input = await files.part(of: file) else { throw StorageError(.file, "\(file) is gone") }
         known.insert(manifest.id)
-        _ = try BatchDirectory.make(path(manifest.id), manifest, input: input)
+        _ = try BatchDirectory.create(path(manifest.id), manifest, input: input)
     }
 
     /// Takes over a batch. Results that earlier owners write from now on do not count.
-    func take(_ id: String) throws(StorageError) -> TakeoverProgress {
-        let (ownership, found) = try BatchOwnership.take(BatchDirectory(path: path(id)))
+    func takeOwnership(_ id: String) throws(StorageError) -> BatchOwnership.Progress {
+        let (ownership, progress) = try BatchOwnership.take(BatchDirectory(path: path(id)))
         owned[id] = ownership
-        return TakeoverProgress(state: found.state, done: found.done, tally: found.tally)
+        return progress
     }
 
-    /// Reads a range of a batch's input, whose total length is `inputBytes`.
+    /// Reads a range of a batch's input.
     func input(_ id: String, _ range: Range<Int>) throws(StorageError) -> [UInt8] {
         try FilePart(path: BatchDirectory(path: path(id)).inputPath, bytes: range.upperBound).read(range)
     }
@@ -104,10 +96,10 @@ actor BatchStore {
 
     /// Releases a batch that has ended or has a new owner.
     ///
-    /// - Parameter isOver: whether the batch has ended, so that its input can be deleted.
-    func releaseOwnership(_ id: String, isOver: Bool) {
+    /// - Parameter hasEnded: whether the batch has ended, so that its input can be deleted.
+    func releaseOwnership(_ id: String, hasEnded: Bool) {
         owned[id] = nil
-        if isOver { unlink(BatchDirectory(path: path(id)).inputPath) }
+        if hasEnded { unlink(BatchDirectory(path: path(id)).inputPath) }
     }
 
     /// Adds the result files of an ended batch to the file store.
@@ -115,16 +107,16 @@ actor BatchStore {
     /// - Parameter expiresAt: seconds since 1970.
     func publish(_ manifest: BatchManifest, _ state: BatchState, expiresAt: UInt64) async {
         let results = BatchDirectory(path: path(manifest.id)).results(state.segments)
-        let products = [
+        let resultFiles = [
             (manifest.output, results.output, "output"), (manifest.errors, results.errors, "errors"),
         ]
-        for (product, parts, kind) in products where !parts.isEmpty {
+        for (resultFile, parts, kind) in resultFiles where !parts.isEmpty {
             // Do not restore a file that the user deleted.
             guard parts.allSatisfy({ access($0.path, F_OK) == 0 }) else { continue }
             var owner = manifest.owner
-            owner.proof = product.proof
+            owner.proof = resultFile.proof
             let file = StoredFile(
-                id: product.id, owner: owner, name: "\(manifest.id)_\(kind).jsonl", purpose: "batch_output",
+                id: resultFile.id, owner: owner, name: "\(manifest.id)_\(kind).jsonl", purpose: "batch_output",
                 createdAt: state.time(of: .finalizing) ?? state.time(of: state.status) ?? manifest.createdAt,
                 expiresAt: expiresAt, bytes: parts.bytes)
             await files.add(file, parts)

@@ -8,8 +8,8 @@ import Trust
 /// Moved items are removed from the source, and work on them there stops. If interrupted, run it again.
 package struct BatchTransfer: Sendable {
     /// The subdirectories to move, each with the suffix that marks its incomplete items.
-    private static let kinds = [(name: "files", unfinished: ".part"), (name: "batches", unfinished: ".new")]
-    private static let goneSuffix = ".old"
+    private static let kinds = [(name: "files", incompleteSuffix: ".part"), (name: "batches", incompleteSuffix: ".new")]
+    private static let removedSuffix = ".old"
 
     private let source: String
     private let target: String
@@ -40,14 +40,14 @@ package struct BatchTransfer: Sendable {
             try withStorageError { try SecretFile.makeDirectory(to) }
             try checkOwner(of: to)
             for name in DirectoryNames.all(in: from) {
-                guard !name.hasSuffix(kind.unfinished), !name.hasSuffix(Self.goneSuffix) else { continue }
+                guard !name.hasSuffix(kind.incompleteSuffix), !name.hasSuffix(Self.removedSuffix) else { continue }
                 guard name.dropFirst(name.hasPrefix("file-") ? 5 : 6).hasPrefix("\(site)_") else {
                     outcome.left.append("\(from)/\(name) belongs to another site: it cannot be used at site \(site)")
                     continue
                 }
                 do throws(StorageError) {
                     if kind.name == "batches" { try fence(BatchDirectory(path: "\(from)/\(name)")) }
-                    try moveItem("\(from)/\(name)", to: "\(to)/\(name)", unfinished: kind.unfinished)
+                    try moveItem("\(from)/\(name)", to: "\(to)/\(name)", incompleteSuffix: kind.incompleteSuffix)
                     if kind.name == "batches" { outcome.batches += 1 } else { outcome.files += 1 }
                 } catch { outcome.left.append(error.message) }
             }
@@ -71,11 +71,11 @@ package struct BatchTransfer: Sendable {
         if try !batch.state().state.status.isFinal { _ = try batch.claim() }
     }
 
-    private func moveItem(_ from: String, to: String, unfinished: String) throws(StorageError) {
+    private func moveItem(_ from: String, to: String, incompleteSuffix: String) throws(StorageError) {
         // If the target exists, a previous run already moved it.
         if access(to, F_OK) != 0, rename(from, to) != 0 {
             guard errno == EXDEV else { throw .ofFile("move", from) }
-            let staging = to + unfinished
+            let staging = to + incompleteSuffix
             removeTree(staging)
             do throws(StorageError) {
                 try copyFolder(from, to: staging)
@@ -87,7 +87,7 @@ package struct BatchTransfer: Sendable {
         }
         try syncFolder(String(to[..<(to.lastIndex(of: "/") ?? to.startIndex)]))
         // Rename first, so that a partly removed item is not mistaken for a complete one.
-        if rename(from, from + Self.goneSuffix) == 0 { removeTree(from + Self.goneSuffix) }
+        if rename(from, from + Self.removedSuffix) == 0 { removeTree(from + Self.removedSuffix) }
     }
 
     private func copyFolder(_ from: String, to: String) throws(StorageError) {
