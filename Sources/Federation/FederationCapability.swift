@@ -1,11 +1,8 @@
 import API
-import Configuration
-import Gossip
 import Host
 import NodeCore
 import Routing
 import Storage
-import Transport
 
 /// The node's membership in its federation: invitations, joins, renewal of its certificate, and revocations.
 package struct FederationCapability: Capability {
@@ -29,10 +26,18 @@ package struct FederationCapability: Capability {
             issuer: issuer,
             recovery: recovery, audit: environment.audit, log: environment.log)
         reachability = Reachability(mesh: node.mesh, trustService: trustService)
-        role = try Self.role(
-            environment.configuration, trustService, issuer, environment.disk, environment.audit, node.api.router,
-            meshURL: meshURL,
-            log: environment.log)
+        let (router, audit, log) = (node.api.router, environment.audit, environment.log)
+        role = try FederationRole(
+            environment.configuration, issuer: issuer, ledger: trustService.ledger, meshURL: meshURL,
+            thread: environment.disk, log: log,
+            mesh: { router.view.mesh },
+            publish: { [trustService] in _ = await trustService.importStatements([$0], from: nil) },
+            recordEvent: { kind, actor, subject, detail in
+                audit.record(kind, actor: actor, subject: subject, detail: detail)
+                let line = "\(kind.rawValue): \(subject), by \(actor): \(detail)"
+                // Rate-limited, because unauthenticated clients can cause any number of refusals.
+                if kind == .joinRefused { log.warnThrottled("join \(actor) \(detail)", line) } else { log.info(line) }
+            })
     }
 
     package func register(in registry: inout Registry) {
@@ -49,20 +54,5 @@ package struct FederationCapability: Capability {
         mesh.start(trustService.describe)
         trustService.start()
         reachability.start(on: workers[0], port: meshPort)
-    }
-
-    private static func role(
-        _ configuration: NodeConfiguration, _ trustService: TrustService, _ issuer: RegistrationAuthority?,
-        _ thread: StorageThread, _ audit: AuditLog, _ router: Router, meshURL: String, log: Logger
-    ) throws(CommandFailure) -> FederationRole {
-        try FederationRole(
-            configuration, issuer: issuer, ledger: trustService.ledger, meshURL: meshURL, thread: thread, log: log,
-            mesh: { router.view.mesh }, publish: { _ = await trustService.take([$0], from: nil) },
-            note: { kind, actor, subject, detail in
-                audit.record(kind, actor: actor, subject: subject, detail: detail)
-                let line = "\(kind.rawValue): \(subject), by \(actor): \(detail)"
-                // Rate-limited, because unauthenticated clients can cause any number of refusals.
-                if kind == .joinRefused { log.warnThrottled("join \(actor) \(detail)", line) } else { log.info(line) }
-            })
     }
 }

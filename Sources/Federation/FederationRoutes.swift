@@ -12,7 +12,7 @@ extension FederationCapability {
             "federation", .get, "/mesh/federation", role: .viewer, handler: showFederation,
             .init(.federation, "Roots, members, admissions and revocations", answer: .federation))
         registry.route(
-            "federationStatements", .post, "/mesh/federation/statements", role: .operate, handler: takeStatements,
+            "federationStatements", .post, "/mesh/federation/statements", role: .operate, handler: submitStatements,
             .init(
                 .federation, "Submit statements signed by the federation's operator",
                 body: .init(type: "text/plain", schema: .text), answer: ["taken": .integer, "known": .integer]))
@@ -32,7 +32,7 @@ extension FederationCapability {
     }
 
     /// Maximum size of a body of statements. One statement is at most 256 KiB, and a federation has many.
-    private static let statementBytes = 8 << 20
+    private static let maxStatementsBytes = 8 << 20
     private static let maxRevocationBytes = 65_536
 
     private struct RevocationRequest: Decodable {
@@ -47,61 +47,46 @@ extension FederationCapability {
     }
 
     /// `POST /mesh/federation/statements`: signed statements, one per line.
-    func takeStatements(_ call: HTTPCall) async throws(APIError) {
-        let body = try await call.body(limit: Self.statementBytes)
+    func submitStatements(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: Self.maxStatementsBytes)
         let tokens = body.split(whereSeparator: { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }).map(Array.init)
         guard !tokens.isEmpty else {
             throw APIError(400, code: "no_statements", "send the signed statements, one per line")
         }
-        do throws(FederationRefusal) {
-            let taken = try await trustService.takeStatements(tokens)
-            log.warning("\(taken) statements of the federation's operator brought by \(call.actor)")
-            await call.json(#"{"taken":\#(taken),"known":\#(tokens.count - taken)}"#)
-        } catch { throw APIError(error) }
+        let imported = try await trustService.submitStatements(tokens)
+        log.warning("\(imported) statements of the federation's operator brought by \(call.actor)")
+        await call.json(#"{"taken":\#(imported),"known":\#(tokens.count - imported)}"#)
     }
 
     /// `POST /mesh/federation/revoke`: `{"site","node","reason"}`.
     func revokeMember(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: Self.maxRevocationBytes)
-        guard let order = JSONCoding.decode(RevocationRequest.self, body) else {
+        guard let request = JSONCoding.decode(RevocationRequest.self, body) else {
             throw APIError(
                 400, code: "invalid_json", #"send {"site":"NAME","node":"NAME" or null,"reason":"TEXT"}"#)
         }
-        do throws(FederationRefusal) {
-            try await trustService.revoke(site: order.site, node: order.node, reason: order.reason)
-        } catch { throw APIError(error) }
-        audit.record(
-            .operator, actor: call.actor, subject: "\(order.site)\(order.node.map { "/\($0)" } ?? "")",
-            detail: "revocation: \(order.reason)")
-        log.warning("revocation of \(order.site)\(order.node.map { "/\($0)" } ?? "") by \(call.actor): \(order.reason)")
+        try await trustService.revoke(site: request.site, node: request.node, reason: request.reason)
+        let subject = "\(request.site)\(request.node.map { "/\($0)" } ?? "")"
+        audit.record(.operator, actor: call.actor, subject: subject, detail: "revocation: \(request.reason)")
+        log.warning("revocation of \(subject) by \(call.actor): \(request.reason)")
         await call.json(
             JSONWriter.object {
                 $0.field("revoked", true)
-                $0.field("site", order.site)
-                $0.field("node", order.node)
+                $0.field("site", request.site)
+                $0.field("node", request.node)
             })
     }
 
     /// `POST /mesh/federation/renew`.
     func renewCertificate(_ call: HTTPCall) async throws(APIError) {
-        do throws(FederationRefusal) {
-            let renewed = try await trustService.renewCertificate()
-            log.info("renewal of this node's certificate by \(call.actor)")
-            await call.json(
-                JSONWriter.object {
-                    $0.field("renewed", true)
-                    $0.field("issuedBy", renewed.issuedBy)
-                    $0.field("certificateExpires", Timestamp.text(seconds: renewed.expires))
-                })
-        } catch { throw APIError(error) }
-    }
-}
-
-extension APIError {
-    init(_ refusal: FederationRefusal) {
-        self.init(
-            refusal.status, type: refusal.status < 500 ? "invalid_request_error" : "server_error", code: refusal.code,
-            refusal.message)
+        let renewed = try await trustService.renewCertificate()
+        log.info("renewal of this node's certificate by \(call.actor)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("renewed", true)
+                $0.field("issuedBy", renewed.issuedBy)
+                $0.field("certificateExpires", Timestamp.text(seconds: renewed.expires))
+            })
     }
 }
 

@@ -29,7 +29,7 @@ package struct JoinRequest: Codable, Sendable {
         self.names = names
     }
 
-    static let namesAllowed = 8
+    static let maxNames = 8
 }
 
 /// What a node receives when it joins. Also the format of the file that `federation sign` writes.
@@ -73,9 +73,7 @@ package enum EncodedCertificates {
 
     package static func decode(_ encoded: [String], atMost: Int) throws(TrustError) -> [Certificate] {
         guard encoded.count <= atMost else { throw TrustError(.limitExceeded, "more than \(atMost) certificates") }
-        var found: [Certificate] = []
-        for text in encoded { found.append(try Certificate(der: try Base64.decode(text))) }
-        return found
+        return try encoded.map { (text) throws(TrustError) in try Certificate(der: try Base64.decode(text)) }
     }
 }
 

@@ -31,14 +31,14 @@ final class Reachability: Sendable {
 
     private func watch(_ loop: Loop, port: UInt16) async {
         let alarm = Alarm(loop: loop)
-        var askAt: UInt64?
+        var nextProbeAt: UInt64?
         while !isReached {
             let now = loop.now
             // Wait briefly before asking: most peers connect on their own right away.
-            askAt = peers.isEmpty ? nil : askAt ?? now + 200_000_000
-            if let due = askAt, now >= due {
-                askAt = now + Self.retryNanoseconds
-                Task { await self.askPeers(port: port) }
+            nextProbeAt = peers.isEmpty ? nil : nextProbeAt ?? now + 200_000_000
+            if let due = nextProbeAt, now >= due {
+                nextProbeAt = now + Self.retryNanoseconds
+                Task { await self.requestDialBack(port: port) }
             }
             let isStarting = now &- trustService.startedAt < Self.retryNanoseconds
             await alarm.sleep(nanoseconds: isStarting ? 50_000_000 : 1_000_000_000)
@@ -56,13 +56,13 @@ final class Reachability: Sendable {
         trustService.router.view.mesh.nodes.filter { $0.id != trustService.me && $0.state == .alive }
     }
 
-    private func askPeers(port: UInt16) async {
+    private func requestDialBack(port: UInt16) async {
         for peer in peers.shuffled().prefix(3) where !isReached {
             guard let address = peer.identity?.mesh,
-                let answer = try? await mesh.post(
+                let response = try? await mesh.post(
                     MeshPort.dialBackPath, to: peer.id, at: address, body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
                     seconds: 10),
-                let dialBack = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body), !isReached
+                let dialBack = JSONCoding.decode(MeshPort.DialBackResponse.self, response.body), !isReached
             else { continue }
             hasFailed.withLock { $0 = true }
             trustService.log.warnThrottled(

@@ -39,7 +39,7 @@ import Trust
             findRefusal: { invite, holder in
                 holder.map { $0.key == candidate.key ? nil : .nameTaken(site: invite.site, node: candidate.node) } ?? nil
             },
-            make: { invite, isFirst in
+            issue: { invite, isFirst in
                 let grant = InviteStore.Grant(
                     site: invite.site, node: candidate.node, certificates: ["\(UInt64.random(in: 0 ... .max))"],
                     admission: isFirst ? "admission" : nil)
@@ -47,29 +47,29 @@ import Trust
             })
     }
 
-    @Test func oneUseAndTheSameAgainForTheSameKey() async throws {
+    @Test func aRetryWithTheSameKeyGetsTheSameGrant() async throws {
         try await store.add(invite("a"))
         let first = try (try await admit(candidate("a"))).get()
         #expect(first.admission == "admission" && !first.isRepeated)
         let again = try (try await admit(candidate("a"))).get()
         #expect(again.certificates == first.certificates && again.isRepeated && again.admission == "admission")
-        // Also once the invitation is over: it was granted.
+        // The retry works even after the invitation has expired.
         let late = try (try await admit(candidate("a", now: Self.now + 500))).get()
         #expect(late.certificates == first.certificates)
         #expect(try await admit(candidate("a", key: "k2", node: "n2")) == .failure(.usedInvite(nodes: 1)))
-        // The certificate has ended: what is left is an invitation that is over.
-        let over = try await admit(candidate("a", now: Self.now + 2000))
-        #expect(over == .failure(.expiredInvite(at: Self.now + 100)))
+        // Once the certificate has expired too, only the expired invitation is left.
+        let expired = try await admit(candidate("a", now: Self.now + 2000))
+        #expect(expired == .failure(.expiredInvite(at: Self.now + 100)))
     }
 
-    @Test func whatIsNotKnownOrOver() async throws {
+    @Test func rejectsUnknownAndExpiredInvitations() async throws {
         try await store.add(invite("a"))
         #expect(try await admit(candidate("b")) == .failure(.unknownInvite))
         #expect(
             try await admit(candidate("a", now: Self.now + 100)) == .failure(.expiredInvite(at: Self.now + 100)))
     }
 
-    @Test func namesAreGivenOnce() async throws {
+    @Test func namesHaveOneOwner() async throws {
         try await store.add(invite("a", nodes: 3))
         try await store.add(invite("b", nodes: 3, site: "beta"))
         _ = try (try await admit(candidate("a", names: ["a.example.org", "10.0.0.1"]))).get()
@@ -80,20 +80,19 @@ import Trust
         #expect(taken == .failure(.addressTaken("a.example.org")))
         _ = try (try await admit(candidate("b", key: "k3", names: ["10.0.0.1"]))).get()
         _ = try (try await admit(candidate("a", key: "k2", node: "n2", names: ["a.example.org"]))).get()
-        #expect(try await store.knows(site: "alpha"))
-        #expect(try await store.knows(site: "gamma") == false)
+        #expect(try await store.hasMembers(site: "alpha"))
+        #expect(try await store.hasMembers(site: "gamma") == false)
     }
 
-    @Test func aRefusalOfTheMakerCostsNothing() async throws {
+    @Test func aFailureToIssueDoesNotUseTheInvitation() async throws {
         try await store.add(invite("a"))
         let failed = try await store.admit(
-            candidate("a"), findRefusal: { _, _ in nil }, make: { _, _ in .failure(.failed("x")) })
+            candidate("a"), findRefusal: { _, _ in nil }, issue: { _, _ in .failure(.failed("x")) })
         #expect(failed == .failure(.failed("x")))
         _ = try (try await admit(candidate("a", key: "k2"))).get()
     }
 
-    /// Of many that come at once with one secret, as many get in as it is for.
-    @Test func manyAtOnce() async throws {
+    @Test func concurrentJoinsRespectTheNodeLimit() async throws {
         try await store.add(invite("a", nodes: 3))
         let granted = try await withThrowingTaskGroup(of: Bool.self) { group in
             for index in 0..<40 {

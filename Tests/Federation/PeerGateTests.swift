@@ -9,7 +9,7 @@ import Trust
 @testable import Host
 @testable import NodeCore
 
-/// Who is let in, as the ledger changes.
+/// Which peers are admitted as the ledger changes.
 @Suite final class PeerGateTests {
     let folder: String
     let authority: FederationAuthority
@@ -32,7 +32,7 @@ import Trust
             id: try SPIFFEID(federation: "demo", site: site, node: "a1"), publicKey: try PrivateKey.generate().publicKey())
     }
 
-    private func shown(_ leaf: Certificate) -> PeerCertificates {
+    private func presented(_ leaf: Certificate) -> PeerCertificates {
         PeerCertificates(leaf: leaf.der, intermediates: authority.issuer.chain.map(\.der))
     }
 
@@ -50,11 +50,11 @@ import Trust
         gate.refresh()
     }
 
-    /// While a node renews, what it signed with either key is believed.
-    @Test func bothCertificatesOfANodeAreKnown() throws {
+    /// While a node renews, signatures by either key are accepted.
+    @Test func knowsBothCertificatesOfARenewingNode() throws {
         let (old, new) = (try leaf(), try leaf())
         #expect(gate.certificate(of: node, keyID: Digest.hex(old.thumbprint)) == nil)
-        #expect(try gate.admit(shown(old), isDialed: false) == node)
+        #expect(try gate.admit(presented(old), isDialed: false) == node)
         _ = try gate.certificate(identity(new).certificate, issuers: identity(new).issuers ?? [], of: node)
         for certificate in [old, new] {
             let keyID = Digest.hex(certificate.thumbprint)
@@ -63,7 +63,7 @@ import Trust
         }
     }
 
-    @Test func aVerifiedChainCountsForOneMoment() {
+    @Test func aCachedChainIsValidForOneSecondAndRound() {
         var recent = RecentChains()
         let moment = RecentChains.Moment(round: 1, second: 100)
         for leaf in 0...RecentChains.limit { recent.add([[UInt8(leaf)], [9]], of: node, at: moment) }
@@ -77,15 +77,15 @@ import Trust
         }
     }
 
-    @Test func aRevokedNodeIsRefusedAndItsWordWithIt() throws {
+    @Test func rejectsARevokedNodeAndItsRecords() throws {
         let certificate = try leaf()
-        _ = try gate.admit(shown(certificate), isDialed: false)
+        _ = try gate.admit(presented(certificate), isDialed: false)
         #expect(gate.isWithdrawn(node, identity(certificate)) == false)
         try revoke()
         #expect(gate.certificate(of: node, keyID: Digest.hex(certificate.thumbprint)) == nil)
         #expect(gate.isWithdrawn(node, identity(certificate)))
         #expect {
-            try self.gate.admit(self.shown(certificate), isDialed: true)
+            try self.gate.admit(self.presented(certificate), isDialed: true)
         } throws: { ($0 as? TransportError)?.code == .revoked }
         #expect(throws: RecordRefusal.revoked) {
             try self.gate.certificate(
@@ -93,19 +93,19 @@ import Trust
         }
     }
 
-    /// To be told that it is out, it may be called, and only that.
-    @Test func aFarewellIsForThoseWeCall() throws {
+    /// A revoked node may be dialed to notify it, but may not connect itself.
+    @Test func aRevocationNoticeAllowsOnlyOutboundConnections() throws {
         let certificate = try leaf()
         try revoke()
         gate.beginRevocationNotice(to: [node])
-        #expect(try gate.admit(shown(certificate), isDialed: true) == node)
-        #expect(throws: TransportError.self) { try self.gate.admit(self.shown(certificate), isDialed: false) }
+        #expect(try gate.admit(presented(certificate), isDialed: true) == node)
+        #expect(throws: TransportError.self) { try self.gate.admit(self.presented(certificate), isDialed: false) }
         gate.endRevocationNotice(to: [node])
-        #expect(throws: TransportError.self) { try self.gate.admit(self.shown(certificate), isDialed: true) }
+        #expect(throws: TransportError.self) { try self.gate.admit(self.presented(certificate), isDialed: true) }
     }
 
-    /// A connection that was made while the ledger changed is not forgotten with those that are judged.
-    @Test func whatIsProvenMeanwhileStays() throws {
+    /// A certificate verified during a ledger change is not dropped with those being rechecked.
+    @Test func retainKeepsCertificatesAddedConcurrently() throws {
         let verifiedCertificates = VerifiedCertificates()
         let (old, new) = (try leaf(), try leaf("beta"))
         let other = NodeID(site: "beta", node: "a1")
@@ -118,8 +118,8 @@ import Trust
         #expect(verifiedCertificates.entry(of: other, keyID: Digest.hex(new.thumbprint)) != nil)
     }
 
-    /// What a site's own authority put into a certificate is not repeated by the federation's.
-    @Test func aSitesOwnCertificateIsNotTheFederations() throws {
+    /// The federation's authority must not renew names that a site's own authority certified.
+    @Test func aSiteIssuedCertificateDoesNotChainToTheFederationRoot() throws {
         let own = try FederationAuthority.create(federation: "demo", directory: folder + "/own")
         let bundle = BundleStatement(
             roots: [Base64.encode(authority.root.der)], siteRoots: ["alpha": [Base64.encode(own.root.der)]])
@@ -136,12 +136,12 @@ import Trust
         #expect(!gate.chainsToFederationRoot(theirs, of: node))
         let ours = try leaf()
         #expect(!gate.chainsToFederationRoot(ours, of: node), "never shown")
-        _ = try gate.admit(shown(ours), isDialed: false)
+        _ = try gate.admit(presented(ours), isDialed: false)
         #expect(gate.chainsToFederationRoot(ours, of: node))
     }
 
-    /// A node that names an impossible end can be revoked like any other.
-    @Test(arguments: [UInt64.max, UInt64(Int64.max), 0]) func aRevocationEndsByTheCertificatesThemselves(
+    /// A node that advertises an impossible expiry can be revoked like any other.
+    @Test(arguments: [UInt64.max, UInt64(Int64.max), 0]) func revocationExpiryIgnoresTheAdvertisedExpiry(
         _ claimedExpiry: UInt64
     )
         throws
@@ -159,15 +159,15 @@ import Trust
 
     // MARK: Registration authorities
 
-    /// Renewing is rationed by node, and comes back with time.
-    @Test func renewalsAreRationed() {
+    /// The limit is per node and refills over time.
+    @Test func renewalsAreRateLimited() {
         let limiter = RenewalLimiter()
         let start: UInt64 = 1_000_000_000_000
-        let allowed = (0..<1000).filter { _ in limiter.admits(node, now: start) }.count
+        let allowed = (0..<1000).filter { _ in limiter.allow(node, now: start) }.count
         #expect(allowed == Int(RenewalLimiter.burst))
-        #expect(limiter.admits(NodeID(site: "beta", node: "b1"), now: start))
-        #expect(!limiter.admits(node, now: start - 1), "a clock that goes back gives nothing")
-        #expect(limiter.admits(node, now: start + 60_000_000_000))
+        #expect(limiter.allow(NodeID(site: "beta", node: "b1"), now: start))
+        #expect(!limiter.allow(node, now: start - 1), "a clock that goes back gives nothing")
+        #expect(limiter.allow(node, now: start + 60_000_000_000))
     }
 
     @Test func anotherIssuerTakesOverWhileTheNodeRuns() throws {
@@ -176,7 +176,7 @@ import Trust
         let issuing = try RegistrationAuthority(
             files, federation: "demo", log: Logger(level: .error, json: false, source: "test"))
         let first = try #require(issuing.issuer).certificate.thumbprint
-        // One below a root that nobody trusts yet does not take over.
+        // An issuer under a root that is not trusted yet is not used.
         var rollover = try RootRollover(directory: folder + "/federation")
         try rollover.makeRoot(passphrase: nil)
         let next = try rollover.switchIssuer(key: try PrivateKey(pemFile: folder + "/federation/root.next.key"))
@@ -188,7 +188,7 @@ import Trust
         gate.refresh()
         issuing.reload(gate)
         #expect(issuing.issuer?.certificate.thumbprint == next.certificate.thumbprint)
-        // Half of a replacement changes nothing.
+        // Replacing only the key changes nothing.
         try PrivateKey.generate().write(pemFile: files.keyFile)
         issuing.reload(gate)
         #expect(issuing.issuer?.certificate.thumbprint == next.certificate.thumbprint)

@@ -29,7 +29,7 @@ import Trust
             authority.issuer.sign(.admission(Admission(site: site, domains: ["*"], nodes: 1)), now: now), now: now)
     }
 
-    @Test func whatWasSaidOutlivesARestart() throws {
+    @Test func statementsSurviveARestart() throws {
         let store = StatementStore(directory: folder, log: log)
         let before = ledger()
         _ = try before.take(try #require(authority.bundle), now: now)
@@ -45,14 +45,14 @@ import Trust
         store.load(into: after, now: now)
         #expect(after.held == before.held && after.digest == before.digest)
         #expect(after.revocation(site: "beta", node: "b1", notBefore: now - 1, now: now)?.reason == "lost")
-        // Past its end it is not taken up again.
+        // An expired revocation is not loaded.
         let later = ledger()
         store.load(into: later, now: now + 2000)
         #expect(later.held.count == 2)
     }
 
-    /// A node whose file of roots is still the first one goes through all bundles, in their order.
-    @Test func bundlesLeadFromOneToTheNext() throws {
+    /// A node that still has the original roots file applies all bundles in order.
+    @Test func loadsAChainOfBundles() throws {
         let store = StatementStore(directory: folder, log: log)
         let key = try PrivateKey(pemFile: folder + "/federation/root.key")
         var rollover = try RootRollover(directory: folder + "/federation")
@@ -70,7 +70,7 @@ import Trust
         #expect(after.digest == before.digest)
     }
 
-    @Test func aDamagedLineCostsThatLine() throws {
+    @Test func skipsADamagedLine() throws {
         let store = StatementStore(directory: folder, log: log)
         let before = ledger()
         try admit("alpha", in: before)
@@ -86,16 +86,16 @@ import Trust
 
     // MARK: On the wire
 
-    @Test func twoLedgersAreEqualAfterOneConversation() throws {
+    @Test func oneExchangeMakesTwoLedgersEqual() throws {
         let (one, other) = (ledger(), ledger())
         for site in ["a", "b", "c"] { try admit(site, in: one) }
         for site in ["c", "d"] { try admit(site, in: other) }
         func take(_ message: StatementExchange, _ ledger: TrustLedger) throws {
             for token in message.tokenData { _ = try ledger.take(token, now: now) }
         }
-        let question = try #require(StatementExchange.decode(StatementExchange(of: one.held, newStatements: []).encode()))
-        #expect(question.tokens.isEmpty)
-        let reply = StatementExchange(of: other.held, lackedBy: question.have)
+        let request = try #require(StatementExchange.decode(StatementExchange(of: one.held, newStatements: []).encode()))
+        #expect(request.tokens.isEmpty)
+        let reply = StatementExchange(of: other.held, lackedBy: request.have)
         #expect(reply.tokens.count == 2 || reply.tokens.count == 1)
         try take(reply, one)
         try take(StatementExchange(of: one.held, lackedBy: reply.have), other)
@@ -105,8 +105,8 @@ import Trust
         )
     }
 
-    /// Without the roots in the bundle nothing below them is believed: it must be in the first message, however much there is.
-    @Test func theBundleIsToldFirst() throws {
+    /// Nothing can be verified without the bundle's roots, so it must be in the first message.
+    @Test func theBundleIsSentFirst() throws {
         let one = ledger()
         _ = try one.take(try #require(authority.bundle), now: now)
         for site in ["a", "b"] { try admit(site, in: one) }
@@ -116,7 +116,7 @@ import Trust
 
     @Test func messagesAreBounded() throws {
         #expect(StatementExchange.decode(Array("{}".utf8)) == nil)
-        #expect(StatementExchange.decode([UInt8](repeating: 0x20, count: StatementExchange.messageBytes + 1)) == nil)
+        #expect(StatementExchange.decode([UInt8](repeating: 0x20, count: StatementExchange.maxMessageBytes + 1)) == nil)
         let many = StatementExchange(
             have: [String](repeating: "", count: TrustLedger.maximumStatements + 1), tokens: [])
         #expect(StatementExchange.decode(many.encode()) == nil)

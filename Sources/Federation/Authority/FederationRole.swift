@@ -1,6 +1,4 @@
-import API
 import Base
-import CLinux
 import Configuration
 import Gossip
 import Host
@@ -14,7 +12,7 @@ import Trust
 package struct FederationRole: Sendable {
     package let enrolment: any Enrolment
     /// Nil if this node is not a registration authority.
-    let inviting: Registrar?
+    let registrar: Registrar?
 
     /// - Parameters:
     ///   - issuer: makes the node a registration authority, unless nil.
@@ -26,24 +24,24 @@ package struct FederationRole: Sendable {
         _ configuration: NodeConfiguration, issuer: RegistrationAuthority?, ledger: TrustLedger, meshURL: String,
         thread: StorageThread, log: Logger,
         mesh: @escaping @Sendable () -> MeshView, publish: @escaping @Sendable ([UInt8]) async -> Void,
-        note: @escaping FederationEventRecorder
+        recordEvent: @escaping FederationEventRecorder
     ) throws(CommandFailure) {
         guard let issuer else {
-            enrolment = AuthorityReferral(known: { Self.authorities(in: mesh()) }, note: note)
-            inviting = nil
+            enrolment = AuthorityReferral(known: { Self.authorities(in: mesh()) }, recordEvent: recordEvent)
+            registrar = nil
             return
         }
         let path = configuration.stateDirectory + "/federation.db"
         let (store, damagedFile) = try orFail { try InviteStore.open(path, thread: thread, now: PeerGate.now) }
-        if let damaged = damagedFile {
-            log.error("\(path) was damaged and is now \(damaged); open invitations must be created again")
+        if let damagedFile {
+            log.error("\(path) was damaged and is now \(damagedFile); open invitations must be created again")
         }
         let address = HostAndPort(meshURL: meshURL)?.description ?? meshURL
-        let authority = Registrar(
+        let registrar = Registrar(
             me: NodeID(site: configuration.site, node: configuration.node), authority: issuer, ledger: ledger, store: store,
-            address: address, mesh: mesh, publish: publish, note: note)
-        enrolment = authority
-        inviting = authority
+            address: address, mesh: mesh, publish: publish, recordEvent: recordEvent)
+        enrolment = registrar
+        self.registrar = registrar
         if let certificate = issuer.issuer?.certificate {
             log.info("registration authority: its issuer is valid until \(Timestamp.text(seconds: certificate.notAfter))")
         }
@@ -62,12 +60,12 @@ package struct FederationRole: Sendable {
 struct AuthorityReferral: Enrolment {
     /// The mesh addresses of the known registration authorities.
     let known: @Sendable () -> [String]
-    let note: FederationEventRecorder
+    let recordEvent: FederationEventRecorder
 
     func bundle() async -> EnrolmentResponse { refusal() }
 
     func join(_ body: [UInt8], from address: SocketAddress?) async -> EnrolmentResponse {
-        note(.joinRefused, address?.host ?? "unknown", "unknown", "this node is not a registration authority")
+        recordEvent(.joinRefused, address?.host ?? "unknown", "unknown", "this node is not a registration authority")
         return refusal()
     }
 

@@ -14,11 +14,11 @@ struct InviteRequest: Sendable, Equatable {
     /// The `HOST:PORT` that the site should contact; nil for the inviting node's advertised mesh address.
     var address: String?
 
-    static let nodesAllowed = 1...1000
-    static let expiresInSecondsAllowed: ClosedRange<Int64> = 60...2_592_000
-    static let domainsAllowed = 256
+    static let nodesRange = 1...1000
+    static let expiresInSecondsRange: ClosedRange<Int64> = 60...2_592_000
+    static let maxDomains = 256
     /// Maximum size of the request body.
-    static let bodyBytes = 32_768
+    static let maxBytes = 32_768
 }
 
 /// A newly created invitation. Its token is shown only once.
@@ -65,15 +65,15 @@ extension InviteRequest {
         domains = body.domains.map { $0.map { $0.lowercased() } }
         addsNodes = body.addsNodes ?? false
         address = body.address
-        guard Self.nodesAllowed.contains(nodes) else {
+        guard Self.nodesRange.contains(nodes) else {
             throw .invalidParameter(
-                "nodes", "nodes must be from \(Self.nodesAllowed.lowerBound) to \(Self.nodesAllowed.upperBound)")
+                "nodes", "nodes must be from \(Self.nodesRange.lowerBound) to \(Self.nodesRange.upperBound)")
         }
-        guard Self.expiresInSecondsAllowed.contains(expiresInSeconds) else {
+        guard Self.expiresInSecondsRange.contains(expiresInSeconds) else {
             throw .invalidParameter("expiresInSeconds", "an invitation must last 1 minute to 30 days")
         }
-        guard (domains ?? []).count <= Self.domainsAllowed else {
-            throw .invalidParameter("domains", "at most \(Self.domainsAllowed) domains")
+        guard (domains ?? []).count <= Self.maxDomains else {
+            throw .invalidParameter("domains", "at most \(Self.maxDomains) domains")
         }
     }
 }

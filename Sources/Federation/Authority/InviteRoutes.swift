@@ -25,10 +25,9 @@ extension FederationCapability {
 
     /// `POST /mesh/federation/invites`: invites a site. The token is returned only in this response.
     func inviteSite(_ call: HTTPCall) async throws(APIError) {
-        let body = try await call.body(limit: InviteRequest.bodyBytes)
-        let order = try InviteRequest(json: body)
-        let authority = try authority()
-        let created = try await authority.invite(order, by: call.actor)
+        let body = try await call.body(limit: InviteRequest.maxBytes)
+        let request = try InviteRequest(json: body)
+        let created = try await requireRegistrar().invite(request, by: call.actor)
         await call.json(
             JSONWriter.object {
                 $0.field("token", created.token)
@@ -40,18 +39,18 @@ extension FederationCapability {
             }, status: 201)
     }
 
-    private func authority() throws(APIError) -> Registrar {
-        guard let authority = role.inviting else {
+    private func requireRegistrar() throws(APIError) -> Registrar {
+        guard let registrar = role.registrar else {
             throw APIError(
                 409, code: "not_an_authority",
                 "this node is not a registration authority (trust.issuer is not in its configuration); ask one that is")
         }
-        return authority
+        return registrar
     }
 
     /// `GET /mesh/federation/invites`.
     func listInvites(_ call: HTTPCall) async throws(APIError) {
-        let open = try await authority().openInvitations()
+        let open = try await requireRegistrar().openInvitations()
         await call.json(
             JSONWriter.object {
                 $0.objects("invites", open) { $1.write(to: &$0) }
@@ -61,10 +60,10 @@ extension FederationCapability {
     /// `DELETE /mesh/federation/invites/{id}`.
     func withdrawInvite(_ call: HTTPCall) async throws(APIError) {
         let id = String(call.path.dropFirst("/mesh/federation/invites/".count))
-        guard let gone = try await authority().withdraw(id, by: call.actor) else {
+        guard let withdrawn = try await requireRegistrar().withdraw(id, by: call.actor) else {
             throw APIError(404, code: "invite_not_found", "there is no invitation \(id.prefix(64)) that is still valid")
         }
-        await call.json(JSONWriter.object { gone.write(to: &$0) })
+        await call.json(JSONWriter.object { withdrawn.write(to: &$0) })
     }
 }
 
@@ -85,8 +84,8 @@ extension Schema {
     ]
 
     fileprivate static let invitation: Schema = [
-        "site": .text, "nodes": .optional(.count(InviteRequest.nodesAllowed)),
-        "expiresInSeconds": .optional(.seconds(InviteRequest.expiresInSecondsAllowed)),
+        "site": .text, "nodes": .optional(.count(InviteRequest.nodesRange)),
+        "expiresInSeconds": .optional(.seconds(InviteRequest.expiresInSecondsRange)),
         "domains": .optional(.maybe([.text])),
         "addsNodes": .optional(.boolean), "address": .optional(.maybe(.text)),
     ]

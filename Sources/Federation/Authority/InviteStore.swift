@@ -1,7 +1,5 @@
-import API
 import Routing
 import Storage
-import Trust
 
 /// The database of a registration authority: invitations by the digest of their secret, who joined with them, and who owns which names. It runs
 /// on the storage thread, and each call is one transaction.
@@ -68,7 +66,7 @@ actor InviteStore {
         """
     ]
     /// Maximum number of stored invitations. Long-expired ones are deleted to make room.
-    static let invitesAllowed = 10_000
+    static let maxInvites = 10_000
     /// How long an expired invitation is retained, so that it can be distinguished from an unknown one.
     private static let retentionSeconds: Int64 = 90 * 86_400
 
@@ -94,8 +92,8 @@ actor InviteStore {
             try old.bind(1, invite.createdAt - Self.retentionSeconds)
             try old.run()
             var count = try database.prepare("SELECT count(*) FROM invites")
-            guard try count.step(), count.integer(0) < Self.invitesAllowed else {
-                throw StorageError(.constraint, "the limit of \(Self.invitesAllowed) invitations is reached")
+            guard try count.step(), count.integer(0) < Self.maxInvites else {
+                throw StorageError(.constraint, "the limit of \(Self.maxInvites) invitations is reached")
             }
             var insert = try database.prepare("INSERT INTO invites VALUES(?1,?2,?3,?4,?5,?6,?7,?8,NULL)")
             try insert.bind(1, invite.digest)
@@ -111,7 +109,7 @@ actor InviteStore {
     }
 
     /// The invitations that can still be used, newest first.
-    func open(now: Int64) throws(StorageError) -> [OpenInvitation] {
+    func openInvitations(now: Int64) throws(StorageError) -> [OpenInvitation] {
         var rows = try database.prepare(
             """
             SELECT lower(hex(substr(digest, 1, 6))), site, nodes, (SELECT count(*) FROM uses WHERE uses.digest = invites.digest) AS used,
@@ -132,7 +130,7 @@ actor InviteStore {
 
     /// Expires an invitation now. Nodes that already joined with it stay members.
     func withdraw(_ id: String, now: Int64) throws(StorageError) -> OpenInvitation? {
-        guard let found = try open(now: now).first(where: { $0.id == id }) else { return nil }
+        guard let found = try openInvitations(now: now).first(where: { $0.id == id }) else { return nil }
         var update = try database.prepare(
             "UPDATE invites SET expiresAt = ?2 WHERE lower(hex(substr(digest, 1, 6))) = ?1 AND expiresAt > ?2")
         try update.bind(1, id)
@@ -142,7 +140,7 @@ actor InviteStore {
     }
 
     /// Whether nodes of a site have joined here.
-    func knows(site: String) throws(StorageError) -> Bool {
+    func hasMembers(site: String) throws(StorageError) -> Bool {
         var found = try database.prepare("SELECT 1 FROM members WHERE site = ?1 LIMIT 1")
         try found.bind(1, site)
         return try found.step()
@@ -152,15 +150,15 @@ actor InviteStore {
     ///
     /// - Parameters:
     ///   - findRefusal: applies further checks. It gets the current owner of the name, if any.
-    ///   - make: creates the certificates and the admission while the invitation is locked. Its last argument is true for the first node to join
+    ///   - issue: creates the certificates and the admission while the invitation is locked. Its last argument is true for the first node to join
     ///     with this invitation.
     func admit(
         _ candidate: Candidate, findRefusal: @Sendable (Invite, _ holder: Holder?) -> JoinRefusal?,
-        make: @Sendable (Invite, Bool) -> Result<(grant: Grant, validity: Range<Int64>), JoinRefusal>
+        issue: @Sendable (Invite, Bool) -> Result<(grant: Grant, validity: Range<Int64>), JoinRefusal>
     ) throws(StorageError) -> Result<Grant, JoinRefusal> {
         try database.transaction { (database) throws(StorageError) in
             guard let invite = try Self.invite(database, candidate.digest) else { return .failure(.unknownInvite) }
-            if let given = try Self.existingGrant(database, candidate, invite) { return .success(given) }
+            if let grant = try Self.existingGrant(database, candidate, invite) { return .success(grant) }
             guard candidate.now < invite.expiresAt else { return .failure(.expiredInvite(at: invite.expiresAt)) }
             let uses = try Self.uses(database, candidate.digest)
             guard uses < invite.nodes else { return .failure(.usedInvite(nodes: invite.nodes)) }
@@ -169,7 +167,7 @@ actor InviteStore {
             for name in candidate.names where !SharedNames.contains(name) {
                 if let owner = try Self.owner(database, name), owner != invite.site { return .failure(.addressTaken(name)) }
             }
-            switch make(invite, uses == 0) {
+            switch issue(invite, uses == 0) {
             case .failure(let refusal): return .failure(refusal)
             case .success(let created):
                 try Self.write(database, candidate, invite, created.grant, created.validity)
@@ -177,9 +175,9 @@ actor InviteStore {
             }
         }
     }
-}
 
-extension InviteStore {
+    // MARK: Queries
+
     static func invite(_ database: borrowing Database, _ digest: [UInt8]) throws(StorageError) -> Invite? {
         var row = try database.prepare(
             "SELECT site, nodes, domains, addsNodes, expiresAt, createdAt, createdBy FROM invites WHERE digest = ?1")

@@ -22,12 +22,12 @@ final class Registrar: Enrolment {
     private let address: String
     /// Distributes a statement signed here to all nodes.
     private let publish: @Sendable ([UInt8]) async -> Void
-    private let note: FederationEventRecorder
+    private let recordEvent: FederationEventRecorder
 
     init(
         me: NodeID, authority: RegistrationAuthority, ledger: TrustLedger, store: InviteStore, address: String,
         mesh: @escaping @Sendable () -> MeshView,
-        publish: @escaping @Sendable ([UInt8]) async -> Void, note: @escaping FederationEventRecorder
+        publish: @escaping @Sendable ([UInt8]) async -> Void, recordEvent: @escaping FederationEventRecorder
     ) {
         self.me = me
         self.authority = authority
@@ -36,47 +36,49 @@ final class Registrar: Enrolment {
         self.address = address
         self.mesh = mesh
         self.publish = publish
-        self.note = note
+        self.recordEvent = recordEvent
     }
 
     // MARK: Inviting
 
-    func invite(_ order: InviteRequest, by caller: String) async throws(APIError) -> Invitation {
+    func invite(_ request: InviteRequest, by caller: String) async throws(APIError) -> Invitation {
         let now = PeerGate.now
-        let token = try token(for: order)
-        try await checkSite(order, now: now)
-        let domains = order.domains ?? ledger.admission(of: order.site)?.domains ?? []
+        let token = try token(for: request)
+        try await checkSite(request, now: now)
+        let domains = request.domains ?? ledger.admission(of: request.site)?.domains ?? []
         // Date the invitation after any revocation in the same second.
-        let createdAt = max(now, lastRevocation(in: order.site).map { $0 + 1 } ?? now)
+        let createdAt = max(now, lastRevocation(in: request.site).map { $0 + 1 } ?? now)
         let created = Invitation(
-            token: token.text, site: order.site, nodes: order.nodes, domains: domains,
-            expiresAt: now + order.expiresInSeconds, address: token.address)
+            token: token.text, site: request.site, nodes: request.nodes, domains: domains,
+            expiresAt: now + request.expiresInSeconds, address: token.address)
         do throws(StorageError) {
             try await store.add(
                 InviteStore.Invite(
-                    digest: token.digest.bytes, site: order.site, nodes: order.nodes, domains: order.domains,
-                    addsNodes: order.addsNodes, expiresAt: created.expiresAt, createdAt: createdAt, createdBy: caller))
+                    digest: token.digest.bytes, site: request.site, nodes: request.nodes, domains: request.domains,
+                    addsNodes: request.addsNodes, expiresAt: created.expiresAt, createdAt: createdAt, createdBy: caller))
         } catch {
             throw APIError(
                 503, type: "server_error", code: "storage_unavailable",
                 "the invitation could not be stored: \(error.message)")
         }
-        note(
-            .invite, caller, order.site,
-            "\(order.nodes) node\(order.nodes == 1 ? "" : "s"), until \(Timestamp.text(seconds: created.expiresAt)), domains: "
+        recordEvent(
+            .invite, caller, request.site,
+            "\(request.nodes) node\(request.nodes == 1 ? "" : "s"), until \(Timestamp.text(seconds: created.expiresAt)), domains: "
                 + (domains.isEmpty ? "none" : domains.joined(separator: ", ")))
         return created
     }
 
     func openInvitations() async throws(APIError) -> [OpenInvitation] {
-        do throws(StorageError) { return try await store.open(now: PeerGate.now) } catch { throw Self.unavailable(error) }
+        do throws(StorageError) { return try await store.openInvitations(now: PeerGate.now) } catch {
+            throw Self.unavailable(error)
+        }
     }
 
     func withdraw(_ id: String, by caller: String) async throws(APIError) -> OpenInvitation? {
         do throws(StorageError) {
-            guard let gone = try await store.withdraw(id, now: PeerGate.now) else { return nil }
-            note(.invite, caller, gone.site, "withdrawn: invitation \(id)")
-            return gone
+            guard let withdrawn = try await store.withdraw(id, now: PeerGate.now) else { return nil }
+            recordEvent(.invite, caller, withdrawn.site, "withdrawn: invitation \(id)")
+            return withdrawn
         } catch { throw Self.unavailable(error) }
     }
 
@@ -86,16 +88,16 @@ final class Registrar: Enrolment {
         )
     }
 
-    private func token(for order: InviteRequest) throws(APIError) -> InviteToken {
-        for domain in order.domains ?? [] where domain != Admission.anyDomain && !Names.isFederation(domain) {
+    private func token(for request: InviteRequest) throws(APIError) -> InviteToken {
+        for domain in request.domains ?? [] where domain != Admission.anyDomain && !Names.isFederation(domain) {
             throw .invalidParameter(
                 "domains", "\(Quoting.excerpt(domain)) is not an identity provider's domain such as anl.gov")
         }
-        guard Names.isLabel(order.site) else {
+        guard Names.isLabel(request.site) else {
             throw .invalidParameter(
-                "site", "\(Quoting.excerpt(order.site)) is not a valid site name: a-z, 0-9 and - inside, at most 63")
+                "site", "\(Quoting.excerpt(request.site)) is not a valid site name: a-z, 0-9 and - inside, at most 63")
         }
-        let requestedAddress = order.address ?? address
+        let requestedAddress = request.address ?? address
         guard let target = HostAndPort(requestedAddress), target.port > 0 else {
             throw .invalidParameter("address", "\(Quoting.excerpt(requestedAddress)) is not an address: expected HOST:PORT")
         }
@@ -104,23 +106,23 @@ final class Registrar: Enrolment {
         }
         do throws(TrustError) {
             return try InviteToken(
-                root: root, federation: ledger.federation, site: order.site, authority: (me.site, me.node),
+                root: root, federation: ledger.federation, site: request.site, authority: (me.site, me.node),
                 address: target.description)
         } catch { throw .invalidParameter("address", error.message) }
     }
 
     /// Prevents assigning a site name twice by mistake.
-    private func checkSite(_ order: InviteRequest, now: Int64) async throws(APIError) {
-        let isRevoked = ledger.revocation(site: order.site, node: "-", notBefore: 0, now: now) != nil
-        var isKnown = ledger.admission(of: order.site) != nil && !isRevoked
-        isKnown = isKnown || mesh().nodes.contains { $0.id.site == order.site && $0.state == .alive }
-        if !isKnown, !isRevoked { isKnown = (try? await store.knows(site: order.site)) ?? false }
-        guard isKnown == order.addsNodes else {
+    private func checkSite(_ request: InviteRequest, now: Int64) async throws(APIError) {
+        let isRevoked = ledger.revocation(site: request.site, node: "-", notBefore: 0, now: now) != nil
+        var isKnown = ledger.admission(of: request.site) != nil && !isRevoked
+        isKnown = isKnown || mesh().nodes.contains { $0.id.site == request.site && $0.state == .alive }
+        if !isKnown, !isRevoked { isKnown = (try? await store.hasMembers(site: request.site)) ?? false }
+        guard isKnown == request.addsNodes else {
             throw APIError(
                 409, code: isKnown ? "site_exists" : "site_unknown", parameter: "site",
                 isKnown
-                    ? "\(order.site) is already a member; --add-nodes (addsNodes) invites more nodes of it"
-                    : "\(order.site) is not a member yet; omit --add-nodes (addsNodes)")
+                    ? "\(request.site) is already a member; --add-nodes (addsNodes) invites more nodes of it"
+                    : "\(request.site) is not a member yet; omit --add-nodes (addsNodes)")
         }
     }
 
@@ -144,13 +146,13 @@ final class Registrar: Enrolment {
             let grant = try await admit(candidate, key)
             subject = "\(grant.site)/\(grant.node)"
             if let admission = grant.admission { await publish(Array(admission.utf8)) }
-            note(
+            recordEvent(
                 .join, source, subject,
                 grant.isRepeated ? "the same certificate again, to the same key" : "certificate issued")
-            return EnrolmentResponse(body: JoinJSON.encode(answer(grant)))
+            return EnrolmentResponse(body: JoinJSON.encode(response(grant)))
         } catch {
             // Put the cause in the subject, because the audit log merges identical entries.
-            note(.joinRefused, source, "\(error.code.text) \(subject)", "\(error.code.text): \(error.message)")
+            recordEvent(.joinRefused, source, "\(error.code.text) \(subject)", "\(error.code.text): \(error.message)")
             return .refusal(error.code.status, error.code.text, error.message)
         }
     }
@@ -158,24 +160,24 @@ final class Registrar: Enrolment {
     private func candidate(
         _ body: [UInt8], from source: String
     ) throws(JoinRefusal) -> (InviteStore.Candidate, PublicKey) {
-        guard let wanted = JSONCoding.decode(JoinRequest.self, body) else { throw .badRequest("the body is malformed") }
-        guard Names.isLabel(wanted.node) else { throw .badRequest("invalid node name") }
-        guard wanted.names.count <= JoinRequest.namesAllowed else { throw .badRequest("too many host names") }
-        for name in wanted.names where HostAndPort.host(name.contains(":") ? "[\(name)]" : name) == nil {
+        guard let join = JSONCoding.decode(JoinRequest.self, body) else { throw .badRequest("the body is malformed") }
+        guard Names.isLabel(join.node) else { throw .badRequest("invalid node name") }
+        guard join.names.count <= JoinRequest.maxNames else { throw .badRequest("too many host names") }
+        for name in join.names where HostAndPort.host(name.contains(":") ? "[\(name)]" : name) == nil {
             throw .badRequest("invalid host name or address")
         }
-        guard let secret = try? Base64.decodeURL(wanted.secret), secret.count == InviteToken.secretBytes else {
+        guard let secret = try? Base64.decodeURL(join.secret), secret.count == InviteToken.secretBytes else {
             throw .unknownInvite
         }
         let request: CertificateRequest
         do throws(TrustError) {
-            request = try CertificateRequest(der: try Base64.decode(wanted.request))
+            request = try CertificateRequest(der: try Base64.decode(join.request))
         } catch { throw .badRequest(error.message) }
         let key = request.publicKey
-        let names = wanted.names.map { $0.lowercased() }.filter { !SharedNames.isLoopback($0) }
+        let names = join.names.map { $0.lowercased() }.filter { !SharedNames.isLoopback($0) }
         return (
             InviteStore.Candidate(
-                digest: Digest.sha256(secret), key: Digest.sha256(key.subjectPublicKeyInfo), node: wanted.node,
+                digest: Digest.sha256(secret), key: Digest.sha256(key.subjectPublicKeyInfo), node: join.node,
                 names: names, address: source, now: PeerGate.now), key
         )
     }
@@ -187,15 +189,15 @@ final class Registrar: Enrolment {
         do throws(StorageError) {
             result = try await store.admit(
                 candidate, findRefusal: { self.findRefusal(candidate, $0, holder: $1) },
-                make: { invite, isFirst in
-                    Result { () throws(JoinRefusal) in try self.make(candidate, key, invite, isFirst: isFirst) }
+                issue: { invite, isFirst in
+                    Result { () throws(JoinRefusal) in try self.issue(candidate, key, invite, isFirst: isFirst) }
                 })
         } catch { throw .failed(error.message) }
         return try result.get()
     }
 
     /// The join response: the certificate, seeds to find the mesh, and the current trust statements.
-    private func answer(_ grant: InviteStore.Grant) -> JoinResponse {
+    private func response(_ grant: InviteStore.Grant) -> JoinResponse {
         JoinResponse(
             federation: ledger.federation, site: grant.site, node: grant.node, certificates: grant.certificates,
             roots: EncodedCertificates.encode(ledger.bundle.roots), statements: Self.statements(of: ledger, for: grant.site),
@@ -208,9 +210,9 @@ final class Registrar: Enrolment {
         }
         return Array(([address] + others.filter { $0 != address }).prefix(JoinResponse.seedsAllowed / 2))
     }
-}
 
-extension Registrar {
+    // MARK: Checks and certificates
+
     /// Checks a join for problems other than the invitation's own validity.
     ///
     /// - Parameter holder: the owner of the name in this authority's own database.
@@ -266,17 +268,16 @@ extension Registrar {
     }
 
     /// Issues the certificate and, for the first node of an invitation, the site's admission.
-    func make(
+    func issue(
         _ candidate: InviteStore.Candidate, _ key: PublicKey, _ invite: InviteStore.Invite, isFirst: Bool
     ) throws(JoinRefusal) -> (grant: InviteStore.Grant, validity: Range<Int64>) {
         guard let issuer = authority.issuer else { throw .failed("the issuer cannot be used") }
         do throws(TrustError) {
-            let isAddress = { (name: String) in HostAndPort.isAddress(name) }
             let floors = [nil, candidate.node].compactMap { revokedAt(site: invite.site, node: $0) }
             let certificate = try issuer.issue(
                 id: try SPIFFEID(federation: issuer.federation, site: invite.site, node: candidate.node), publicKey: key,
-                dnsNames: candidate.names.filter { !isAddress($0) } + ["localhost"],
-                addresses: candidate.names.filter(isAddress) + ["127.0.0.1", "::1"], now: candidate.now,
+                dnsNames: candidate.names.filter { !HostAndPort.isAddress($0) } + ["localhost"],
+                addresses: candidate.names.filter(HostAndPort.isAddress) + ["127.0.0.1", "::1"], now: candidate.now,
                 notBefore: floors.max())
             var grant = InviteStore.Grant(
                 site: invite.site, node: candidate.node,
@@ -297,7 +298,7 @@ extension Registrar {
         let domains = invite.domains ?? before?.domains ?? []
         let nodes = min((invite.addsNodes ? before?.nodes ?? 0 : 0) + invite.nodes, Statement.maximumNodes)
         // The serial must also exceed that of a preceding revocation, even within the same second.
-        let previous = ledger.held.filter { $0.statement.isAbout(site: invite.site) }.map(\.statement.serial).max() ?? 0
+        let previous = ledger.highestSerial(about: invite.site)
         let token = try issuer.sign(
             .admission(Admission(site: invite.site, domains: domains, nodes: nodes)), now: now, previous: previous)
         return String(decoding: token, as: UTF8.self)
@@ -306,14 +307,15 @@ extension Registrar {
     /// The trust statements for a new node: its site's admission and the bundle first, then as many others as fit.
     static func statements(of ledger: TrustLedger, for site: String) -> [String] {
         let held = ledger.held
-        let first = held.filter { ["bundle", "admission/\(site)"].contains($0.statement.subject) }
-        let rest = held.filter { !["bundle", "admission/\(site)"].contains($0.statement.subject) }
-        var room = JoinResponse.maximumBytes / 2
+        let essential = ["bundle", "admission/\(site)"]
+        let first = held.filter { essential.contains($0.statement.subject) }
+        let rest = held.filter { !essential.contains($0.statement.subject) }
+        var remainingBytes = JoinResponse.maximumBytes / 2
         var chosen: [String] = []
-        for one in first + rest {
-            guard one.token.count + 4 <= room, chosen.count < JoinResponse.statementsAllowed else { break }
-            room -= one.token.count + 4
-            chosen.append(String(decoding: one.token, as: UTF8.self))
+        for entry in first + rest {
+            guard entry.token.count + 4 <= remainingBytes, chosen.count < JoinResponse.statementsAllowed else { break }
+            remainingBytes -= entry.token.count + 4
+            chosen.append(String(decoding: entry.token, as: UTF8.self))
         }
         return chosen
     }

@@ -23,7 +23,7 @@ package struct Recovery: Sendable {
         var request: String?
     }
 
-    struct Answer: Codable {
+    struct Response: Codable {
         /// The responding node's clock.
         var at: Int64
         var certificates: [String]?
@@ -44,8 +44,8 @@ package struct Recovery: Sendable {
         let known =
             configuration.seeds + (configuration.outbound?.carriers ?? [])
             + remembered.compactMap { HostAndPort(meshURL: $0) ?? HostAndPort($0) }
-        var seen: Set<String> = []
-        addresses = known.filter { seen.insert($0.description).inserted }.map {
+        var visited: Set<String> = []
+        addresses = known.filter { visited.insert($0.description).inserted }.map {
             HostPort(host: $0.host, port: UInt16(clamping: $0.port))
         }
         self.dialPath = dialPath
@@ -61,8 +61,8 @@ package struct Recovery: Sendable {
     }
 
     /// Sends this node's message to one address.
-    func call(_ address: HostPort, as identity: IdentityFiles.Identity, request: CertificateRequest?, on worker: Worker)
-        async -> Result<Answer, RenewalFailure>
+    func send(to address: HostPort, as identity: IdentityFiles.Identity, request: CertificateRequest?, on worker: Worker)
+        async -> Result<Response, RenewalFailure>
     {
         let message = Message(
             certificates: EncodedCertificates.encode([identity.certificate] + identity.issuers), at: PeerGate.now,
@@ -72,15 +72,19 @@ package struct Recovery: Sendable {
                 let token = try JWS.sign(
                     payload: JoinJSON.encode(message), type: Self.messageType, key: identity.key,
                     keyID: Digest.hex(identity.certificate.thumbprint))
-                let answer = try await context.pool.request(
+                let response = try await context.pool.request(
                     Upstream(target: address, tls: try .enrolment(), dialPath: dialPath(address.host)), method: "POST",
                     target: EnrolmentRoutes.recoveryPath.description, body: token, limit: EnrolmentRoutes.answerBytes,
                     deadline: context.loop.now &+ 10_000_000_000)
-                if answer.status == 200, let read = JSONCoding.decode(Answer.self, answer.body) { return .success(read) }
-                let why =
-                    answer.status == 404 ? "its version cannot renew expired certificates" : ErrorBody.message(answer.body)
+                if response.status == 200, let decoded = JSONCoding.decode(Response.self, response.body) {
+                    return .success(decoded)
+                }
+                let reason =
+                    response.status == 404
+                    ? "its version cannot renew expired certificates" : ErrorBody.message(response.body)
                 return .failure(
-                    RenewalFailure(description: "\(address): \(Quoting.cut(why ?? "status \(answer.status)", scalars: 300))")
+                    RenewalFailure(
+                        description: "\(address): \(Quoting.cut(reason ?? "status \(response.status)", scalars: 300))")
                 )
             } catch { return .failure(RenewalFailure(description: "\(address): \(error)")) }
         }
@@ -106,22 +110,22 @@ package struct Recovery: Sendable {
             return .refusal(403, "not_trusted", "\(error)")
         }
         trustService.trust.clocks.note(node, aheadSeconds: Double(message.at) - Double(now))
-        var answer = Answer(at: now)
+        var response = Response(at: now)
         do {
             if let request = message.request {
-                answer.certificates = EncodedCertificates.encode(try await renew(leaf, of: node, request, trustService))
-                let bundle = ledger.held.first { if case .bundle = $0.statement.body { true } else { false } }
-                answer.bundle = bundle.map { String(decoding: $0.token, as: UTF8.self) }
+                response.certificates = EncodedCertificates.encode(try await renew(leaf, of: node, request, trustService))
+                let bundle = ledger.held.first(where: \.isBundle)
+                response.bundle = bundle.map { String(decoding: $0.token, as: UTF8.self) }
             }
-        } catch { answer.refusal = "\(error)" }
-        return EnrolmentResponse(body: JoinJSON.encode(answer))
+        } catch { response.refusal = "\(error)" }
+        return EnrolmentResponse(body: JoinJSON.encode(response))
     }
 
     private func renew(_ leaf: Certificate, of node: NodeID, _ request: String, _ trustService: TrustService) async throws
         -> [Certificate]
     {
-        func require(_ condition: Bool, _ otherwise: String) throws {
-            if !condition { throw RenewalFailure(description: otherwise) }
+        func require(_ condition: Bool, _ message: String) throws {
+            if !condition { throw RenewalFailure(description: message) }
         }
         guard let issuer = trustService.issuer?.issuer else {
             throw RenewalFailure(description: "it is not a registration authority")
@@ -139,7 +143,7 @@ package struct Recovery: Sendable {
         // An old key, perhaps from a backup, must not take over the name of a node that has a newer one.
         let newest = trustService.router.view.mesh[node]?.identity.flatMap { PeerGate.decode($0.certificate) }
         try require(newest?.notAfter ?? 0 <= leaf.notAfter, "\(node) has a newer certificate")
-        try require(trustService.renewals.admits(node, now: monotonicNanoseconds()), "\(node) renews too often")
+        try require(trustService.renewals.allow(node, now: monotonicNanoseconds()), "\(node) renews too often")
         // Release 0.1.0 let revocations expire with the certificate. The audit log still has them.
         for subject in ["revocation/\(node.site)", "revocation/\(node)"] {
             let found = await onThread {

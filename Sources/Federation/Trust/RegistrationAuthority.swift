@@ -47,13 +47,14 @@ package final class RegistrationAuthority: Sendable {
         let before = loaded.withLock { $0 }
         guard stamps != before.stamps else { return }
         do throws(TrustError) {
-            let fresh = try Issuer(certificateFile: files.certificateFile, keyFile: files.keyFile)
-            guard fresh.federation == federation else {
-                throw TrustError(.unusableCertificate, "it belongs to the federation \(fresh.federation)")
+            let replacement = try Issuer(certificateFile: files.certificateFile, keyFile: files.keyFile)
+            guard replacement.federation == federation else {
+                throw TrustError(.unusableCertificate, "it belongs to the federation \(replacement.federation)")
             }
-            try Self.prove(fresh, gate)
-            loaded.withLock { $0 = Loaded(issuer: fresh, stamps: stamps) }
-            log.warning("certificates are issued by \(fresh.certificate.subject) from now on (\(Self.name(fresh)))")
+            try Self.verifyTrusted(replacement, gate)
+            loaded.withLock { $0 = Loaded(issuer: replacement, stamps: stamps) }
+            log.warning(
+                "certificates are issued by \(replacement.certificate.subject) from now on (\(Self.name(replacement)))")
         } catch {
             log.warnThrottled(
                 "issuer \(error.message)", "the issuer in \(files.certificateFile) is not in use yet: \(error)")
@@ -61,7 +62,7 @@ package final class RegistrationAuthority: Sendable {
     }
 
     /// Issues a test certificate and verifies it as all nodes will.
-    private static func prove(_ issuer: Issuer, _ gate: PeerGate) throws(TrustError) {
+    private static func verifyTrusted(_ issuer: Issuer, _ gate: PeerGate) throws(TrustError) {
         let id = try SPIFFEID(federation: issuer.federation, site: "trial", node: "trial")
         let leaf = try issuer.issue(id: id, publicKey: try PrivateKey.generate().publicKey(), validSeconds: 60)
         do throws(PeerRefusal) {
@@ -131,7 +132,7 @@ final class RenewalLimiter: Sendable {
     /// Whether one more renewal is allowed now; if so, counts it.
     ///
     /// - Parameter now: Monotonic nanoseconds.
-    func admits(_ node: NodeID, now: UInt64) -> Bool {
+    func allow(_ node: NodeID, now: UInt64) -> Bool {
         buckets.withLock { buckets in
             if buckets.count >= Self.maxNodes, buckets[node] == nil { buckets.removeAll() }
             var bucket = buckets[node] ?? Bucket(level: Self.burst, at: now)

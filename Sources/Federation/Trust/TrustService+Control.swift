@@ -5,7 +5,6 @@ import Gossip
 import Host
 import NodeCore
 import Routing
-import Transport
 import Trust
 
 /// Handlers for the API and the mesh port.
@@ -13,34 +12,34 @@ extension TrustService {
     /// This service's routes on the mesh port.
     nonisolated var routes: [MeshRoute] {
         [
-            MeshRoute(StatementExchange.path, bodyLimit: StatementExchange.messageBytes) { call in
+            MeshRoute(StatementExchange.path, bodyLimit: StatementExchange.maxMessageBytes) { call in
                 guard let message = StatementExchange.decode(call.body) else {
                     return .refusal(400, "bad_statements", "the body is not a valid statement exchange")
                 }
-                return MeshResponse(200, "application/json", await self.answer(message, from: call.peer).encode())
+                return MeshResponse(200, "application/json", await self.reply(to: message, from: call.peer).encode())
             },
-            MeshRoute(Renewal.path, bodyLimit: Renewal.requestBytes) { self.certify($0) },
+            MeshRoute(Renewal.path, bodyLimit: Renewal.maxRequestBytes) { self.certify($0) },
         ]
     }
 
-    func takeStatements(_ tokens: [[UInt8]]) async throws(FederationRefusal) -> Int {
-        let taken = await take(tokens, from: nil)
-        if let refusal = taken.refusals.first {
-            throw FederationRefusal(
+    func submitStatements(_ tokens: [[UInt8]]) async throws(APIError) -> Int {
+        let result = await importStatements(tokens, from: nil)
+        if let refusal = result.refusals.first {
+            throw APIError(
                 400, code: "statement_\(refusal.rawValue)",
-                "\(taken.refusals.count) of \(tokens.count) statements are refused: \(refusal.rawValue)")
+                "\(result.refusals.count) of \(tokens.count) statements are refused: \(refusal.rawValue)")
         }
-        return taken.newStatements.count
+        return result.newStatements.count
     }
 
-    func revoke(site: String, node: String?, reason: String) async throws(FederationRefusal) {
+    func revoke(site: String, node: String?, reason: String) async throws(APIError) {
         guard let issuer = issuer?.issuer else {
             let others = router.view.mesh.nodes.filter { $0.identity?.issues == true }.compactMap { $0.identity?.api }
             let hint = others.isEmpty ? "" : "; these are: \(others.joined(separator: ", "))"
-            throw FederationRefusal(409, code: "no_authority", "this node is not a registration authority\(hint)")
+            throw APIError(409, code: "no_authority", "this node is not a registration authority\(hint)")
         }
         guard site != me.site || node != nil && node != me.node else {
-            throw FederationRefusal(
+            throw APIError(
                 409, code: "own_place",
                 "a registration authority does not revoke itself; sign it with the federation's own key (--directory)")
         }
@@ -49,9 +48,10 @@ extension TrustService {
             site: site, node: node, revokedAt: UInt64(now), expires: UInt64(expiry(of: site, node, now)), reason: reason)
         let token: [UInt8]
         do throws(TrustError) {
-            token = try issuer.sign(.revocation(revocation), now: now, previous: serial(of: site))
-        } catch { throw FederationRefusal(400, code: "invalid_revocation", "\(error)") }
-        _ = try await takeStatements([token])
+            // A revocation must outrank the preceding admission.
+            token = try issuer.sign(.revocation(revocation), now: now, previous: ledger.highestSerial(about: site))
+        } catch { throw APIError(400, code: "invalid_revocation", "\(error)") }
+        _ = try await submitStatements([token])
     }
 
     private func expiry(of site: String, _ node: String?, _ now: Int64) -> Int64 {
@@ -68,14 +68,9 @@ extension TrustService {
             + TrustLedger.leewaySeconds
     }
 
-    /// The highest serial of the statements about a site. A revocation must outrank the preceding admission.
-    private func serial(of site: String) -> UInt64 {
-        ledger.held.map(\.statement).filter { $0.isAbout(site: site) }.map(\.serial).max() ?? 0
-    }
-
-    func renewCertificate() async throws(FederationRefusal) -> (issuedBy: String, expires: UInt64) {
+    func renewCertificate() async throws(APIError) -> (issuedBy: String, expires: UInt64) {
         guard !renewal.isInFlight else {
-            throw FederationRefusal(409, code: "renewal_under_way", "the certificate is already being renewed")
+            throw APIError(409, code: "renewal_under_way", "the certificate is already being renewed")
         }
         renewal.isInFlight = true
         defer { renewal.isInFlight = false }
@@ -83,22 +78,8 @@ extension TrustService {
             let authority = try await renew()
             return (authority, UInt64(max(0, trust.current.certificate.notAfter)))
         } catch {
-            throw FederationRefusal(503, code: "not_renewed", "the certificate could not be renewed: \(error)")
+            throw APIError(503, type: "server_error", code: "not_renewed", "the certificate could not be renewed: \(error)")
         }
-    }
-}
-
-/// Why a federation operation was rejected.
-struct FederationRefusal: Error, Sendable {
-    /// The HTTP status.
-    var status: Int
-    var code: String
-    var message: String
-
-    init(_ status: Int, code: String, _ message: String) {
-        self.status = status
-        self.code = code
-        self.message = message
     }
 }
 
@@ -143,7 +124,7 @@ extension TrustService {
         writer.object {
             $0.field("sha256", Digest.hex(root.thumbprint))
             $0.field("subject", root.subject)
-            $0.field("expires", Self.text(root.notAfter))
+            $0.field("expires", Self.timestamp(root.notAfter))
         }
     }
 

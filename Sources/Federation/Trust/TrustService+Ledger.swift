@@ -29,21 +29,21 @@ extension TrustService {
     /// Timeout for notifying a revoked node, in seconds.
     private static let revocationNoticeSeconds = 1.0
 
-    // MARK: Taking
+    // MARK: Importing
 
     /// Imports statements from any source, verifying each signature. New ones are stored, applied and forwarded.
-    func take(_ tokens: [[UInt8]], from peer: NodeID?) async -> StatementImportResult {
-        var taken = StatementImportResult()
+    func importStatements(_ tokens: [[UInt8]], from peer: NodeID?) async -> StatementImportResult {
+        var result = StatementImportResult()
         var newStatements: [[UInt8]] = []
         let serial = ledger.bundle.serial
         var forgeries = 0
         for token in tokens where peer == nil || forgeries < Self.maxForgeries {
             do throws(StatementRefusal) {
                 guard let statement = try ledger.take(token, now: PeerGate.now) else { continue }
-                taken.newStatements.append(statement)
+                result.newStatements.append(statement)
                 newStatements.append(token)
             } catch {
-                taken.refusals.append(error)
+                result.refusals.append(error)
                 // An honest peer never forwards these.
                 if error == .badSignature || error == .malformed || error == .foreignFederation { forgeries += 1 }
                 if let peer, error != .expired {
@@ -52,25 +52,25 @@ extension TrustService {
                 }
             }
         }
-        guard !newStatements.isEmpty else { return taken }
-        for statement in taken.newStatements {
+        guard !newStatements.isEmpty else { return result }
+        for statement in result.newStatements {
             log.warning("statement from the federation's operator: \(statement.summary)")
             auditStatement(statement, from: peer)
         }
-        await changed(bundle: ledger.bundle.serial != serial)
+        await applyLedgerChange(bundleChanged: ledger.bundle.serial != serial)
         // Collect the peers first, including the revoked ones: afterwards they can no longer be notified.
-        let revoked = Self.revocations(taken.newStatements)
+        let revoked = Self.revocations(result.newStatements)
         let addresses = peers()
         push(newStatements, except: peer, to: addresses.filter { !Self.isRevoked($0.id, by: revoked) })
         Task(executorPreference: loop) { await self.applyRevocations(revoked, newStatements, addresses) }
-        return taken
+        return result
     }
 
     /// Stores, applies and publishes a changed ledger.
-    func changed(bundle: Bool) async {
+    func applyLedgerChange(bundleChanged: Bool) async {
         store.save(ledger)
         do throws(TrustError) {
-            try trust.refresh(bundleChanged: bundle)
+            try trust.refresh(bundleChanged: bundleChanged)
         } catch { log.error("the federation's new roots are active, but: \(error)") }
         await publish()
         wake()
@@ -103,7 +103,7 @@ extension TrustService {
                 group.addTask { [mesh] in
                     _ = try? await mesh.post(
                         StatementExchange.path, to: peer.id, at: peer.mesh, body: body,
-                        limit: StatementExchange.messageBytes, seconds: Self.revocationNoticeSeconds)
+                        limit: StatementExchange.maxMessageBytes, seconds: Self.revocationNoticeSeconds)
                 }
             }
         }
@@ -136,16 +136,16 @@ extension TrustService {
     }
 
     /// Queries the peers whose identity shows a different ledger.
-    func exchangeWhereDifferent() {
+    func pullFromDivergedPeers() {
         let digest = ledger.digest
         let now = mesh_monotonic_ns()
-        if quietUntil.count > 4096 { quietUntil.removeAll() }
+        if nextExchangeAt.count > 4096 { nextExchangeAt.removeAll() }
         for node in router.view.mesh.nodes.shuffled(using: &random).prefix(64) {
             guard exchangesInFlight < Self.maxConcurrentExchanges else { return }
             guard node.id != me, node.state == .alive, let identity = node.identity,
-                identity.ledger ?? "" != digest, quietUntil[node.id] ?? 0 <= now
+                identity.ledger ?? "" != digest, nextExchangeAt[node.id] ?? 0 <= now
             else { continue }
-            quietUntil[node.id] = now + UInt64(Self.exchangeSeconds * 1e9)
+            nextExchangeAt[node.id] = now + UInt64(Self.exchangeSeconds * 1e9)
             exchangesInFlight += 1
             let body = StatementExchange(of: ledger.held, newStatements: []).encode()
             Task(executorPreference: loop) {
@@ -162,25 +162,25 @@ extension TrustService {
     /// One exchange: our message, the peer's response, then the statements that it lacks.
     private func exchangeStatements(with peer: (id: NodeID, mesh: String), _ body: [UInt8]) async {
         var hasNewStatements = false
-        if let reply = await ask(peer, body) {
-            hasNewStatements = !(await take(reply.tokenData, from: peer.id).newStatements.isEmpty)
+        if let reply = await send(peer, body) {
+            hasNewStatements = !(await importStatements(reply.tokenData, from: peer.id).newStatements.isEmpty)
             let missing = StatementExchange(of: ledger.held, lackedBy: reply.have)
             if !missing.tokens.isEmpty {
                 hasNewStatements = true
-                _ = await ask(peer, missing.encode())
+                _ = await send(peer, missing.encode())
             }
         }
         let pause = hasNewStatements ? Self.pauseSeconds : Self.idlePauseSeconds
-        quietUntil[peer.id] = mesh_monotonic_ns() + UInt64(pause * (0.8 + 0.4 * unit()) * 1e9)
+        nextExchangeAt[peer.id] = mesh_monotonic_ns() + UInt64(pause * (0.8 + 0.4 * randomFraction()) * 1e9)
     }
 
-    private func ask(_ peer: (id: NodeID, mesh: String), _ body: [UInt8]) async -> StatementExchange? {
+    private func send(_ peer: (id: NodeID, mesh: String), _ body: [UInt8]) async -> StatementExchange? {
         do throws(TransportError) {
-            let answer = try await mesh.post(
-                StatementExchange.path, to: peer.id, at: peer.mesh, body: body, limit: StatementExchange.messageBytes,
+            let response = try await mesh.post(
+                StatementExchange.path, to: peer.id, at: peer.mesh, body: body, limit: StatementExchange.maxMessageBytes,
                 seconds: Self.exchangeSeconds)
-            guard answer.status == 200, let reply = StatementExchange.decode(answer.body) else {
-                throw TransportError(.protocolViolation, "it answered \(answer.status)")
+            guard response.status == 200, let reply = StatementExchange.decode(response.body) else {
+                throw TransportError(.protocolViolation, "it answered \(response.status)")
             }
             return reply
         } catch {
@@ -190,8 +190,8 @@ extension TrustService {
     }
 
     /// Handles a peer's message.
-    func answer(_ message: StatementExchange, from peer: NodeID) async -> StatementExchange {
-        _ = await take(message.tokenData, from: peer)
+    func reply(to message: StatementExchange, from peer: NodeID) async -> StatementExchange {
+        _ = await importStatements(message.tokenData, from: peer)
         return StatementExchange(of: ledger.held, lackedBy: message.have)
     }
 }
@@ -205,6 +205,15 @@ extension Trust.Statement {
             "site \(admission.site) is admitted, for users of \(admission.domains.joined(separator: ", "))"
         case .revocation(let revocation):
             "\(revocation.node.map { "node \(revocation.site)/\($0)" } ?? "site \(revocation.site)") is revoked: \(revocation.reason)"
+        }
+    }
+
+    /// Whether the statement admits or revokes `site` or one of its nodes.
+    package func isAbout(site: String) -> Bool {
+        switch body {
+        case .admission(let admission): admission.site == site
+        case .revocation(let revocation): revocation.site == site
+        case .bundle: false
         }
     }
 }
@@ -233,15 +242,15 @@ struct StatementExchange: Codable, Sendable, Equatable {
 
     /// The path on the mesh port.
     static let path: StaticString = "/meshnode/v1/statements"
-    static let messageBytes = 2 << 20
+    static let maxMessageBytes = 2 << 20
     /// Maximum bytes of tokens in one message; the rest goes in the next.
-    static let tokenBytes = 1 << 20
+    static let maxTokenBytes = 1 << 20
 
     /// - Parameters:
     ///   - all: The statements in our ledger.
-    ///   - theirs: The names of the statements that the receiver holds.
-    init(of all: [TrustLedger.Held], lackedBy theirs: [String]) {
-        let known = Set(theirs)
+    ///   - peerNames: The names of the statements that the receiver holds.
+    init(of all: [TrustLedger.Held], lackedBy peerNames: [String]) {
+        let known = Set(peerNames)
         // Send the bundle first: without its roots, the receiver cannot verify anything signed under them.
         let held = all.filter(\.isBundle) + all.filter { !$0.isBundle }
         have = held.map { Self.name(of: $0.token) }
@@ -249,7 +258,7 @@ struct StatementExchange: Codable, Sendable, Equatable {
         var bytes = 0
         for (entry, name) in zip(held, have) where !known.contains(name) {
             bytes += entry.token.count
-            guard tokens.isEmpty || bytes <= Self.tokenBytes else { break }
+            guard tokens.isEmpty || bytes <= Self.maxTokenBytes else { break }
             tokens.append(String(decoding: entry.token, as: UTF8.self))
         }
     }
@@ -267,29 +276,25 @@ struct StatementExchange: Codable, Sendable, Equatable {
 
     /// Decodes a message; nil if it is invalid or exceeds the limits.
     static func decode(_ bytes: [UInt8]) -> StatementExchange? {
-        guard bytes.count <= messageBytes,
-            let found = JSONCoding.decode(StatementExchange.self, bytes),
-            found.have.count <= TrustLedger.maximumStatements, found.tokens.count <= TrustLedger.maximumStatements
+        guard bytes.count <= maxMessageBytes,
+            let message = JSONCoding.decode(StatementExchange.self, bytes),
+            message.have.count <= TrustLedger.maximumStatements, message.tokens.count <= TrustLedger.maximumStatements
         else { return nil }
-        return found
+        return message
     }
 
     var tokenData: [[UInt8]] { tokens.map { Array($0.utf8) } }
 }
 
-extension TrustLedger.Held {
-    fileprivate var isBundle: Bool {
-        if case .bundle = statement.body { true } else { false }
+extension TrustLedger {
+    /// The highest serial of the statements about a site; 0 if there are none.
+    func highestSerial(about site: String) -> UInt64 {
+        held.map(\.statement).filter { $0.isAbout(site: site) }.map(\.serial).max() ?? 0
     }
 }
 
-extension Trust.Statement {
-    /// Whether the statement admits or revokes `site` or one of its nodes.
-    package func isAbout(site: String) -> Bool {
-        switch body {
-        case .admission(let admission): admission.site == site
-        case .revocation(let revocation): revocation.site == site
-        case .bundle: false
-        }
+extension TrustLedger.Held {
+    var isBundle: Bool {
+        if case .bundle = statement.body { true } else { false }
     }
 }

@@ -1,4 +1,3 @@
-import API
 import Base
 import CLinux
 import Configuration
@@ -24,29 +23,30 @@ extension TrustService {
     /// Starts a renewal if it is time for one.
     func renewIfDue() {
         guard !renewal.isInFlight, ownRevocation == nil else { return }
-        plan()
-        guard let next = renewal.nextTry, next <= wallSeconds else { return }
+        scheduleRenewal()
+        guard let next = renewal.nextAttemptAt, next <= wallSeconds else { return }
         renewal.isInFlight = true
         Task(executorPreference: loop) { await self.tryToRenew() }
     }
 
     private var hasExpired: Bool { PeerGate.now >= trust.current.certificate.notAfter }
 
-    private func plan() {
+    private func scheduleRenewal() {
         // If the clock was set back, the schedule is void, and a certificate that is not valid yet is replaced immediately.
         let isFromFuture = issuer != nil && PeerGate.now < trust.current.certificate.notBefore
-        if isFromFuture && renewal.failures == 0 || renewal.failures > 0 && renewal.nextTry ?? 0 > wallSeconds + 3600 {
-            renewal.nextTry = wallSeconds
+        if isFromFuture && renewal.failures == 0 || renewal.failures > 0 && renewal.nextAttemptAt ?? 0 > wallSeconds + 3600 {
+            renewal.nextAttemptAt = wallSeconds
         }
-        if renewal.nextTry == nil {
-            renewal.nextTry = RenewalSchedule(trust.current.certificate).firstTry(spread: unit())
+        if renewal.nextAttemptAt == nil {
+            renewal.nextAttemptAt = RenewalSchedule(trust.current.certificate).firstTry(spread: randomFraction())
         }
         // A new bundle may require all certificates that are too old, or under another root, to be renewed now.
         let serial = ledger.bundle.serial
         guard serial != renewal.plannedForBundle else { return }
         renewal.plannedForBundle = serial
         guard isOutdated else { return }
-        renewal.nextTry = min(renewal.nextTry ?? .infinity, wallSeconds + Self.rolloverSpreadSeconds * unit())
+        renewal.nextAttemptAt = min(
+            renewal.nextAttemptAt ?? .infinity, wallSeconds + Self.rolloverSpreadSeconds * randomFraction())
     }
 
     /// Whether the current bundle requires a newer certificate than ours.
@@ -64,8 +64,8 @@ extension TrustService {
             renewal.failures += 1
             let schedule = RenewalSchedule(trust.current.certificate)
             // Without a valid certificate the node is cut off, so retry within a minute.
-            let longest = hasExpired ? min(Double(renewal.failures) * 2, 60) : .infinity
-            renewal.nextTry = wallSeconds + min(schedule.retry(spread: unit()), longest)
+            let maxDelay = hasExpired ? min(Double(renewal.failures) * 2, 60) : .infinity
+            renewal.nextAttemptAt = wallSeconds + min(schedule.retry(spread: randomFraction()), maxDelay)
             logRenewalFailure(error, schedule)
         }
         renewal.isInFlight = false
@@ -73,12 +73,11 @@ extension TrustService {
 
     private func logRenewalFailure(_ failure: RenewalFailure, _ schedule: RenewalSchedule) {
         let now = PeerGate.now
-        let until =
-            "this node's certificate expires on \(Self.text(schedule.endsAt)) (\(Int(schedule.spent(now: now) * 100)) % of its lifetime has passed)"
-        let message = "\(until) and could not be renewed: \(failure)"
+        let expiryText =
+            "this node's certificate expires on \(Self.timestamp(schedule.endsAt)) (\(Int(schedule.spent(now: now) * 100)) % of its lifetime has passed)"
+        let message = "\(expiryText) and could not be renewed: \(failure)"
         switch schedule.urgency(now: now) {
-        case .none: log.warnThrottled("renewal", message)
-        case .due: log.warnThrottled("renewal", message)
+        case .none, .due: log.warnThrottled("renewal", message)
         case .pressing:
             log.error("RENEW SOON: \(message); ask for a registration authority, or run: meshnode federation renew")
         case .over:
@@ -97,22 +96,22 @@ extension TrustService {
     func renew() async throws(RenewalFailure) -> String {
         let key: PrivateKey
         let request: CertificateRequest
-        let own = trust.current.certificate
+        let current = trust.current.certificate
         do throws(TrustError) {
             key = try trust.files.stageKey()
             request = try CertificateRequest(
                 key: key, id: try SPIFFEID(federation: trust.federation, site: me.site, node: me.node),
-                dnsNames: own.dnsNames, addresses: own.addresses)
+                dnsNames: current.dnsNames, addresses: current.addresses)
         } catch { throw RenewalFailure(description: "\(error)") }
         let authority = try await obtainCertificate(request, key)
         let leaf = trust.current.certificate
         renewal.failures = 0
         renewal.renewals += 1
-        renewal.nextTry = RenewalSchedule(leaf).firstTry(spread: unit())
-        if isOutdated { renewal.nextTry = wallSeconds + Self.rolloverRetrySeconds * (0.8 + 0.4 * unit()) }
-        log.info("certificate renewed by \(authority), valid until \(Self.text(leaf.notAfter))")
+        renewal.nextAttemptAt = RenewalSchedule(leaf).firstTry(spread: randomFraction())
+        if isOutdated { renewal.nextAttemptAt = wallSeconds + Self.rolloverRetrySeconds * (0.8 + 0.4 * randomFraction()) }
+        log.info("certificate renewed by \(authority), valid until \(Self.timestamp(leaf.notAfter))")
         audit.record(
-            .renewal, actor: authority, subject: "\(me)", detail: "certificate good until \(Self.text(leaf.notAfter))")
+            .renewal, actor: authority, subject: "\(me)", detail: "certificate good until \(Self.timestamp(leaf.notAfter))")
         // Publish immediately: peers verify signatures by the new key against this record.
         await publish()
         return authority
@@ -137,25 +136,25 @@ extension TrustService {
         guard !authorities.isEmpty else {
             throw RenewalFailure(description: "no registration authority is currently in the mesh")
         }
-        var last = ""
+        var lastFailure = ""
         for node in authorities.shuffled(using: &random).prefix(8) {
             guard let address = node.identity?.mesh else { continue }
             do throws(TransportError) {
-                let answer = try await mesh.post(
-                    Renewal.path, to: node.id, at: address, body: request.der, limit: Renewal.answerBytes,
+                let response = try await mesh.post(
+                    Renewal.path, to: node.id, at: address, body: request.der, limit: Renewal.maxResponseBytes,
                     seconds: Self.renewalSeconds)
-                guard answer.status == 200 else {
-                    last = "\(node.id) refused: \(ErrorBody.message(answer.body) ?? "status \(answer.status)")"
+                guard response.status == 200 else {
+                    lastFailure = "\(node.id) refused: \(ErrorBody.message(response.body) ?? "status \(response.status)")"
                     continue
                 }
                 // Any node can claim to be an authority, so an unusable response must not stop us from trying the others.
                 do throws(TrustError) {
-                    try adopt(try Certificate.load(pem: answer.body), key)
+                    try adopt(try Certificate.load(pem: response.body), key)
                     return "\(node.id)"
-                } catch { last = "\(node.id): \(error)" }
-            } catch { last = "\(node.id): \(error.message)" }
+                } catch { lastFailure = "\(node.id): \(error)" }
+            } catch { lastFailure = "\(node.id): \(error.message)" }
         }
-        throw RenewalFailure(description: last)
+        throw RenewalFailure(description: lastFailure)
     }
 
     /// Obtains a certificate after ours has expired, when no peer accepts a link.
@@ -168,13 +167,14 @@ extension TrustService {
         var reasons: [String] = []
         for address in addresses.prefix(4) + addresses.dropFirst(4).shuffled().prefix(4) {
             do {
-                let answer = try await recover(at: address, request: request).get()
-                if let refusal = answer.refusal {
+                let response = try await recover(at: address, request: request).get()
+                if let refusal = response.refusal {
                     throw RenewalFailure(description: "\(address): \(Quoting.cut(refusal, scalars: 300))")
                 }
-                if let bundle = answer.bundle { _ = await take([Array(bundle.utf8)], from: nil) }
+                if let bundle = response.bundle { _ = await importStatements([Array(bundle.utf8)], from: nil) }
                 try adopt(
-                    try EncodedCertificates.decode(answer.certificates ?? [], atMost: JoinResponse.certificatesAllowed), key)
+                    try EncodedCertificates.decode(response.certificates ?? [], atMost: JoinResponse.certificatesAllowed),
+                    key)
                 return "\(address)"
             } catch { reasons.append("\(error)") }
         }
@@ -215,7 +215,7 @@ extension TrustService {
                     403, "own_authority",
                     "the certificate of \(call.peer) was issued by its site's own authority, which must renew it")
             }
-            guard renewals.admits(call.peer, now: mesh_monotonic_ns()) else {
+            guard renewals.allow(call.peer, now: mesh_monotonic_ns()) else {
                 return .refusal(429, "too_many", "\(call.peer) renews its certificate too often: try again in a minute")
             }
             let chain = try issue(try CertificateRequest(der: call.body), like: previous, of: call.peer, by: issuer)
@@ -230,13 +230,14 @@ extension TrustService {
         throws(TrustError) -> [Certificate]
     {
         let chain = try Renewal.issue(request, like: previous, of: node, by: issuer, revokedAt: revokedAt(node))
-        log.info("certificate of \(node) renewed, valid until \(Self.text(chain[0].notAfter))")
+        log.info("certificate of \(node) renewed, valid until \(Self.timestamp(chain[0].notAfter))")
         audit.record(
-            .renewal, actor: "\(me)", subject: "\(node)", detail: "certificate good until \(Self.text(chain[0].notAfter))")
+            .renewal, actor: "\(me)", subject: "\(node)",
+            detail: "certificate good until \(Self.timestamp(chain[0].notAfter))")
         return chain
     }
 
-    static func text(_ seconds: Int64) -> String { Timestamp.text(seconds: UInt64(max(0, seconds))) }
+    static func timestamp(_ seconds: Int64) -> String { Timestamp.text(seconds: UInt64(max(0, seconds))) }
 }
 
 /// Certificate renewal over the mesh. The node generates a new key and sends a request signed with it to a registration authority, over a link
@@ -244,8 +245,8 @@ extension TrustService {
 enum Renewal {
     /// The path on the mesh port. Request: PKCS #10 in DER. Response: the certificate and its issuers in PEM.
     static let path: StaticString = "/meshnode/v1/renew"
-    static let requestBytes = CertificateRequest.maximumBytes
-    static let answerBytes = 256 << 10
+    static let maxRequestBytes = CertificateRequest.maximumBytes
+    static let maxResponseBytes = 256 << 10
     static let contentType: StaticString = "application/pem-certificate-chain"
 
     /// Issues a certificate with the previous certificate's names and the new key.
@@ -267,7 +268,7 @@ enum Renewal {
 /// The renewal state of this node's certificate.
 struct RenewalState {
     /// Time of the next attempt, in seconds since 1970; nil if it must be computed from the certificate.
-    var nextTry: Double?
+    var nextAttemptAt: Double?
     var isInFlight = false
     /// Failed attempts since the certificate was issued.
     var failures = 0

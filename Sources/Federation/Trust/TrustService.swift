@@ -29,7 +29,7 @@ package actor TrustService {
     var random = SystemRandomNumberGenerator()
 
     /// The earliest time at which each peer may be queried again, in monotonic nanoseconds.
-    var quietUntil: [NodeID: UInt64] = [:]
+    var nextExchangeAt: [NodeID: UInt64] = [:]
     var exchangesInFlight = 0
 
     var renewal = RenewalState()
@@ -70,29 +70,29 @@ package actor TrustService {
     private func run() async {
         while true {
             issuer?.reload(trust.gate)
-            if ledger.expire(now: PeerGate.now) { await changed(bundle: false) }
-            exchangeWhereDifferent()
+            if ledger.expire(now: PeerGate.now) { await applyLedgerChange(bundleChanged: false) }
+            pullFromDivergedPeers()
             if issuer != nil { saveAuthorities() }
             renewIfDue()
             for worker in workers { await worker.endExpiredConnections(now: PeerGate.now) }
             logOwnRevocation()
             watchClocks()
-            await alarm.sleep(nanoseconds: UInt64((Self.tickSeconds * (0.8 + 0.4 * unit())) * 1e9))
+            await alarm.sleep(nanoseconds: UInt64((Self.tickSeconds * (0.8 + 0.4 * randomFraction())) * 1e9))
         }
     }
 
     /// A uniform random number in 0 ..< 1.
-    func unit() -> Double { Double.random(in: 0..<1, using: &random) }
+    func randomFraction() -> Double { Double.random(in: 0..<1, using: &random) }
 
     /// Runs a maintenance pass now.
     func wake() { alarm.ring() }
 
     /// Fills in the trust fields of the identity that this node publishes.
     nonisolated func describe(_ identity: inout Identity) {
-        let own = trust.current
-        identity.certificate = Base64.encode(own.certificate.der)
-        identity.certificateExpires = UInt64(max(0, own.certificate.notAfter))
-        identity.issuers = own.issuers.isEmpty ? nil : own.issuers.map { Base64.encode($0.der) }
+        let credentials = trust.current
+        identity.certificate = Base64.encode(credentials.certificate.der)
+        identity.certificateExpires = UInt64(max(0, credentials.certificate.notAfter))
+        identity.issuers = credentials.issuers.isEmpty ? nil : credentials.issuers.map { Base64.encode($0.der) }
         identity.issues = issuer?.isReady == true ? true : nil
         let digest = ledger.digest
         identity.ledger = digest.isEmpty ? nil : digest
@@ -139,10 +139,10 @@ package actor TrustService {
         Task(executorPreference: loop) { _ = await self.recover(at: address, request: nil) }
     }
 
-    func recover(at address: HostPort, request: CertificateRequest?) async -> Result<Recovery.Answer, RenewalFailure> {
-        let result = await recovery.call(address, as: trust.current, request: request, on: workers[0])
-        if case .success(let answer) = result {
-            trust.clocks.note(me, aheadSeconds: Double(PeerGate.now) - Double(answer.at))
+    func recover(at address: HostPort, request: CertificateRequest?) async -> Result<Recovery.Response, RenewalFailure> {
+        let result = await recovery.send(to: address, as: trust.current, request: request, on: workers[0])
+        if case .success(let response) = result {
+            trust.clocks.note(me, aheadSeconds: Double(PeerGate.now) - Double(response.at))
         }
         return result
     }
