@@ -21,24 +21,24 @@ package struct FirstCapability: Capability {
         // `FirstPath` says which of these paths need a token.
         for method in [HTTPMethod.get, .post] {
             registry.route(
-                "first", method, "/resource_server/{path}", role: nil, dialect: .first, handler: answerFirst,
+                "first", method, "/resource_server/{path}", role: nil, dialect: .first, handler: handleFirst,
                 .init(
                     .first, "The routes of a FIRST gateway, with their own bodies and errors",
                     body: method == .post ? .init(schema: [:]) : nil, answer: .anything))
         }
         registry.route(
-            "batchReport", .post, "/resource_server/api/meshnode/batch/{batch}", role: nil, handler: takeBatchReport,
+            "batchReport", .post, "/resource_server/api/meshnode/batch/{batch}", role: nil, handler: receiveBatchReport,
             .init(
                 .callbacks, "Receive the progress of a batch that runs on a site's own files", body: .init(schema: [:]),
                 answer: ["stop": .boolean]))
-        registry.resources[.siteBatch] = answerOnSiteBatch
+        registry.resources[.siteBatch] = handleSiteBatchQuery
         if let siteBatches { registry.personalData.append(siteBatches.store) }
     }
 
     package func start() { siteBatches?.start() }
 
     /// `/resource_server/…`: emulates a FIRST gateway, so that its users only need to change the base URL.
-    func answerFirst(_ call: HTTPCall) async throws(APIError) {
+    func handleFirst(_ call: HTTPCall) async throws(APIError) {
         do throws(APIError) { try await routeFirst(call) } catch { throw error.mappedForFirst }
     }
 
@@ -53,7 +53,7 @@ package struct FirstCapability: Capability {
             throw APIError(405, code: "method_not_allowed", "Method not allowed", allow: allow)
         }
         var needs = RequestNeeds(model: "")
-        if !path.isOpenToAll {
+        if !path.isPublic {
             try await identifyForFirst(call)
             try api.admit(call.caller, &needs)
         }
@@ -73,7 +73,7 @@ package struct FirstCapability: Capability {
         case .inference(let route, let place):
             call.canonicalRoute = route
             let work = InferenceWork(route: route) { (call) throws(APIError) in
-                // A run that several clients share does not return through `answerFirst`.
+                // A run that several clients share does not return through `handleFirst`.
                 do throws(APIError) { try await inferAsFirst(call, route, at: place) } catch {
                     throw call.isShared ? error.mappedForFirst : error
                 }

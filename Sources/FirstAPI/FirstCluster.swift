@@ -131,9 +131,9 @@ extension FirstModel {
         ]
         writer.field("api_protocols", protocols.flatMap { usableCapabilities.contains($0) ? $1 : [] })
         if let contextTokens { writer.field("context_window_tokens", contextTokens) }
-        writer.field("input_modalities", ["text"] + (known.contains(.images) ? ["image"] : []))
+        writer.field("input_modalities", ["text"] + (knownCapabilities.contains(.images) ? ["image"] : []))
         writer.object("tool_calling") { $0.field("supported", usableCapabilities.contains([.chat, .tools])) }
-        writer.object("reasoning") { $0.field("supported", known.contains(.reasoning)) }
+        writer.object("reasoning") { $0.field("supported", knownCapabilities.contains(.reasoning)) }
     }
 }
 
@@ -150,7 +150,7 @@ struct FirstModel: Equatable {
     /// The capabilities that requests may ask for.
     var usableCapabilities: Capabilities
     /// The capabilities that the model is known to have.
-    var known: Capabilities = []
+    var knownCapabilities: Capabilities = []
 
     /// The labels that FIRST's clients put into URLs on their own, whatever the actual engine.
     static let frameworks = ["vllm", "api"]
@@ -182,7 +182,7 @@ extension FirstModel {
             etaSeconds: best.variant.etaSeconds,
             contextTokens: candidates.compactMap { $0.variant.contextTokens.value }.min(),
             usableCapabilities: candidates.reduce(into: []) { $0.formUnion($1.usableCapabilities) },
-            known: candidates.reduce(into: []) { $0.formUnion($1.capabilities ?? []) })
+            knownCapabilities: candidates.reduce(into: []) { $0.formUnion($1.capabilities ?? []) })
     }
 }
 

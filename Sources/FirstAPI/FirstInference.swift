@@ -55,7 +55,7 @@ extension FirstCapability {
     }
 
     /// Resolves a cluster name in a URL to a site.
-    package func firstSite(_ cluster: String) throws(APIError) -> String {
+    func firstSite(_ cluster: String) throws(APIError) -> String {
         if isSite(cluster) { return cluster }
         if let site = api.clusters[cluster], isSite(site) { return site }
         throw APIError(
@@ -63,7 +63,7 @@ extension FirstCapability {
     }
 
     /// Resolves the cluster and validates the framework. The labels that FIRST's clients use on their own are always accepted.
-    package func firstSite(_ place: FirstPlace) throws(APIError) -> String {
+    func firstSite(_ place: FirstPlace) throws(APIError) -> String {
         let site = try firstSite(place.cluster)
         let framework = place.framework.lowercased()
         let isKnown =
@@ -84,9 +84,9 @@ extension FirstCapability {
             (view.routes[id]?.candidates ?? []).filter { $0.node.siteName == site }
         }
     }
-}
 
-extension FirstCapability {
+    // MARK: Inference
+
     /// Runs a request like `/v1/…`, but only at the cluster that its URL names.
     ///
     /// - Parameter place: nil to route it to any site.
@@ -136,14 +136,14 @@ extension FirstCapability {
         do throws(APIError) { found = try api.resolve(model, &needs, caller).candidates } catch {
             if error.code != "model_not_found" { throw error }
         }
-        let here = found.filter { $0.node.siteName == site }
+        let atSite = found.filter { $0.node.siteName == site }
         func supportsRoute(_ candidate: Candidate) -> Bool { candidate.usableCapabilities.contains(route.capability) }
-        if here.contains(where: supportsRoute) { return }
+        if atSite.contains(where: supportsRoute) { return }
         guard firstCandidates(at: site).contains(where: supportsRoute) else {
             throw APIError(unsupported: String(route.path.description.dropFirst("/v1/".count)), at: place.cluster)
         }
         // If only this model lacks the capability, routing gives a better error.
-        guard here.isEmpty else { return }
+        guard atSite.isEmpty else { return }
         let others = Set(found.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }.map(\.node.siteName))
         throw APIError(noModel: model, at: place, others: others)
     }

@@ -6,7 +6,7 @@ import Routing
 import Transport
 
 /// A cluster and a framework as a URL names them: `/resource_server/sophia/vllm/…`.
-package struct FirstPlace: Equatable {
+struct FirstPlace: Equatable {
     var cluster: String
     var framework: String
 }
@@ -76,7 +76,7 @@ enum FirstPath: Equatable {
         }
     }
 
-    var isOpenToAll: Bool { self == .health || self == .status }
+    var isPublic: Bool { self == .health || self == .status }
 }
 
 /// The body fields that FIRST itself validates, with a 422 on error. The rest is left to the inference server.
@@ -88,9 +88,9 @@ struct FirstControlFields {
     }
 
     /// Longer keys are skipped: they cannot match any field of interest, even if fully escaped.
-    private static let nameBytes = 6 * 25
+    private static let maxNameBytes = 6 * 25
 
-    private(set) var taken: [String] = []
+    private(set) var reservedFields: [String] = []
     private(set) var faults: [Fault] = []
     private(set) var model = ""
     private(set) var isStream = false
@@ -99,7 +99,7 @@ struct FirstControlFields {
     init(_ body: UnsafeRawBufferPointer, _ route: InferenceRoute) throws(JSONSyntaxError) {
         var members = Members(body: body)
         try JSONScanner.object(body, visitor: &members)
-        taken = members.found.keys.filter(FIRSTPayload.reservedNames.contains).sorted()
+        reservedFields = members.found.keys.filter(FIRSTPayload.reservedNames.contains).sorted()
         readModel(members)
         readStream(members, route)
         switch route {
@@ -116,7 +116,7 @@ struct FirstControlFields {
         var found: [String: (value: Range<Int>, kind: JSONKind)] = [:]
 
         mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
-            guard key.count <= nameBytes else { return }
+            guard key.count <= maxNameBytes else { return }
             let name = JSONScanner.text(body, in: key)
             guard
                 FIRSTPayload.reservedNames.contains(name)
@@ -156,19 +156,19 @@ struct FirstControlFields {
         }
         guard ofObjects else { return }
         var index = 0
-        var wrong: Int?
+        var invalidIndex: Int?
         try JSONScanner.array(members.body, in: list.value) { (_, kind) throws(JSONSyntaxError) in
-            if kind != .object, wrong == nil { wrong = index }
+            if kind != .object, invalidIndex == nil { invalidIndex = index }
             index += 1
         }
-        if let wrong { fault("\(name).\(wrong)", "Input should be a valid dictionary", "dict_type") }
+        if let invalidIndex { fault("\(name).\(invalidIndex)", "Input should be a valid dictionary", "dict_type") }
     }
 
     /// The error for the client; nil if the fields are valid.
     var refusal: APIError? {
-        if !taken.isEmpty {
+        if !reservedFields.isEmpty {
             var error = APIError(422, code: "invalid_request", "FIRST-reserved request fields are not accepted.")
-            error.info = JSONWriter.object { $0.field("fields", taken) }
+            error.info = JSONWriter.object { $0.field("fields", reservedFields) }
             return error
         }
         return faults.isEmpty ? nil : APIError(faults)
@@ -199,7 +199,7 @@ final class FirstTimingRewriter: ResponseRewriter {
     func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
-        guard status == 200, let tokens = body.withUnsafeBytes({ Answer.tokens(in: $0) }),
+        guard status == 200, let tokens = body.withUnsafeBytes({ BodyVisitor.tokens(in: $0) }),
             let end = body.lastIndex(of: UInt8(ascii: "}"))
         else { return body }
         let seconds = max(seconds(), 1e-6)
@@ -209,7 +209,7 @@ final class FirstTimingRewriter: ResponseRewriter {
         return body[..<end] + Array(",\(times.text)".utf8) + body[end...]
     }
 
-    private struct Answer: JSONFieldVisitor {
+    private struct BodyVisitor: JSONFieldVisitor {
         let body: UnsafeRawBufferPointer
         var isEmpty = true
         var isTimed = false
@@ -218,11 +218,11 @@ final class FirstTimingRewriter: ResponseRewriter {
         /// The total token count. Returns nil if nothing should be added: the body is not an object, or a FIRST gateway behind the site has
         /// already added the members.
         static func tokens(in body: UnsafeRawBufferPointer) -> Int? {
-            var answer = Answer(body: body)
-            guard (try? JSONScanner.object(body, visitor: &answer)) != nil, !answer.isEmpty, !answer.isTimed else {
+            var visitor = BodyVisitor(body: body)
+            guard (try? JSONScanner.object(body, visitor: &visitor)) != nil, !visitor.isEmpty, !visitor.isTimed else {
                 return nil
             }
-            return answer.tokens
+            return visitor.tokens
         }
 
         mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
@@ -230,7 +230,7 @@ final class FirstTimingRewriter: ResponseRewriter {
             switch JSONScanner.text(body, in: key) {
             case "response_time", "throughput_tokens_per_second": isTimed = true
             case "usage" where kind == .object:
-                var usage = Usage(body: body)
+                var usage = UsageVisitor(body: body)
                 try JSONScanner.object(body, in: value, visitor: &usage)
                 tokens = usage.total ?? usage.sum
             default: break
@@ -238,7 +238,7 @@ final class FirstTimingRewriter: ResponseRewriter {
         }
     }
 
-    private struct Usage: JSONFieldVisitor {
+    private struct UsageVisitor: JSONFieldVisitor {
         let body: UnsafeRawBufferPointer
         var total: Int?
         /// Input plus output tokens, because Anthropic's API reports no total.

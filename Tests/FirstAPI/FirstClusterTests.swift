@@ -6,7 +6,7 @@ import Testing
 
 @testable import FirstAPI
 
-/// The bodies of a FIRST gateway, as one was seen to give them.
+/// The expected bodies were captured from a FIRST gateway.
 @Suite struct FirstClusterTests {
     private static let llama = "meta-llama/Meta-Llama-3.1-8B-Instruct"
 
@@ -19,19 +19,19 @@ import Testing
             usableCapabilities: usableCapabilities)
     }
 
-    private func same(_ ours: String, _ theirs: String) throws {
+    private func expectSameJSON(_ ours: String, _ theirs: String) throws {
         #expect(try WireJSON.parse(ours) == WireJSON.parse(theirs))
     }
 
     @Test func status() throws {
-        try same(
+        try expectSameJSON(
             [FirstCluster(name: "dapi", models: []), FirstCluster(name: "sophia", models: [], isUp: false)].status,
             #"{"dapi": true, "sophia": false}"#)
         #expect([FirstCluster]().status == "{}")
     }
 
     @Test func endpoints() throws {
-        try same(
+        try expectSameJSON(
             [FirstCluster(name: "sophia", models: [Self.model()])].endpoints,
             #"""
             {"clusters":{"sophia":{"base_url":"/resource_server/sophia","frameworks":{"vllm":{
@@ -52,7 +52,7 @@ import Testing
 
     /// FIRST's own `cluster_status` is empty here; ours counts.
     @Test func jobsOfAClusterUnderMaintenance() throws {
-        try same(
+        try expectSameJSON(
             FirstCluster(name: "sophia", models: [Self.model(Self.llama, .maintenance)], isUp: false).jobs(nowSeconds: 0),
             #"""
             {"running": [], "queued": [], "stopped": [{"Models": "meta-llama/Meta-Llama-3.1-8B-Instruct", "Framework": "vllm",
@@ -78,14 +78,14 @@ import Testing
         #expect(job["Estimated Start Time"]?.text == (state == .queued ? "2027-01-15T08:01:01Z" : nil))
     }
 
-    @Test func detailsInTheNamesOfItsClient() throws {
-        var seeing = Self.model("b")
-        seeing.contextTokens = 8192
-        seeing.usableCapabilities.insert(.tools)
-        seeing.known = [.chat, .images, .reasoning]
-        let cluster = FirstCluster(name: "sophia", models: [Self.model("a", usableCapabilities: .embeddings), seeing])
+    @Test func modelDetails() throws {
+        var visionModel = Self.model("b")
+        visionModel.contextTokens = 8192
+        visionModel.usableCapabilities.insert(.tools)
+        visionModel.knownCapabilities = [.chat, .images, .reasoning]
+        let cluster = FirstCluster(name: "sophia", models: [Self.model("a", usableCapabilities: .embeddings), visionModel])
         #expect(try WireJSON.parse(cluster.details(of: nil)).items?.map { $0["id"]?.text } == ["a", "b"])
-        try same(
+        try expectSameJSON(
             cluster.details(of: "b"),
             #"""
             [{"id":"b","object":"model","cluster":"sophia","framework":"vllm","display_name":"b","capabilities":{

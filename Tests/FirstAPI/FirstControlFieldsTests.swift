@@ -5,12 +5,12 @@ import Transport
 @testable import API
 @testable import FirstAPI
 
-@Suite struct FirstControlTests {
+@Suite struct FirstControlFieldsTests {
     private func control(_ body: String, _ route: InferenceRoute) throws -> FirstControlFields {
         try Array(body.utf8).withUnsafeBytes { try FirstControlFields($0, route) }
     }
 
-    @Test func theBodyThatFIRSTGives() throws {
+    @Test func theErrorBodyMatchesFIRST() throws {
         let refusal = try #require(try control(#"{"model":"m"}"#, .chat).refusal)
         #expect(refusal.status == 422)
         #expect(
@@ -19,10 +19,10 @@ import Transport
         )
     }
 
-    @Test func reservedNamesAreRefusedAtTheTopAlone() throws {
-        let taken = #"{"model":"m","messages":[],"stream_task_id":1,"\u0061pi_port":2}"#
+    @Test func reservedNamesAreRejectedOnlyAtTheTopLevel() throws {
+        let reserved = #"{"model":"m","messages":[],"stream_task_id":1,"\u0061pi_port":2}"#
         #expect(
-            try control(taken, .chat).refusal?.body(.first)
+            try control(reserved, .chat).refusal?.body(.first)
                 == #"{"error":{"code":"invalid_request","message":"FIRST-reserved request fields are not accepted.","info":{"fields":["api_port","stream_task_id"]}}}"#
         )
         #expect(try control(#"{"model":"m","messages":[],"x":{"api_port":1}}"#, .chat).refusal == nil)
@@ -51,13 +51,13 @@ import Transport
         #expect(try control(body, route).faults.map { "\($0.field) \($0.type)" } == expected)
     }
 
-    @Test func whatIsNoObjectIsLeftToTheNextReader() {
+    @Test func throwsIfTheBodyIsNotAnObject() {
         for body in ["", "[]", "{", #"{"model":"m""#] {
             #expect(throws: JSONSyntaxError.self) { try control(body, .chat) }
         }
     }
 
-    @Test func tellsTheModelAndWhetherItStreams() throws {
+    @Test func readsModelAndStream() throws {
         let streamed = try control(#"{"model":"a\/b","messages":[],"stream":true}"#, .chat)
         #expect(streamed.model == "a/b" && streamed.isStream)
         #expect(try !control(#"{"model":"m","messages":[],"stream":false}"#, .chat).isStream)

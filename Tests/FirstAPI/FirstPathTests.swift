@@ -25,16 +25,18 @@ import Testing
     ]
 
     @Test(arguments: known)
-    func names(_ path: String, _ expected: FirstPath) { #expect(FirstPath("/resource_server/" + path) == expected) }
+    func parsesKnownPaths(_ path: String, _ expected: FirstPath) {
+        #expect(FirstPath("/resource_server/" + path) == expected)
+    }
 
     @Test(arguments: [
         "", "/", "health//", "//health", "sophia", "sophia/", "sophia//jobs", "sophia/nothing", "sophia/vllm/v1",
         "sophia/vllm/v1/",
         "sophia/vllm/v2/chat/completions", "v1/moderations", "v1/batches/7/other", "sophia/sam3service/process", "HEALTH",
     ])
-    func leadsNowhere(_ path: String) { #expect(FirstPath("/resource_server/" + path) == nil) }
+    func rejectsUnknownPaths(_ path: String) { #expect(FirstPath("/resource_server/" + path) == nil) }
 
-    @Test func onlyHealthAndStatusAreOpenToAll() {
-        #expect(Self.known.filter(\.1.isOpenToAll).map(\.0) == ["health", "health/", "status"])
+    @Test func onlyHealthAndStatusArePublic() {
+        #expect(Self.known.filter(\.1.isPublic).map(\.0) == ["health", "health/", "status"])
     }
 }

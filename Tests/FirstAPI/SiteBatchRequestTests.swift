@@ -7,13 +7,13 @@ import Testing
 @testable import API
 @testable import FirstAPI
 
-@Suite struct SiteBatchOrderTests {
-    @Test func takesWhatFirstTakes() throws {
-        let whole = try SiteBatchRequest(
+@Suite struct SiteBatchRequestTests {
+    @Test func acceptsFIRSTsFields() throws {
+        let full = try SiteBatchRequest(
             Array(#"{"input_file":"/p/in.jsonl","model":"m","output_folder_path":"/p/out"}"#.utf8))
-        #expect(whole == SiteBatchRequest(inputFile: "/p/in.jsonl", model: "m", outputFolder: "/p/out"))
-        let least = try SiteBatchRequest(Array(#"{"input_file":"/p","model":"m","output_folder_path":null}"#.utf8))
-        #expect(least.outputFolder == nil)
+        #expect(full == SiteBatchRequest(inputFile: "/p/in.jsonl", model: "m", outputFolder: "/p/out"))
+        let minimal = try SiteBatchRequest(Array(#"{"input_file":"/p","model":"m","output_folder_path":null}"#.utf8))
+        #expect(minimal.outputFolder == nil)
     }
 
     @Test(arguments: [
@@ -22,7 +22,7 @@ import Testing
         (#"{"input_file":"/p","model":"m","extra":1}"#, ["extra"]),
         (#"{"input_file":"/p","model":"m","output_folder_path":7}"#, ["output_folder_path"]),
     ])
-    func refusesAllElse(_ body: String, _ fields: [String]) throws {
+    func rejectsInvalidBodies(_ body: String, _ fields: [String]) throws {
         let error = #expect(throws: APIError.self) { try SiteBatchRequest(Array(body.utf8)) }
         #expect(error?.status == 422 && error?.code == "invalid_request")
         let reportedFields = try WireJSON.parse(error?.info ?? "")["errors"]?.items?.compactMap { $0["field"]?.text }
@@ -45,17 +45,17 @@ import Testing
     func refuses(_ path: String) { #expect(Self.paths.fault(of: path, username: "alice@x.org") != nil) }
 
     @Test(arguments: ["", "..", ".", "a/b"])
-    func aNameLeadsNowhereElse(_ username: String) {
+    func aUsernameCannotEscapeItsDirectory(_ username: String) {
         #expect(Self.paths.directories(of: username) == ["/eagle/batches"])
     }
 
-    @Test func whatIsBehindAUsersNameIsTheirs() {
+    @Test func rootsEndAtTheUsernameComponent() {
         let paths = SitePaths(directories: ["/eagle/batches", "/home/{username}/batches/in", "/data/{username}-files"])
         #expect(paths.roots(of: "alice@x.org") == ["/eagle/batches", "/home/alice@x.org", "/data/alice@x.org-files"])
         #expect(paths.roots(of: "a/b") == ["/eagle/batches"])
     }
 
-    @Test func withoutDirectoriesAnyPathWillDo() {
+    @Test func withoutDirectoriesAnyAbsolutePathIsAllowed() {
         let paths = SitePaths(directories: [])
         #expect(paths.fault(of: "/anywhere", username: "u") == nil)
         #expect(paths.fault(of: "/a/../b", username: "u") != nil && paths.fault(of: "here", username: "u") != nil)
@@ -63,25 +63,25 @@ import Testing
 }
 
 @Suite struct SiteBatchArgumentTests {
-    /// FIRST's function opens whatever it is told: without directories nothing may be told it.
+    /// FIRST's function opens any path, so it needs a list of directories.
     @Test(arguments: [(FunctionStyle.first, [], false), (.first, ["/d"], true), (.meshnode, [], true)])
-    func firstsFunctionNeedsDirectories(_ style: FunctionStyle, _ directories: [String], _ guardsFiles: Bool) {
-        let place = SiteBatchTarget(
+    func firstsFunctionNeedsDirectories(_ style: FunctionStyle, _ directories: [String], _ isolatesUsers: Bool) {
+        let target = SiteBatchTarget(
             endpoint: "e", style: style, function: { nil }, upstreamModel: "m", paths: SitePaths(directories: directories),
             maxActivePerUser: 1, serverJSON: "{}", callbackURL: "")
-        #expect(place.guardsFiles == guardsFiles)
+        #expect(target.isolatesUsers == isolatesUsers)
     }
 
     private static let id = StoredObjectID(.siteBatch, at: NodeID(site: "site-a", node: "n1"))
 
     private func payload(_ style: FunctionStyle, folder: String?) throws -> WireValue {
-        let place = SiteBatchTarget(
+        let target = SiteBatchTarget(
             endpoint: "e", style: style, function: { nil }, upstreamModel: "served",
             paths: SitePaths(directories: ["/d"]), maxActivePerUser: 1, serverJSON: #"{"url":"http://127.0.0.1:8000"}"#,
             callbackURL: "https://node")
-        let order = SiteBatchRequest(inputFile: "/d/in", model: "m", outputFolder: folder)
+        let request = SiteBatchRequest(inputFile: "/d/in", model: "m", outputFolder: folder)
         let text = SiteBatches.arguments(
-            order, Self.id, username: "alice@x.org", at: place, secret: style == .first ? nil : "secret")
+            request, Self.id, username: "alice@x.org", at: target, secret: style == .first ? nil : "secret")
         // Packed: a length, the serializer's mark, the list of arguments.
         let start = try #require(text.firstIndex(of: "["))
         let end = try #require(text.firstRange(of: "]5\n11\n{}")?.lowerBound)
@@ -89,7 +89,7 @@ import Testing
     }
 
     /// Captured from FIRST itself.
-    @Test func firstsFunctionGetsWhatItKnows() throws {
+    @Test func firstsFunctionGetsOnlyFIRSTsPayload() throws {
         let value = try payload(.first, folder: nil)
         #expect(value.pairs?.map(\.key.text) == ["model_params", "batch_id", "username"])
         #expect(value["model_params"] == .members(["input_file": .string("/d/in"), "model": .string("served")]))
@@ -97,7 +97,7 @@ import Testing
         #expect(name.utf8.count == 36 && name.split(separator: "-").map(\.count) == [8, 4, 4, 4, 12])
     }
 
-    @Test func oursIsToldWhereToReport() throws {
+    @Test func meshNodesFunctionGetsACallbackURL() throws {
         let value = try payload(.meshnode, folder: "/d/out")
         #expect(value["model_params"]?["output_folder_path"]?.text == "/d/out")
         #expect(value["meshnode"]?["callback"]?["url"]?.text == "https://node/resource_server/api/meshnode/batch/\(Self.id)")

@@ -23,25 +23,25 @@ private func open(_ folder: Folder) throws -> SiteBatchStore {
 }
 
 @Suite struct SiteBatchStoreTests {
-    @Test func itIsThereAfterARestart() async throws {
+    @Test func aBatchSurvivesARestart() async throws {
         let folder = try Folder()
         let store = try open(folder)
-        #expect(try await store.begin(batch("a"), maxActivePerUser: 2) == .begun)
+        #expect(try await store.add(batch("a"), maxActivePerUser: 2) == .inserted)
         #expect(try await store.submitted("a", task: "t1"))
         #expect(try await store.running("a", progress: "{}", at: 10_000_007))
-        let again = try open(folder)
+        let reopened = try open(folder)
         var expected = batch("a")
         (expected.task, expected.state, expected.startedAt, expected.progress) = ("t1", .running, 10_000_007, "{}")
-        #expect(try await again.activeBatches() == [expected])
-        #expect(try await again.ended("a", .completed, result: "{\"n\":1}", at: 10_000_009))
-        #expect(try await again.find("a")?.result == "{\"n\":1}")
-        #expect(try await again.activeBatches().isEmpty)
+        #expect(try await reopened.activeBatches() == [expected])
+        #expect(try await reopened.ended("a", .completed, result: "{\"n\":1}", at: 10_000_009))
+        #expect(try await reopened.find("a")?.result == "{\"n\":1}")
+        #expect(try await reopened.activeBatches().isEmpty)
         #expect(folder.mode(folder.path + "/site-batches.db") == 0o600)
     }
 
-    @Test func whatHasEndedStaysAsItIs() async throws {
+    @Test func anEndedBatchDoesNotChange() async throws {
         let store = try open(try Folder())
-        _ = try await store.begin(batch("a"), maxActivePerUser: 2)
+        _ = try await store.add(batch("a"), maxActivePerUser: 2)
         #expect(try await store.ended("a", .cancelled, at: 10_000_001))
         #expect(try await store.running("a", at: 10_000_002) == false)
         #expect(try await store.ended("a", .completed, at: 10_000_003) == false)
@@ -49,34 +49,34 @@ private func open(_ folder: Folder) throws -> SiteBatchStore {
         #expect(try await store.find("a")?.state == .cancelled)
     }
 
-    @Test func aUserHasSoManyUnderWayAndEachFileOnce() async throws {
+    @Test func limitsActiveBatchesPerUserAndFile() async throws {
         let store = try open(try Folder())
-        #expect(try await store.begin(batch("a", input: "/f"), maxActivePerUser: 2) == .begun)
-        #expect(try await store.begin(batch("a", input: "/f"), maxActivePerUser: 2) == .known)
-        #expect(try await store.begin(batch("b", input: "/f"), maxActivePerUser: 2) == .sameInput(id: "a"))
-        #expect(try await store.begin(batch("c", of: "v", input: "/f"), maxActivePerUser: 2) == .begun)
-        #expect(try await store.begin(batch("d"), maxActivePerUser: 2) == .begun)
-        #expect(try await store.begin(batch("e"), maxActivePerUser: 2) == .tooMany)
+        #expect(try await store.add(batch("a", input: "/f"), maxActivePerUser: 2) == .inserted)
+        #expect(try await store.add(batch("a", input: "/f"), maxActivePerUser: 2) == .alreadyExists)
+        #expect(try await store.add(batch("b", input: "/f"), maxActivePerUser: 2) == .duplicateInput(id: "a"))
+        #expect(try await store.add(batch("c", of: "v", input: "/f"), maxActivePerUser: 2) == .inserted)
+        #expect(try await store.add(batch("d"), maxActivePerUser: 2) == .inserted)
+        #expect(try await store.add(batch("e"), maxActivePerUser: 2) == .limitReached)
         _ = try await store.ended("a", .failed, at: 10_000_001)
-        #expect(try await store.begin(batch("e", input: "/f"), maxActivePerUser: 2) == .begun)
+        #expect(try await store.add(batch("e", input: "/f"), maxActivePerUser: 2) == .inserted)
         #expect(try await store.list(subject: "u", username: "u@x.org", proof: nil).map(\.id) == ["e", "d", "a"])
     }
 
-    @Test func oldOnesAreForgottenAndThoseUnderWayAreNot() async throws {
+    @Test func deletesOldBatchesButNotActiveOnes() async throws {
         let store = try open(try Folder())
-        _ = try await store.begin(batch("a"), maxActivePerUser: 9)
-        _ = try await store.begin(batch("b"), maxActivePerUser: 9)
+        _ = try await store.add(batch("a"), maxActivePerUser: 9)
+        _ = try await store.add(batch("b"), maxActivePerUser: 9)
         _ = try await store.ended("a", .completed, at: 10_000_000)
-        let later = 10_000_001 + SiteBatchStore.keptDays * 86_400
-        _ = try await store.begin(batch("c", at: later), maxActivePerUser: 9)
+        let later = 10_000_001 + SiteBatchStore.retentionDays * 86_400
+        _ = try await store.add(batch("c", at: later), maxActivePerUser: 9)
         #expect(try await store.find("a") == nil)
         #expect(try await store.find("b") != nil)
     }
 
-    @Test func aUserIsForgotten() async throws {
+    @Test func purgeDeletesAUsersBatches() async throws {
         let store = try open(try Folder())
-        _ = try await store.begin(batch("a"), maxActivePerUser: 9)
-        _ = try await store.begin(batch("b", of: "v"), maxActivePerUser: 9)
+        _ = try await store.add(batch("a"), maxActivePerUser: 9)
+        _ = try await store.add(batch("b", of: "v"), maxActivePerUser: 9)
         #expect(try await store.purge(user: "u@x.org") == 1)
         #expect(try await store.find("a") == nil)
         #expect(try await store.find("b") != nil)

@@ -1,17 +1,16 @@
 import API
 import Base
-import FoundationEssentials
 import Host
 
 /// A FIRST batch request: run a file of requests that is on a site's file system.
-package struct SiteBatchRequest: Equatable, Sendable {
+struct SiteBatchRequest: Equatable, Sendable {
     var inputFile: String
     var model: String
     /// The output directory; nil lets the function choose.
     var outputFolder: String?
 
     /// Maximum size of the request body.
-    static let bytesAllowed = 16_384
+    static let maxBytes = 16_384
 }
 
 extension SiteBatchRequest {
@@ -89,7 +88,7 @@ struct SiteBatchReport: Codable, Sendable, Equatable {
     }
 
     /// The response to the request that created the batch.
-    var begun: String {
+    var creationJSON: String {
         JSONWriter.object {
             $0.field("batch_id", id)
             $0.field("input_file", inputFile)
@@ -118,7 +117,7 @@ struct SiteBatchReport: Codable, Sendable, Equatable {
             $0.field("started_at", time(startedAt))
             $0.field("cancelled_at", state == .cancelled ? time(endedAt) : nil)
             $0.key("progress")
-            $0.value(json: Self.checked(progress))
+            $0.value(json: Self.reencoded(progress))
             $0.field("error", failure)
         }
     }
@@ -132,14 +131,14 @@ struct SiteBatchReport: Codable, Sendable, Equatable {
         switch state {
         case .pending, .running:
             throw APIError(400, code: "batch_ongoing", "Batch not completed yet. Results not ready.")
-        case .completed: return Self.checked(result)
+        case .completed: return Self.reencoded(result)
         case .failed: throw APIError(400, code: "batch_failed", "Batch failed: \(failure ?? "unknown reason")")
         case .cancelled: throw APIError(400, code: "batch_cancelled", "Batch was cancelled. There are no results.")
         }
     }
 
     /// Re-encodes JSON from another node; anything invalid becomes `null`.
-    private static func checked(_ json: String?) -> String {
+    private static func reencoded(_ json: String?) -> String {
         guard let json, let value = try? WireJSON.parse(json) else { return "null" }
         return String(decoding: value.json, as: UTF8.self)
     }

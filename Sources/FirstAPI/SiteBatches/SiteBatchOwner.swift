@@ -13,27 +13,27 @@ import Trust
 
 /// Handles queries about site batches on the node that runs them.
 extension FirstCapability {
-    func answerOnSiteBatch(_ question: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester) async
+    func handleSiteBatchQuery(_ query: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
         do throws(APIError) {
             guard let batches = siteBatches else {
-                if question.verb == .list { return Self.answer([SiteBatchReport]()) }
-                throw question.verb == .begin
-                    ? APIError(noBatchesAt: question.arguments["cluster"] ?? router.me.site) : APIError(noBatch: question.id)
+                if query.verb == .list { return Self.jsonResponse([SiteBatchReport]()) }
+                throw query.verb == .begin
+                    ? APIError(noBatchesAt: query.arguments["cluster"] ?? router.me.site) : APIError(noBatch: query.id)
             }
-            switch question.verb {
-            case .begin: return Self.answer(SiteBatchReport(try await begin(question, id, requester, batches)))
-            case .list: return Self.answer(try await own(requester, batches).map { SiteBatchReport($0) })
-            case .read: return Self.answer(SiteBatchReport(try await find(id, requester, batches)))
+            switch query.verb {
+            case .begin: return Self.jsonResponse(SiteBatchReport(try await begin(query, id, requester, batches)))
+            case .list: return Self.jsonResponse(try await ownedBatches(requester, batches).map { SiteBatchReport($0) })
+            case .read: return Self.jsonResponse(SiteBatchReport(try await find(id, requester, batches)))
             case .cancel:
-                return Self.answer(SiteBatchReport(try await batches.cancel(try await find(id, requester, batches))))
+                return Self.jsonResponse(SiteBatchReport(try await batches.cancel(try await find(id, requester, batches))))
             default: throw APIError(400, code: "bad_question", "a batch can only be started, read, listed or cancelled")
             }
         } catch { return MeshResponse(error.status, "application/json", Array(error.body.utf8)) }
     }
 
-    private static func answer(_ value: some Encodable) -> MeshResponse {
+    private static func jsonResponse(_ value: some Encodable) -> MeshResponse {
         guard let body = try? JSONEncoder().encode(value) else {
             return .refusal(500, "internal_error", "cannot encode the batch's status")
         }
@@ -41,31 +41,31 @@ extension FirstCapability {
     }
 
     private func begin(
-        _ question: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester, _ batches: SiteBatches
+        _ query: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester, _ batches: SiteBatches
     ) async throws(APIError) -> SiteBatch {
-        let arguments = question.arguments
+        let arguments = query.arguments
         guard let input = arguments["input_file"], let model = arguments["model"] else {
             throw APIError(400, code: "bad_question", "a batch needs an input file and a model")
         }
-        try mayRunBatches(of: model, requester)
-        let order = SiteBatchRequest(inputFile: input, model: model, outputFolder: arguments["output_folder_path"])
+        try checkAccess(of: model, requester)
+        let request = SiteBatchRequest(inputFile: input, model: model, outputFolder: arguments["output_folder_path"])
         let identity = requester.user
         let project = arguments["project"]
         guard project.map(Project.isName) ?? true else {
             throw APIError(400, code: "bad_question", "invalid project name")
         }
-        if !requester.isOurs { try await countPeer(requester, "\(id)", model: model, project: project) }
-        let begun = try await batches.begin(
-            order, id, of: ResourceOwner(subject: identity.subject, username: identity.username, proof: requester.proof),
+        if !requester.isOurs { try await chargePeerQuotas(requester, "\(id)", model: model, project: project) }
+        let batch = try await batches.begin(
+            request, id, of: ResourceOwner(subject: identity.subject, username: identity.username, proof: requester.proof),
             token: requester.token, from: requester.entry, project: project, cluster: arguments["cluster"] ?? router.me.site,
             framework: arguments["framework"] ?? "vllm")
         // The ID already belongs to another user's batch.
-        guard requester.owns(begun.owner) else { throw APIError(noBatch: "\(id)") }
-        return begun
+        guard requester.owns(batch.owner) else { throw APIError(noBatch: "\(id)") }
+        return batch
     }
 
     /// Charges this site's quotas for peers: one request now, and the tokens once they are known.
-    private func countPeer(_ requester: StoredObjectRequester, _ id: String, model: String, project: String?)
+    private func chargePeerQuotas(_ requester: StoredObjectRequester, _ id: String, model: String, project: String?)
         async throws(APIError)
     {
         let request = QuotaRequest(
@@ -81,7 +81,7 @@ extension FirstCapability {
     }
 
     /// Applies this site's own rules, whatever the entry node allowed.
-    private func mayRunBatches(of model: String, _ requester: StoredObjectRequester) throws(APIError) {
+    private func checkAccess(of model: String, _ requester: StoredObjectRequester) throws(APIError) {
         guard let local = router.view.routes[model]?.candidates.first(where: \.isLocal) else {
             throw APIError(404, code: "model_not_found", "this node has no model \(model.prefix(200))")
         }
@@ -97,7 +97,9 @@ extension FirstCapability {
         }
     }
 
-    private func own(_ requester: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError) -> [SiteBatch] {
+    private func ownedBatches(_ requester: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError)
+        -> [SiteBatch]
+    {
         do throws(StorageError) {
             return try await batches.store.list(
                 subject: requester.user.subject, username: requester.user.username, proof: requester.proof
@@ -115,11 +117,11 @@ extension FirstCapability {
         } catch { throw batches.unavailable(error) }
         throw APIError(noBatch: "\(id)")
     }
-}
 
-extension FirstCapability {
+    // MARK: Progress reports
+
     /// `POST /resource_server/api/meshnode/batch/{id}`: receives progress from MeshNode's batch function and tells it whether to continue.
-    func takeBatchReport(_ call: HTTPCall) async throws(APIError) {
+    func receiveBatchReport(_ call: HTTPCall) async throws(APIError) {
         let exchange = call.exchange
         guard let id = StoredObjectID(String(exchange.path.dropFirst(SiteBatches.reportPath.utf8.count))),
             id.kind == .siteBatch,
@@ -135,7 +137,7 @@ extension FirstCapability {
         let token = Array(exchange.headBytes[range])
         let report: WireValue
         do throws(HTTPSyntaxError) {
-            let body = try await exchange.readBody(limit: SiteBatches.reportBytes)
+            let body = try await exchange.readBody(limit: SiteBatches.maxReportBytes)
             guard let value = try? WireJSON.parse(Array(exchange.headBytes[body])) else {
                 throw HTTPSyntaxError(status: 400, reason: "the body is not valid JSON")
             }
@@ -144,7 +146,7 @@ extension FirstCapability {
         switch try await batches.receiveReport("\(id)", token: token, report, refusal: refusal) {
         case .proceed: await call.json(#"{"stop":false}"#)
         case .stop: await call.json(#"{"stop":true}"#)
-        case .stranger:
+        case .wrongToken:
             api.callbackCounters.refused.add(1, ordering: .relaxed)
             await exchange.refuse(401, "wrong_batch_token", "the batch's token is wrong")
         }

@@ -1,8 +1,8 @@
 import API
 import Base
 import CLinux
-import FoundationEssentials
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Transport
@@ -11,14 +11,14 @@ import Transport
 extension FirstCapability {
     /// `POST /{cluster}/{framework}/v1/batches`.
     func beginBatch(_ call: HTTPCall, at place: FirstPlace, _ needs: RequestNeeds) async throws(APIError) {
-        let body = try await call.body(limit: SiteBatchRequest.bytesAllowed)
-        let order = try SiteBatchRequest(body)
-        let (storingNode, model) = try batchNode(of: order.model, at: place, needs, call.caller)
+        let body = try await call.body(limit: SiteBatchRequest.maxBytes)
+        let request = try SiteBatchRequest(body)
+        let (storingNode, model) = try batchNode(of: request.model, at: place, needs, call.caller)
         let id = StoredObjectID(.siteBatch, at: storingNode)
         var arguments = [
-            "input_file": order.inputFile, "model": model, "cluster": place.cluster, "framework": place.framework,
+            "input_file": request.inputFile, "model": model, "cluster": place.cluster, "framework": place.framework,
         ]
-        arguments["output_folder_path"] = order.outputFolder
+        arguments["output_folder_path"] = request.outputFolder
         let project = try api.project(of: call)
         arguments["project"] = project
         // Require some remaining token quota. The site that runs the batch counts the actual usage once it is known.
@@ -33,18 +33,18 @@ extension FirstCapability {
         if storingNode != router.me {
             router.recordRemote(batch: "\(id)", of: call.caller, project: project, model: model, at: storingNode)
         }
-        await call.json(report.begun)
+        await call.json(report.creationJSON)
     }
 
     private func begin(_ id: StoredObjectID, _ arguments: [String: String], _ call: HTTPCall) async throws(APIError)
         -> SiteBatchReport
     {
         do throws(APIError) {
-            return try Self.read(SiteBatchReport.self, try await api.ask(.begin, id, arguments: arguments, call))
+            return try Self.decode(SiteBatchReport.self, try await api.ask(.begin, id, arguments: arguments, call))
         } catch {
             guard error.code == "keeper_unreachable" else { throw error }
             // Retrying is safe: the same ID starts one batch, whether or not the first request arrived.
-            return try Self.read(SiteBatchReport.self, try await api.ask(.begin, id, arguments: arguments, call))
+            return try Self.decode(SiteBatchReport.self, try await api.ask(.begin, id, arguments: arguments, call))
         }
     }
 
@@ -59,20 +59,21 @@ extension FirstCapability {
             if error.code != "model_not_found" { throw error }
         }
         let candidates = found?.candidates ?? []
-        let here = candidates.filter { $0.node.siteName == site }
-        guard let found, !here.isEmpty else {
+        let atSite = candidates.filter { $0.node.siteName == site }
+        guard let found, !atSite.isEmpty else {
             let others = candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
             throw APIError(noModel: name, at: place, others: Set(others.map(\.node.siteName)))
         }
         try api.checkKey(caller, model: found.id)
-        let capable = here.filter { $0.variant.backend == "globusCompute" && $0.node.federation == nil }
+        let capable = atSite.filter { $0.variant.backend == "globusCompute" && $0.node.federation == nil }
         guard let first = capable.first else { throw APIError(noBatchesAt: place.cluster) }
-        let open = capable.filter { router.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local") }
-        guard !open.isEmpty else {
-            let why = router.choice.policyExclusion(of: first, for: needs).map { ": \($0)" } ?? ""
-            throw APIError(403, code: "access_denied", "Permission denied to model '\(found.id)'\(why)")
+        let permitted = capable.filter { router.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local") }
+        guard !permitted.isEmpty else {
+            let reason = router.choice.policyExclusion(of: first, for: needs).map { ": \($0)" } ?? ""
+            throw APIError(403, code: "access_denied", "Permission denied to model '\(found.id)'\(reason)")
         }
-        guard let best = open.first(where: { $0.isLocal && !$0.isDown }) ?? open.first(where: { !$0.isDown }) else {
+        guard let best = permitted.first(where: { $0.isLocal && !$0.isDown }) ?? permitted.first(where: { !$0.isDown })
+        else {
             throw APIError(
                 503, type: "server_error", code: "cluster_under_maintenance", "\(place.cluster) is under maintenance",
                 retryAfterSeconds: 60)
@@ -82,11 +83,11 @@ extension FirstCapability {
 
     /// `GET /v1/batches`: lists the caller's batches at all sites. `X-Mesh-Missing` names the nodes that could not be queried.
     func listBatches(_ call: HTTPCall) async throws(APIError) {
-        let wanted = call.exchange.query("status")
+        let status = call.exchange.query("status")
         let (batches, missing) = await ownBatches(call)
         var writer = JSONWriter()
         writer.array { list in
-            for batch in batches where wanted == nil || batch.state.rawValue == wanted { batch.describe(&list) }
+            for batch in batches where status == nil || batch.state.rawValue == status { batch.describe(&list) }
         }
         await call.exchange.respond(status: 200, contentType: "application/json", body: writer.text) {
             $0.field("Cache-Control", "no-store")
@@ -117,8 +118,8 @@ extension FirstCapability {
             }
             do throws(APIError) {
                 // The ID only selects the node to query.
-                let answer = try await api.ask(.list, StoredObjectID(.siteBatch, at: storingNode), call)
-                batches += try Self.read([SiteBatchReport].self, answer)
+                let response = try await api.ask(.list, StoredObjectID(.siteBatch, at: storingNode), call)
+                batches += try Self.decode([SiteBatchReport].self, response)
             } catch { missing.append("\(storingNode)") }
         }
         return (batches.sorted { $0.createdAt > $1.createdAt }, missing)
@@ -129,19 +130,19 @@ extension FirstCapability {
         -> SiteBatchReport
     {
         guard let id = StoredObjectID(name), id.kind == .siteBatch else { throw APIError(noBatch: name) }
-        return try Self.read(SiteBatchReport.self, try await api.ask(verb, id, call))
+        return try Self.decode(SiteBatchReport.self, try await api.ask(verb, id, call))
     }
 
     /// Decodes the storing node's response, or throws the error that it holds.
-    private static func read<Value: Decodable>(_ type: Value.Type, _ answer: MeshResponse) throws(APIError) -> Value {
-        let body = Data(answer.body)
-        if answer.status == 200, let value = try? JSONDecoder().decode(type, from: body) { return value }
-        guard answer.status >= 400, let remoteError = try? JSONDecoder().decode(ErrorBody.self, from: body).error else {
+    private static func decode<Value: Decodable>(_ type: Value.Type, _ response: MeshResponse) throws(APIError) -> Value {
+        if response.status == 200, let value = JSONCoding.decode(type, response.body) { return value }
+        guard response.status >= 400, let remoteError = JSONCoding.decode(ErrorBody.self, response.body)?.error else {
             throw APIError(
                 502, type: "server_error", code: "bad_answer", "the node that stores the batch returned an invalid response")
         }
         throw APIError(
-            answer.status, type: remoteError.type, code: remoteError.code, parameter: remoteError.param, remoteError.message)
+            response.status, type: remoteError.type, code: remoteError.code, parameter: remoteError.param,
+            remoteError.message)
     }
 
     private struct ErrorBody: Decodable {

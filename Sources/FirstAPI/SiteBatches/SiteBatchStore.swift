@@ -7,19 +7,19 @@ package actor SiteBatchStore {
     let database: Database
 
     /// How long a batch is retained after it ends.
-    static let keptDays: UInt64 = 90
+    static let retentionDays: UInt64 = 90
     /// Maximum batches stored per user. The oldest ended batches are deleted first.
     static let maxStoredPerUser = 1000
 
     /// The result of adding a batch.
-    enum Beginning: Sendable, Equatable {
-        case begun
+    enum InsertResult: Sendable, Equatable {
+        case inserted
         /// The same request already added this batch.
-        case known
+        case alreadyExists
         /// The user has reached the limit of active batches.
-        case tooMany
+        case limitReached
         /// Another active batch reads the same file.
-        case sameInput(id: String)
+        case duplicateInput(id: String)
     }
 
     static let migrations = [
@@ -70,22 +70,22 @@ package actor SiteBatchStore {
     /// Adds a batch and deletes expired ones.
     ///
     /// - Parameter maxActivePerUser: maximum active batches per user.
-    func begin(_ batch: SiteBatch, maxActivePerUser: Int) throws(StorageError) -> Beginning {
-        try database.transaction { (database) throws(StorageError) -> Beginning in
+    func add(_ batch: SiteBatch, maxActivePerUser: Int) throws(StorageError) -> InsertResult {
+        try database.transaction { (database) throws(StorageError) -> InsertResult in
             var known = try database.prepare("SELECT 1 FROM batches WHERE id = ?1")
             try known.bind(1, batch.id)
-            if try known.step() { return .known }
+            if try known.step() { return .alreadyExists }
             var same = try database.prepare(
                 "SELECT id FROM batches WHERE inputFile = ?1 AND subject = ?2 AND endedAt IS NULL")
             try same.bind(1, batch.inputFile)
             try same.bind(2, batch.owner.subject)
-            if try same.step() { return .sameInput(id: same.text(0) ?? "") }
+            if try same.step() { return .duplicateInput(id: same.text(0) ?? "") }
             var count = try database.prepare("SELECT count(*) FROM batches WHERE subject = ?1 AND endedAt IS NULL")
             try count.bind(1, batch.owner.subject)
-            guard try count.step(), count.integer(0) < maxActivePerUser else { return .tooMany }
+            guard try count.step(), count.integer(0) < maxActivePerUser else { return .limitReached }
             try Self.insert(batch, database)
-            try Self.dropOld(database, batch.owner.subject, now: batch.createdAt)
-            return .begun
+            try Self.deleteExpired(database, batch.owner.subject, now: batch.createdAt)
+            return .inserted
         }
     }
 
@@ -115,10 +115,10 @@ package actor SiteBatchStore {
         try insert.run()
     }
 
-    private static func dropOld(
+    private static func deleteExpired(
         _ database: borrowing Database, _ subject: String, now: UInt64
     ) throws(StorageError) {
-        try database.execute("DELETE FROM batches WHERE endedAt < \(Int64(clamping: now) - Int64(keptDays) * 86_400)")
+        try database.execute("DELETE FROM batches WHERE endedAt < \(Int64(clamping: now) - Int64(retentionDays) * 86_400)")
         var excess = try database.prepare(
             """
             DELETE FROM batches WHERE endedAt IS NOT NULL AND subject = ?1 AND rowid NOT IN (
@@ -140,9 +140,9 @@ package actor SiteBatchStore {
         try database.scrubDeletedData()
         return count
     }
-}
 
-extension SiteBatchStore {
+    // MARK: Reading
+
     private static let columns = """
         id, subject, username, proof, cluster, framework, model, inputFile, outputFolder, endpoint, task, secretDigest, state,
         createdAt, startedAt, endedAt, progress, result, failure, entry, project, token
@@ -236,7 +236,7 @@ extension SiteBatchStore {
     func ended(
         _ id: String, _ state: SiteBatch.State, result: String? = nil, failure: String? = nil, at: UInt64
     ) throws(StorageError) -> Bool {
-        precondition(state.isOver, "\(state) is not a terminal state")
+        precondition(state.isFinal, "\(state) is not a terminal state")
         var update = try database.prepare(
             "UPDATE batches SET state = ?2, result = ?3, failure = ?4, endedAt = ?5 WHERE id = ?1 AND endedAt IS NULL")
         try update.bind(1, id)
@@ -259,7 +259,7 @@ package struct SiteBatch: Sendable, Equatable {
         case pending, running, completed, failed, cancelled
 
         /// Whether this state is terminal.
-        var isOver: Bool { self != .pending && self != .running }
+        var isFinal: Bool { self != .pending && self != .running }
     }
 
     var id: String

@@ -40,7 +40,7 @@ package struct SiteBatchTarget: Sendable {
 
     /// Whether users are kept from each other's files. MeshNode's function checks the owner of each file. FIRST's function opens any path, so it
     /// needs a list of directories.
-    var guardsFiles: Bool { style == .meshnode || !paths.directories.isEmpty }
+    var isolatesUsers: Bool { style == .meshnode || !paths.directories.isEmpty }
 }
 
 /// The paths on a site's file system that batches may use.
@@ -49,7 +49,7 @@ package struct SitePaths: Sendable, Equatable {
     /// function checks file ownership.
     package var directories: [String]
 
-    static let bytesAllowed = 4096
+    static let maxBytes = 4096
 
     package init(directories: [String]) { self.directories = directories }
 
@@ -76,7 +76,7 @@ package struct SitePaths: Sendable, Equatable {
     /// Why a path is not allowed; nil if it is. Symbolic links are resolved at the site, where the function checks again.
     package func fault(of path: String, username: String) -> String? {
         guard path.utf8.first == UInt8(ascii: "/") else { return "is not an absolute path" }
-        guard path.utf8.count <= Self.bytesAllowed else { return "has more than \(Self.bytesAllowed) bytes" }
+        guard path.utf8.count <= Self.maxBytes else { return "has more than \(Self.maxBytes) bytes" }
         guard path.unicodeScalars.allSatisfy({ $0.value >= 32 && $0.value != 127 }) else { return "has control characters" }
         let parts = path.split(separator: "/")
         guard !parts.contains(".."), !parts.contains(".") else { return "has . or .. in it" }

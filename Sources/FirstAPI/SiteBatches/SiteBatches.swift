@@ -12,7 +12,7 @@ package final class SiteBatches: Sendable {
     package let store: SiteBatchStore
     package let service: ComputeService
     /// The batch settings by model ID.
-    let places: [String: SiteBatchTarget]
+    let targets: [String: SiteBatchTarget]
     package let log: @Sendable (LogLevel, String) -> Void
     let onRecord: (@Sendable (RequestRecord) -> Void)?
     package let quotas: QuotaRules?
@@ -21,7 +21,7 @@ package final class SiteBatches: Sendable {
     /// How long a user waits for the Globus Compute task ID, in seconds.
     static let submitSeconds = 8.0
     /// Maximum age of a batch, as in FIRST. Older ones fail.
-    static let longestSeconds: UInt64 = 7 * 86_400
+    static let maxAgeSeconds: UInt64 = 7 * 86_400
 
     /// - Parameters:
     ///   - log: receives messages for operators, without secrets.
@@ -36,7 +36,7 @@ package final class SiteBatches: Sendable {
         self.onRecord = onRecord
         self.store = store
         self.service = service
-        self.places = places
+        self.targets = places
         self.log = log
     }
 
@@ -58,49 +58,49 @@ package final class SiteBatches: Sendable {
     ///   - id: chosen by the caller. A second call with the same id starts no second batch.
     ///   - token: see `SiteBatch.token`.
     func begin(
-        _ order: SiteBatchRequest, _ id: StoredObjectID, of owner: ResourceOwner, token: SHA256Digest?, from entry: NodeID,
+        _ request: SiteBatchRequest, _ id: StoredObjectID, of owner: ResourceOwner, token: SHA256Digest?, from entry: NodeID,
         project: String?, cluster: String, framework: String
     ) async throws(APIError) -> SiteBatch {
         // 1. Validate.
-        guard let place = places[order.model] else { throw APIError(noBatchesAt: cluster) }
-        guard place.guardsFiles else {
+        guard let target = targets[request.model] else { throw APIError(noBatchesAt: cluster) }
+        guard target.isolatesUsers else {
             throw APIError(
                 503, type: "server_error", code: "batches_not_guarded",
-                "\(cluster) runs no batches of \(order.model) until its operator names their directories (batch.directories)"
+                "\(cluster) runs no batches of \(request.model) until its operator names their directories (batch.directories)"
             )
         }
-        for (name, path) in [("input_file", order.inputFile), ("output_folder_path", order.outputFolder)] {
-            guard let path, let fault = place.paths.fault(of: path, username: owner.username) else { continue }
-            throw APIError(400, code: "invalid_path", parameter: name, "\(name) \(fault)")
+        for (name, path) in [("input_file", request.inputFile), ("output_folder_path", request.outputFolder)] {
+            guard let path, let problem = target.paths.fault(of: path, username: owner.username) else { continue }
+            throw APIError(400, code: "invalid_path", parameter: name, "\(name) \(problem)")
         }
-        guard let function = place.function() else {
+        guard let function = target.function() else {
             throw APIError(
                 503, type: "server_error", code: "function_not_registered",
                 "the node has not registered its batch function with Globus Compute yet", retryAfterSeconds: 10)
         }
         // 2. Persist first, so that no batch runs untracked.
-        let secret = place.style == .meshnode ? Random.token() : nil
+        let secret = target.style == .meshnode ? Random.token() : nil
         var batch = SiteBatch(
             id: "\(id)", owner: owner, entry: "\(entry)", project: project, cluster: cluster, framework: framework,
-            model: order.model,
-            inputFile: order.inputFile,
-            outputFolder: order.outputFolder, endpoint: place.endpoint,
+            model: request.model,
+            inputFile: request.inputFile,
+            outputFolder: request.outputFolder, endpoint: target.endpoint,
             secretDigest: secret.map { Digest.sha256(Array($0.utf8)) }, createdAt: wallSeconds())
         batch.token = token?.bytes
-        if let known = try await written(batch, place) { return known }
+        if let known = try await insert(batch, target) { return known }
         // 3. Submit.
         var compute = ComputeTaskRequest(
-            endpoint: place.endpoint, function: function,
-            arguments: Self.arguments(order, id, username: owner.username, at: place, secret: secret),
-            endpointConfig: place.endpointConfig, userRuntime: place.userRuntime,
-            deadlineSeconds: Double(Self.longestSeconds))
+            endpoint: target.endpoint, function: function,
+            arguments: Self.arguments(request, id, username: owner.username, at: target, secret: secret),
+            endpointConfig: target.endpointConfig, userRuntime: target.userRuntime,
+            deadlineSeconds: Double(Self.maxAgeSeconds))
         compute.isBatch = true
         let task: ComputeTask
         do throws(ComputeFailure) { task = try service.submit(compute) } catch {
             await end(batch.id, .failed, failure: error.message)
             throw APIError(error)
         }
-        trackTask(task, batch.id)
+        track(task, batch.id)
         Task { [batch] in await self.follow(batch, task) }
         if await task.reached(.submitted, withinSeconds: Self.submitSeconds) == .ended,
             case .refused(let refusal) = await task.outcome()
@@ -108,33 +108,33 @@ package final class SiteBatches: Sendable {
             throw APIError(refusal)
         }
         batch.task = task.taskID
-        log(.info, "\(batch.id) began at the endpoint \(place.endpoint)")
+        log(.info, "\(batch.id) began at the endpoint \(target.endpoint)")
         return batch
     }
 
     /// Stores a new batch.
     ///
     /// - Returns: the existing batch if the ID is already stored, otherwise nil.
-    private func written(_ batch: SiteBatch, _ place: SiteBatchTarget) async throws(APIError) -> SiteBatch? {
-        let beginning: SiteBatchStore.Beginning
+    private func insert(_ batch: SiteBatch, _ target: SiteBatchTarget) async throws(APIError) -> SiteBatch? {
+        let result: SiteBatchStore.InsertResult
         do throws(StorageError) {
-            beginning = try await store.begin(batch, maxActivePerUser: place.maxActivePerUser)
-            if beginning == .known { return try await store.find(batch.id) }
+            result = try await store.add(batch, maxActivePerUser: target.maxActivePerUser)
+            if result == .alreadyExists { return try await store.find(batch.id) }
         } catch { throw unavailable(error) }
-        switch beginning {
-        case .begun, .known: return nil
-        case .tooMany:
+        switch result {
+        case .inserted, .alreadyExists: return nil
+        case .limitReached:
             throw APIError(
                 400, code: "quota_exceeded",
-                "You have \(place.maxActivePerUser) active batches on cluster '\(batch.cluster)', which is its limit."
+                "You have \(target.maxActivePerUser) active batches on cluster '\(batch.cluster)', which is its limit."
             )
-        case .sameInput(let id):
+        case .duplicateInput(let id):
             throw APIError(
                 400, code: "batch_ongoing", "Input file \(batch.inputFile) already used by ongoing batch \(id).")
         }
     }
 
-    package func unavailable(_ error: any Error) -> APIError {
+    func unavailable(_ error: any Error) -> APIError {
         log(.error, "batches cannot be read or written: \(error)")
         return APIError(
             503, type: "server_error", code: "storage_unavailable", "the batch database is temporarily unavailable",
@@ -143,11 +143,9 @@ package final class SiteBatches: Sendable {
 
     // MARK: Active tasks
 
-    func trackTask(_ task: ComputeTask, _ id: String) { tasks.withLock { $0[id] = task } }
+    private func track(_ task: ComputeTask, _ id: String) { tasks.withLock { $0[id] = task } }
 
-    func task(of id: String) -> ComputeTask? { tasks.withLock { $0[id] } }
-
-    package func drop(_ id: String) { tasks.withLock { _ = $0.removeValue(forKey: id) } }
+    private func task(of id: String) -> ComputeTask? { tasks.withLock { $0[id] } }
 }
 
 extension APIError {
@@ -170,13 +168,13 @@ extension SiteBatches {
     /// The function's arguments: FIRST's payload, plus a `meshnode` member for MeshNode's function.
     ///
     /// - Parameter secret: the token that MeshNode's function authenticates with; nil for FIRST's function.
-    package static func arguments(
-        _ order: SiteBatchRequest, _ id: StoredObjectID, username: String, at place: SiteBatchTarget, secret: String?
+    static func arguments(
+        _ request: SiteBatchRequest, _ id: StoredObjectID, username: String, at target: SiteBatchTarget, secret: String?
     ) -> String {
         var parameters = [
-            WirePair("input_file", .string(order.inputFile)), WirePair("model", .string(place.upstreamModel)),
+            WirePair("input_file", .string(request.inputFile)), WirePair("model", .string(target.upstreamModel)),
         ]
-        if let folder = order.outputFolder { parameters.append(WirePair("output_folder_path", .string(folder))) }
+        if let folder = request.outputFolder { parameters.append(WirePair("output_folder_path", .string(folder))) }
         var payload = [
             WirePair("model_params", .dictionary(parameters)), WirePair("batch_id", .string(id.uuid)),
             WirePair("username", .string(username)),
@@ -184,16 +182,16 @@ extension SiteBatches {
         if let secret {
             func text(_ text: String?) -> WireValue { text.map { .string($0) } ?? .null }
             let callback: WireValue = .members([
-                "url": .string(place.callbackURL + reportPath + "\(id)"), "token": .string(secret),
-                "ca": text(place.callbackCA), "proxy": text(place.callbackProxy),
+                "url": .string(target.callbackURL + reportPath + "\(id)"), "token": .string(secret),
+                "ca": text(target.callbackCA), "proxy": text(target.callbackProxy),
             ])
             payload.append(
                 WirePair(
                     "meshnode",
                     .members([
-                        "version": .integer(1), "server": (try? WireJSON.parse(place.serverJSON)) ?? .null,
-                        "directories": .list(place.paths.directories(of: username).map { .string($0) }),
-                        "roots": .list(place.paths.roots(of: username).map { .string($0) }),
+                        "version": .integer(1), "server": (try? WireJSON.parse(target.serverJSON)) ?? .null,
+                        "directories": .list(target.paths.directories(of: username).map { .string($0) }),
+                        "roots": .list(target.paths.roots(of: username).map { .string($0) }),
                         "callback": callback,
                     ])))
         }
@@ -201,44 +199,45 @@ extension SiteBatches {
     }
 
     /// Maximum size of a function's result.
-    static let resultBytes = 65_536
+    static let maxResultBytes = 65_536
 
     /// Resumes tracking a task that was submitted before a restart.
     func follow(_ batch: SiteBatch, taskID: String) async {
         let task: ComputeTask
         do throws(ComputeFailure) {
-            task = try service.adopt(taskID: taskID, endpoint: batch.endpoint, deadlineSeconds: Double(Self.longestSeconds))
+            task = try service.adopt(taskID: taskID, endpoint: batch.endpoint, deadlineSeconds: Double(Self.maxAgeSeconds))
         } catch { return log(.warning, "\(batch.id) cannot be tracked: \(error.message)") }
-        trackTask(task, batch.id)
+        track(task, batch.id)
         await follow(batch, task)
     }
 
     /// Records a task's progress until it ends.
     func follow(_ batch: SiteBatch, _ task: ComputeTask) async {
-        if await task.reached(.submitted) != .ended, let name = task.taskID {
-            await persist { try await self.store.submitted(batch.id, task: name) }
+        if await task.reached(.submitted) != .ended, let taskID = task.taskID {
+            await persist { try await self.store.submitted(batch.id, task: taskID) }
             if await task.reached(.running) == .running {
                 await persist { try await self.store.running(batch.id, at: wallSeconds()) }
             }
         }
         let outcome = await task.outcome()
-        drop(batch.id)
+        tasks.withLock { $0[batch.id] = nil }
         switch outcome {
-        case .result(let serialized, _): await take(serialized, of: batch)
+        case .result(let serialized, _): await recordResult(serialized, of: batch)
         case .failed(let text, _): await end(batch.id, .failed, failure: RemoteFailure(exceptionText: text).summary)
-        case .lost(let why):
+        case .lost(let reason):
             await end(
-                batch.id, .failed, failure: "\(why) It may have ended while this node was offline: check the output folder."
+                batch.id, .failed,
+                failure: "\(reason) It may have ended while this node was offline: check the output folder."
             )
         case .deadline:
             // A task is tracked for at most a day at a time.
-            guard let name = task.taskID else {
+            guard let taskID = task.taskID else {
                 return await end(batch.id, .failed, failure: "Globus Compute did not accept it within a day.")
             }
-            guard wallSeconds() < batch.createdAt + Self.longestSeconds else {
-                return await end(batch.id, .failed, failure: "Timeout after \(Self.longestSeconds / 86_400) days.")
+            guard wallSeconds() < batch.createdAt + Self.maxAgeSeconds else {
+                return await end(batch.id, .failed, failure: "Timeout after \(Self.maxAgeSeconds / 86_400) days.")
             }
-            await follow(batch, taskID: name)
+            await follow(batch, taskID: taskID)
         // The node is shutting down; tracking resumes after the restart.
         case .refused(let refusal) where refusal.code == .stopped: break
         case .refused(let refusal): await end(batch.id, .failed, failure: refusal.message)
@@ -248,15 +247,16 @@ extension SiteBatches {
     }
 
     /// Records the function's result. A result from FIRST's function means success; MeshNode's function may report an error in it.
-    private func take(_ serialized: String, of batch: SiteBatch) async {
+    private func recordResult(_ serialized: String, of batch: SiteBatch) async {
         let value: WireValue
         do throws(WireError) { value = try TaskResult.decode(serialized).unwrapped } catch {
             return await end(batch.id, .failed, failure: "what the function returned cannot be read: \(error.message)")
         }
         let json = value.json
-        guard json.count <= Self.resultBytes else {
+        guard json.count <= Self.maxResultBytes else {
             return await end(
-                batch.id, .failed, failure: "the function returned \(json.count) bytes; at most \(Self.resultBytes) are kept"
+                batch.id, .failed,
+                failure: "the function returned \(json.count) bytes; at most \(Self.maxResultBytes) are kept"
             )
         }
         if batch.secretDigest != nil, let message = value["error"]?.text {
@@ -265,7 +265,7 @@ extension SiteBatches {
         await end(batch.id, .completed, result: json)
     }
 
-    package func end(_ id: String, _ state: SiteBatch.State, result: [UInt8]? = nil, failure: String? = nil) async {
+    func end(_ id: String, _ state: SiteBatch.State, result: [UInt8]? = nil, failure: String? = nil) async {
         let result = result.map { String(decoding: $0, as: UTF8.self) }
         let isNew = await persist {
             try await self.store.ended(id, state, result: result, failure: failure, at: wallSeconds())
@@ -284,14 +284,14 @@ extension SiteBatches {
     }
 
     /// Maximum size of one progress report.
-    static let reportBytes = 4096
+    static let maxReportBytes = 4096
 
     /// The reply to a progress report.
     enum ReportReply: Equatable {
         /// Continue, or stop because the batch is no longer wanted.
         case proceed, stop
         /// The token does not match the batch.
-        case stranger
+        case wrongToken
     }
 
     /// Handles a progress report from MeshNode's function.
@@ -306,20 +306,20 @@ extension SiteBatches {
         do throws(StorageError) {
             // The batch was purged with its user, so it must stop processing their data. IDs are unguessable.
             guard let batch = try await store.find(id) else { return .stop }
-            guard let known = batch.secretDigest, constantTimeEqual(Digest.sha256(token), known) else { return .stranger }
-            if !batch.state.isOver, let why = refusal(batch) {
-                await end(id, .failed, failure: why)
+            guard let known = batch.secretDigest, constantTimeEqual(Digest.sha256(token), known) else { return .wrongToken }
+            if !batch.state.isFinal, let reason = refusal(batch) {
+                await end(id, .failed, failure: reason)
                 task(of: id)?.giveUp()
                 return .stop
             }
             if report["ended"]?.truth == true { task(of: id)?.ending() }
-            let progress = String(decoding: Self.numbers(report).json, as: UTF8.self)
+            let progress = String(decoding: Self.knownCounts(report).json, as: UTF8.self)
             return try await store.running(id, progress: progress, at: wallSeconds()) ? .proceed : .stop
         } catch { throw unavailable(error) }
     }
 
     /// Filters a compute node's report down to the known counts, which are shown to users.
-    private static func numbers(_ report: WireValue) -> WireValue {
+    private static func knownCounts(_ report: WireValue) -> WireValue {
         let names = ["lines", "done", "failed", "input_tokens", "output_tokens"]
         return .dictionary(
             names.compactMap { name in
@@ -328,8 +328,8 @@ extension SiteBatches {
     }
 
     /// Cancels a batch. MeshNode's function learns of it at its next report; FIRST's function cannot be notified.
-    package func cancel(_ batch: SiteBatch) async throws(APIError) -> SiteBatch {
-        if batch.state.isOver { return batch }
+    func cancel(_ batch: SiteBatch) async throws(APIError) -> SiteBatch {
+        if batch.state.isFinal { return batch }
         guard batch.secretDigest != nil else {
             throw APIError(
                 400, code: "cancel_unavailable",
@@ -344,9 +344,9 @@ extension SiteBatches {
     }
 
     /// A token count reported by a function, clamped to what accounting allows for one request.
-    private static func count(_ value: WireValue?) -> Int? { value?.integer.map { min(max($0, 0), 1 << 40) } }
+    private static func tokenCount(_ value: WireValue?) -> Int? { value?.integer.map { min(max($0, 0), 1 << 40) } }
 
-    private static func request(_ batch: SiteBatch, from entry: NodeID, at storingNode: NodeID) -> QuotaRequest {
+    private static func quotaRequest(_ batch: SiteBatch, from entry: NodeID, at storingNode: NodeID) -> QuotaRequest {
         var user = UserIdentity(subject: batch.owner.subject, username: batch.owner.username)
         user.provesSubject = entry == storingNode
         return QuotaRequest(
@@ -355,15 +355,15 @@ extension SiteBatches {
     }
 
     /// Records a finished batch as one request, with the tokens that its function reported.
-    package func account(for id: String) async {
+    private func account(for id: String) async {
         guard let storingNode = StoredObjectID(id)?.storingNode, let batch = try? await store.find(id) else { return }
         // Fall back for records without a valid entry node.
         let entry = NodeID(batch.entry) ?? storingNode
         let reported = batch.progress.flatMap { try? WireJSON.parse($0) }
         var tokens = TokenCount()
-        if let input = Self.count(reported?["input_tokens"]), let output = Self.count(reported?["output_tokens"]) {
+        if let input = Self.tokenCount(reported?["input_tokens"]), let output = Self.tokenCount(reported?["output_tokens"]) {
             tokens = TokenCount(input: input, output: output, isEstimated: false)
-        } else if let total = Self.count(batch.result.flatMap { try? WireJSON.parse($0) }?["total_tokens"]) {
+        } else if let total = Self.tokenCount(batch.result.flatMap { try? WireJSON.parse($0) }?["total_tokens"]) {
             // FIRST's function reports only the total.
             tokens.output = total
         }
@@ -371,7 +371,7 @@ extension SiteBatches {
         // Other nodes of this site charge the requests that entered through them.
         if entry == storingNode || entry.site != storingNode.site {
             quotas?.charge(
-                tokens.input + tokens.output, for: id, otherwise: Self.request(batch, from: entry, at: storingNode),
+                tokens.input + tokens.output, for: id, otherwise: Self.quotaRequest(batch, from: entry, at: storingNode),
                 now: wallSeconds() * 1000)
         }
         let labels = RequestLabels(

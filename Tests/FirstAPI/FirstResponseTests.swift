@@ -8,7 +8,7 @@ import Transport
 @testable import FirstAPI
 
 @Suite struct FirstErrorTests {
-    @Test func aMissingTokenHasAShapeOfItsOwn() throws {
+    @Test func aMissingTokenHasItsOwnErrorFormat() throws {
         let error = APIError(401, code: "missing_token", "this route needs a token").mappedForFirst
         #expect(
             try WireJSON.parse(error.body(.first))
@@ -34,13 +34,13 @@ import Transport
     ]
 
     @Test(arguments: errors)
-    func words(_ status: Int, _ code: String, _ theirStatus: Int, _ theirCode: String, _ info: String) {
+    func mapsStatusAndCode(_ status: Int, _ code: String, _ theirStatus: Int, _ theirCode: String, _ info: String) {
         let error = APIError(status, code: code, "why \"so\"").mappedForFirst
         #expect(error.status == theirStatus)
         #expect(error.body(.first) == #"{"error":{"code":"\#(theirCode)","message":"why \"so\"","info":\#(info)}}"#)
     }
 
-    @Test func whenAModelWillRunIsTold() {
+    @Test func reportsTheETAOfAStartingModel() {
         var failure = RoutingFailure(.noneRunning, status: 503, "starting", retryAfterSeconds: 9)
         failure.etaSeconds = 12
         let error = APIError(failure).mappedForFirst
@@ -48,7 +48,7 @@ import Transport
         #expect(error.retryAfterSeconds == 9)
     }
 
-    @Test func aServersOwnWordsComeInFIRSTsShape() throws {
+    @Test func reshapesUpstreamErrors() throws {
         let body = #"{"error":{"message":"too long {9000}","type":"BadRequestError","param":"messages","code":400}}"#
         let reshaped = try WireJSON.parse(Dialect.first.reshaped(Array(body.utf8), status: 400))
         #expect(reshaped["error"]?["message"]?.text?.contains("too long {9000}") == true)
@@ -56,7 +56,7 @@ import Transport
     }
 }
 
-@Suite struct FirstTimesTests {
+@Suite struct FirstTimingRewriterTests {
     private func rewritten(_ body: String, status: Int = 200) -> String {
         String(decoding: FirstTimingRewriter { 2 }.rewrite(body: Array(body.utf8), status: status), as: UTF8.self)
     }
@@ -74,7 +74,7 @@ import Transport
     }
 
     @Test(arguments: ["", "{}", "[]", "text", "{", #"{"response_time":1.5,"throughput_tokens_per_second":7}"#])
-    func leavesTheRest(_ body: String) { #expect(rewritten(body) == body) }
+    func leavesOtherBodiesUnchanged(_ body: String) { #expect(rewritten(body) == body) }
 
     @Test func leavesErrors() { #expect(rewritten(#"{"error":{}}"#, status: 400) == #"{"error":{}}"#) }
 }
