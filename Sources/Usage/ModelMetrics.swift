@@ -27,7 +27,7 @@ final class ModelMetrics: Sendable {
         let tokenTime = Histogram(bounds: HistogramBounds.tokenTimes, unit: 1e-6)
     }
 
-    static let namesAllowed = 200
+    static let maxSeries = 200
 
     private let me: NodeID
     private let entered = Locked<[Name: Meter]>([:])
@@ -56,10 +56,10 @@ final class ModelMetrics: Sendable {
     private static func meter(_ table: borrowing Locked<[Name: Meter]>, _ name: Name) -> Meter {
         table.withLock { meters in
             if let meter = meters[name] { return meter }
-            let place = meters.count < namesAllowed ? name : .other
-            if let meter = meters[place] { return meter }
+            let seriesName = meters.count < maxSeries ? name : .other
+            if let meter = meters[seriesName] { return meter }
             let meter = Meter()
-            meters[place] = meter
+            meters[seriesName] = meter
             return meter
         }
     }
@@ -74,21 +74,21 @@ final class ModelMetrics: Sendable {
 }
 
 extension ModelMetrics.Meter {
-    fileprivate func add(_ account: RequestRecord) {
-        let tokens = account.tokens
+    fileprivate func add(_ record: RequestRecord) {
+        let tokens = record.tokens
         // A site that only resumed a response did not get the user's prompt, and its first token was not the response's first.
-        if !account.labels.values.isContinuation {
+        if !record.labels.values.isContinuation {
             inputTokens.add(tokens.input)
-            if let first = account.firstTokenMilliseconds { firstToken.add(first) }
+            if let first = record.firstTokenMilliseconds { firstToken.add(first) }
         }
         outputTokens.add(tokens.output)
         cachedTokens.add(tokens.cached)
-        guard !account.labels.values.wasContinued else { return }
-        outcomes[RequestRecord.Outcome.allCases.firstIndex(of: account.labels.values.outcome) ?? 0].add()
-        guard account.labels.values.server != nil else { return }
-        duration.add(account.milliseconds)
-        if let first = account.firstTokenMilliseconds, tokens.output > 1 {
-            tokenTime.add((account.milliseconds - first) * 1000 / (tokens.output - 1))
+        guard !record.labels.values.wasContinued else { return }
+        outcomes[RequestRecord.Outcome.allCases.firstIndex(of: record.labels.values.outcome) ?? 0].add()
+        guard record.labels.values.server != nil else { return }
+        duration.add(record.milliseconds)
+        if let first = record.firstTokenMilliseconds, tokens.output > 1 {
+            tokenTime.add((record.milliseconds - first) * 1000 / (tokens.output - 1))
         }
     }
 }

@@ -19,12 +19,12 @@ package final class RequestLog: Sendable {
     }
 
     /// Maximum number of queued lines, in case the log's reader is slow or stalled.
-    static let held = 16_384
-    private static let gatherMilliseconds = 50
+    static let maxQueuedLines = 16_384
+    private static let batchDelayMilliseconds = 50
 
     private let me: NodeID
     private let log: Logger
-    private let records = WriteQueue<RequestRecord>(limit: held)
+    private let records = WriteQueue<RequestRecord>(limit: maxQueuedLines)
     private let state: Locked<State>
     /// A cache of the name digests of recent users.
     private let names = Locked<[String: String]>([:])
@@ -46,7 +46,7 @@ package final class RequestLog: Sendable {
     func take(_ records: [RequestRecord]) {
         guard log.level <= .info, state.withLock({ $0.configuration.requests != .none }) else { return }
         _ = self.records.put(records)
-        begin()
+        scheduleWrite()
     }
 
     /// Queues a request that was rejected before routing. Never blocks.
@@ -54,12 +54,12 @@ package final class RequestLog: Sendable {
         guard log.level <= .info else { return }
         state.withLock { state in
             guard state.configuration.requests != .none else { return }
-            if state.refusals.count < Self.held { state.refusals.append(refusal) } else { state.dropped += 1 }
+            if state.refusals.count < Self.maxQueuedLines { state.refusals.append(refusal) } else { state.dropped += 1 }
         }
-        begin()
+        scheduleWrite()
     }
 
-    private func begin() {
+    private func scheduleWrite() {
         let isScheduled = state.withLock { state in
             defer { state.isScheduled = true }
             return state.isScheduled
@@ -69,7 +69,7 @@ package final class RequestLog: Sendable {
 
     private func write() async {
         repeat {
-            try? await Task.sleep(for: .milliseconds(Self.gatherMilliseconds))
+            try? await Task.sleep(for: .milliseconds(Self.batchDelayMilliseconds))
             settle()
         } while !stopIfEmpty()
     }

@@ -1,9 +1,6 @@
-import API
 import Base
 import CCurl
-import CLinux
 import Configuration
-import FoundationEssentials
 import Gossip
 import Host
 import Routing
@@ -14,7 +11,7 @@ import Trust
 /// counted.
 final class TraceExporter: Sendable {
     private struct State {
-        var waiting: [RecordedTrace] = []
+        var queue: [RecordedTrace] = []
         var spans = 0
         var isExporting = false
         var sent = 0
@@ -26,11 +23,11 @@ final class TraceExporter: Sendable {
     static let maxQueuedSpans = 16_384
     /// The span count at which a batch is full.
     static let maxSpansPerBatch = 1024
-    private static let gatherMilliseconds = 500
+    private static let batchDelayMilliseconds = 500
     /// Seconds between attempts to send a batch after a retryable failure; nil marks the last attempt.
     private static let retryDelays: [Double?] = [1, 2, 4, 8, nil]
-    private static let longestPause = 30.0
-    private static let sendSeconds = 10.0
+    private static let maxPauseSeconds = 30.0
+    private static let sendTimeoutSeconds = 10.0
 
     private let configuration: TracingConfiguration
     private let document: TraceDocument
@@ -63,22 +60,22 @@ final class TraceExporter: Sendable {
 
     /// Enqueues a request's trace; never blocks.
     func take(_ trace: RecordedTrace) {
-        let begins = state.withLock { state in
+        let shouldStartExport = state.withLock { state in
             guard state.spans + trace.spans.count <= Self.maxQueuedSpans else {
                 state.dropped += trace.spans.count
                 return false
             }
-            state.waiting.append(trace)
+            state.queue.append(trace)
             state.spans += trace.spans.count
             defer { state.isExporting = true }
             return !state.isExporting
         }
-        if begins { Task { await export() } }
+        if shouldStartExport { Task { await export() } }
     }
 
     private func export() async {
         repeat {
-            try? await Task.sleep(for: .milliseconds(Self.gatherMilliseconds))
+            try? await Task.sleep(for: .milliseconds(Self.batchDelayMilliseconds))
             await settle()
         } while !stopIfIdle()
     }
@@ -86,10 +83,10 @@ final class TraceExporter: Sendable {
     /// Sends all queued traces.
     func settle() async {
         while true {
-            let batch = next()
+            let batch = nextBatch()
             guard !batch.isEmpty else { return }
             let count = batch.reduce(0) { $0 + $1.spans.count }
-            ended(count, rejected: await send(batch, count))
+            finishBatch(count, rejected: await send(batch, count))
         }
     }
 
@@ -97,29 +94,29 @@ final class TraceExporter: Sendable {
     private func send(_ batch: [RecordedTrace], _ count: Int) async -> Int {
         let body = Array(document.text(batch).utf8)
         for pause in Self.retryDelays {
-            let answer: WebResponse
+            let response: WebResponse
             do {
                 // Reload the headers each time, because keys are rotated.
                 var fields = try TraceHeaders(file: configuration.headersFile).fields
                 fields.append(("Content-Type", "application/json"))
-                answer = try await web.send(
+                response = try await web.send(
                     WebRequest(
                         method: "POST", url: configuration.url, fields: fields,
-                        body: body, timeoutSeconds: Self.sendSeconds, answerBytes: 65_536))
+                        body: body, timeoutSeconds: Self.sendTimeoutSeconds, answerBytes: 65_536))
             } catch {
-                failed("\(error)")
+                logFailure("\(error)")
                 guard let pause else { break }
                 try? await Task.sleep(for: .seconds(pause))
                 continue
             }
-            if (200..<300).contains(answer.status) { return rejected(answer.body, of: count) }
-            failed("it answered \(answer.status)")
+            if (200..<300).contains(response.status) { return rejected(response.body, of: count) }
+            logFailure("it answered \(response.status)")
             // The retryable statuses according to the OTLP specification.
-            guard [429, 502, 503, 504].contains(answer.status), let pause else { break }
+            guard [429, 502, 503, 504].contains(response.status), let pause else { break }
             let retryAfter =
-                answer.field("retry-after").map { Double($0) ?? Double(curl_getdate($0, nil) - time(nil)) } ?? pause
-            let wanted = retryAfter.isFinite ? retryAfter : pause
-            try? await Task.sleep(for: .seconds(min(max(wanted, pause), Self.longestPause)))
+                response.field("retry-after").map { Double($0) ?? Double(curl_getdate($0, nil) - time(nil)) } ?? pause
+            let requested = retryAfter.isFinite ? retryAfter : pause
+            try? await Task.sleep(for: .seconds(min(max(requested, pause), Self.maxPauseSeconds)))
         }
         return count
     }
@@ -133,25 +130,25 @@ final class TraceExporter: Sendable {
         return min(max(part["rejectedSpans"]?.integer ?? 0, 0), count)
     }
 
-    private func failed(_ why: String) {
+    private func logFailure(_ reason: String) {
         state.withLock { $0.failures += 1 }
-        log("traces cannot be sent to \(configuration.url): \(why)")
+        log("traces cannot be sent to \(configuration.url): \(reason)")
     }
 
-    private func next() -> [RecordedTrace] {
+    private func nextBatch() -> [RecordedTrace] {
         state.withLock { state in
             var spans = 0
-            let batch = state.waiting.prefix { trace in
+            let batch = state.queue.prefix { trace in
                 defer { spans += trace.spans.count }
                 return spans < Self.maxSpansPerBatch
             }
-            state.waiting.removeFirst(batch.count)
+            state.queue.removeFirst(batch.count)
             return Array(batch)
         }
     }
 
     /// Accounts for a finished batch. Until then, its spans count toward the queue limit.
-    private func ended(_ count: Int, rejected: Int) {
+    private func finishBatch(_ count: Int, rejected: Int) {
         state.withLock { state in
             state.spans -= count
             state.dropped += rejected
@@ -161,20 +158,20 @@ final class TraceExporter: Sendable {
 
     private func stopIfIdle() -> Bool {
         state.withLock { state in
-            if state.waiting.isEmpty { state.isExporting = false }
+            if state.queue.isEmpty { state.isExporting = false }
             return !state.isExporting
         }
     }
 
     func addMetrics(to page: inout MetricsPage) {
-        let (sent, dropped, failures, held) = state.withLock { ($0.sent, $0.dropped, $0.failures, $0.spans) }
+        let (sent, dropped, failures, queued) = state.withLock { ($0.sent, $0.dropped, $0.failures, $0.spans) }
         page.counter("meshnode_trace_spans_sent_total", "Spans accepted by the trace collector.", sent)
         page.counter(
             "meshnode_trace_spans_dropped_total",
             "Spans dropped because the collector was unreachable, slow, or rejected them.",
             dropped)
         page.counter("meshnode_trace_failures_total", "Failed attempts to send traces.", failures)
-        page.gauge("meshnode_trace_spans_held", "Spans queued for sending.", held)
+        page.gauge("meshnode_trace_spans_held", "Spans queued for sending.", queued)
     }
 }
 
@@ -187,26 +184,21 @@ struct TraceDocument {
     func text(_ traces: [RecordedTrace]) -> String {
         let attributes = resource.map { (name: $0.name, value: TraceSpan.Value.text($0.value)) }
         return JSONWriter.object { root in
-            root.key("resourceSpans")
-            root.array {
+            root.array("resourceSpans") {
                 $0.object { group in
-                    group.key("resource")
-                    group.object { Self.write(attributes, &$0) }
-                    group.key("scopeSpans")
-                    group.array { $0.object { scope(traces, &$0) } }
+                    group.object("resource") { Self.write(attributes, &$0) }
+                    group.array("scopeSpans") { $0.object { scope(traces, &$0) } }
                 }
             }
         }
     }
 
     private func scope(_ traces: [RecordedTrace], _ out: inout JSONWriter) {
-        out.key("scope")
-        out.object {
+        out.object("scope") {
             $0.field("name", "meshnode")
             $0.field("version", version)
         }
-        out.key("spans")
-        out.array { list in
+        out.array("spans") { list in
             for trace in traces { for span in trace.spans { list.object { Self.write(span, of: trace, &$0) } } }
         }
     }
@@ -221,8 +213,7 @@ struct TraceDocument {
         out.field("endTimeUnixNano", String(span.ended &+ trace.epoch))
         write(span.attributes, &out)
         if span.firstTokenAt != 0 {
-            out.key("events")
-            out.array {
+            out.array("events") {
                 $0.object {
                     $0.field("timeUnixNano", String(span.firstTokenAt &+ trace.epoch))
                     $0.field("name", "first token")
@@ -230,20 +221,13 @@ struct TraceDocument {
             }
         }
         guard span.hasFailed else { return }
-        out.key("status")
-        out.object { $0.field("code", 2) }
+        out.object("status") { $0.field("code", 2) }
     }
 
     private static func write(_ attributes: [(name: String, value: TraceSpan.Value)], _ out: inout JSONWriter) {
-        out.key("attributes")
-        out.array { list in
-            for (name, value) in attributes {
-                list.object {
-                    $0.field("key", name)
-                    $0.key("value")
-                    $0.object { write(value, &$0) }
-                }
-            }
+        out.objects("attributes", attributes) { item, attribute in
+            item.field("key", attribute.name)
+            item.object("value") { write(attribute.value, &$0) }
         }
     }
 
@@ -251,19 +235,14 @@ struct TraceDocument {
         switch value {
         case .text(let text): out.field("stringValue", text)
         case .number(let number): out.field("intValue", String(number))
-        case .texts(let texts):
-            out.key("arrayValue")
-            out.object {
-                $0.key("values")
-                $0.array { list in for text in texts { list.object { $0.field("stringValue", text) } } }
-            }
+        case .texts(let texts): out.object("arrayValue") { $0.objects("values", texts) { $0.field("stringValue", $1) } }
         }
     }
 }
 
 /// The headers sent to the trace collector, from a file that only its owner can read: one `Name: value` per line.
 package struct TraceHeaders {
-    static let linesAllowed = 32
+    static let maxLines = 32
 
     package let fields: [(name: String, value: String)]
 
@@ -274,22 +253,22 @@ package struct TraceHeaders {
             return
         }
         guard let text = SecretText.decode(try SecretFile.read(file)) else {
-            throw Self.wrong(file, "is neither UTF-8 nor UTF-16")
+            throw Self.invalid(file, "is neither UTF-8 nor UTF-16")
         }
         let lines = text.split(whereSeparator: \.isNewline)
-        guard lines.count <= Self.linesAllowed else { throw Self.wrong(file, "has more than \(Self.linesAllowed) lines") }
+        guard lines.count <= Self.maxLines else { throw Self.invalid(file, "has more than \(Self.maxLines) lines") }
         var fields: [(name: String, value: String)] = []
         for (number, line) in lines.enumerated() {
             let parts = line.split(separator: ":", maxSplits: 1).map { $0.drop(while: \.isWhitespace) }
             guard parts.count == 2, !parts[1].isEmpty, !parts[0].isEmpty, parts[0].utf8.allSatisfy(Self.isTokenCharacter),
                 parts[1].utf8.allSatisfy({ $0 >= 32 && $0 != 127 })
-            else { throw Self.wrong(file, "line \(number + 1) is not of the form `Name: value`") }
+            else { throw Self.invalid(file, "line \(number + 1) is not of the form `Name: value`") }
             fields.append((String(parts[0]), String(parts[1])))
         }
         self.fields = fields
     }
 
-    private static func wrong(_ file: String, _ what: String) -> TrustError { TrustError(.file, "\(file) \(what)") }
+    private static func invalid(_ file: String, _ what: String) -> TrustError { TrustError(.file, "\(file) \(what)") }
 
     /// Whether a byte is allowed in a field name (RFC 9110 §5.6.2).
     private static func isTokenCharacter(_ byte: UInt8) -> Bool {

@@ -1,4 +1,3 @@
-import CLinux
 import Configuration
 import Gossip
 import Host

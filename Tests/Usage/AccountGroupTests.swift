@@ -11,7 +11,7 @@ private let day = 24 * hour
 /// Noon of 2026-12-18.
 private let noon: UInt64 = 1_797_595_200_000
 
-/// An account of this node alone.
+/// A record of a request that involved only this node.
 private func row(_ id: Int, at: UInt64 = noon, user: String = "alice@anl.gov", server: String? = "a/a1") -> AccountRow {
     var row = AccountRow(
         requestID: RequestNumber(high: at << 16, low: UInt64(id)).text, entry: "a/a1", server: server, at: at, user: user,
@@ -28,7 +28,7 @@ private func isGrouped(_ row: AccountRow) -> Bool {
     AccountGroup.Parties(grouping: row, me: "a/a1") != nil && AccountGroup.hasUsableID(AccountEntry(row))
 }
 
-private struct Books {
+private struct Accounts {
     let folder: Folder
     let store: AccountStore
     let reader: UsageReader
@@ -58,7 +58,7 @@ extension AccountStore {
 }
 
 @Suite struct AccountGroupTests {
-    @Test func everyFieldComesBack() throws {
+    @Test func everyFieldRoundTrips() throws {
         var full = row(1, user: "zoë@anl.gov")
         (full.key, full.project, full.variant) = ("key_1", "O'Neil's \"fusion\"", "dtype=bf16")
         (full.requests, full.failures, full.cachedTokens, full.status) = (0, 1, 5, 502)
@@ -77,8 +77,8 @@ extension AccountStore {
         #expect(reader.isAtEnd)
     }
 
-    /// What nobody reconciles, the parts of a continued response, and what this program did not name need a row each.
-    @Test func whatIsNotInGroups() {
+    /// Records that nobody reconciles, parts of a continued response, and foreign IDs need a row each.
+    @Test func someRecordsAreNotGrouped() {
         var (foreign, direct, named, late) = (row(1), row(1, server: "b/b1"), row(1), row(1))
         var (begun, continued, ofOthers) = (row(1, server: "b/b1"), row(1, server: "b/b1"), row(1, server: "b/b1"))
         foreign.entry = "other:b/b1"
@@ -94,17 +94,17 @@ extension AccountStore {
     }
 
     @Test func fewGroupsStayInMemory() async throws {
-        let books = try Books()
-        let peers = AccountGroups.latestLimit + 1
+        let accounts = try Accounts()
+        let peers = AccountGroups.maxLatestGroups + 1
         for round in 0..<2 {
-            try await books.store.save((0..<peers).map { row(round * peers + $0, server: "s\($0)/n") }, now: noon)
-            #expect(await books.store.latestGroupCount <= AccountGroups.latestLimit)
+            try await accounts.store.save((0..<peers).map { row(round * peers + $0, server: "s\($0)/n") }, now: noon)
+            #expect(await accounts.store.latestGroupCount <= AccountGroups.maxLatestGroups)
         }
-        #expect(try await books.requests == 2 * peers)
-        #expect(try await books.store.unreconciledPeers().count == peers)
+        #expect(try await accounts.requests == 2 * peers)
+        #expect(try await accounts.store.unreconciledPeers().count == peers)
     }
 
-    @Test func damagedBytesAreNoAccounts() {
+    @Test func damagedBytesDoNotDecode() {
         var group = AccountGroup()
         for id in 0..<3 { group.append(AccountEntry(row(id))) }
         for count in 1..<group.bytes.count {
@@ -118,27 +118,27 @@ extension AccountStore {
         #expect(cut.next()?.row == nil)
     }
 
-    /// Few accounts share a group with earlier ones, until it is full or an hour is over.
+    /// Records are appended to the latest group until it is full or spans an hour.
     @Test func groupsFill() async throws {
-        let books = try Books()
-        for id in 0..<20 { try await books.store.save([row(id, at: noon + UInt64(id))], now: noon) }
-        #expect(try await books.store.count("accountGroups") == 1)
-        try await books.store.save([row(20, at: noon + hour)], now: noon)
-        #expect(try await books.store.count("accountGroups") == 2)
-        try await books.store.save((21..<321).map { row($0, at: noon + hour) }, now: noon)
-        #expect(try await books.store.count("accountGroups") ?? 0 > 3)
-        #expect(try await books.store.count("accounts") == 0)
-        #expect(try await books.requests == 321)
-        let found = try await books.reader.rows(of: row(7, at: noon + 7).requestID)
+        let accounts = try Accounts()
+        for id in 0..<20 { try await accounts.store.save([row(id, at: noon + UInt64(id))], now: noon) }
+        #expect(try await accounts.store.count("accountGroups") == 1)
+        try await accounts.store.save([row(20, at: noon + hour)], now: noon)
+        #expect(try await accounts.store.count("accountGroups") == 2)
+        try await accounts.store.save((21..<321).map { row($0, at: noon + hour) }, now: noon)
+        #expect(try await accounts.store.count("accountGroups") ?? 0 > 3)
+        #expect(try await accounts.store.count("accounts") == 0)
+        #expect(try await accounts.requests == 321)
+        let found = try await accounts.reader.rows(of: row(7, at: noon + 7).requestID)
         #expect(found == [row(7, at: noon + 7)])
-        let again = try Books(folder: books.folder)
+        let again = try Accounts(folder: accounts.folder)
         try await again.store.save([row(321, at: noon + hour)], now: noon)
         #expect(try await again.requests == 322)
     }
 
-    /// Whatever is asked, the answer is the same as when each account had a row of its own.
-    @Test func sumsAreThoseOfRows() async throws {
-        let (grouped, single) = (try Books(), try Books())
+    /// Every query gives the same result as with one row per record.
+    @Test func groupsSumLikeRows() async throws {
+        let (grouped, single) = (try Accounts(), try Accounts())
         var rows: [AccountRow] = []
         for id in 0..<600 {
             let at = noon + UInt64.random(in: 0..<3 * day)
@@ -152,80 +152,80 @@ extension AccountStore {
             rows.append(one)
         }
         let jobs = [JobTime(job: "1", model: "m", nodes: 2, elapsedSeconds: 900)]
-        for books in [grouped, single] {
+        for accounts in [grouped, single] {
             for part in stride(from: 0, to: 600, by: 50) {
                 let some = rows[part..<part + 50].map { row in
                     var row = row
-                    if books.folder.path == single.folder.path { row.requestID = "other_\(row.requestID)" }
+                    if accounts.folder.path == single.folder.path { row.requestID = "other_\(row.requestID)" }
                     return row
                 }
-                try await books.store.save(some, now: noon)
+                try await accounts.store.save(some, now: noon)
             }
-            try await books.store.note(jobs, now: noon + hour)
+            try await accounts.store.recordJobTimes(jobs, now: noon + hour)
         }
         #expect(try await grouped.store.count("accounts") == 0)
         #expect(try await single.store.count("accountGroups") == 0)
         for _ in 0..<40 {
-            var question = UsageQuery(
+            var query = UsageQuery(
                 by: Array(UsageQuery.Part.allCases.shuffled().prefix(Int.random(in: 1...3))),
                 scope: Bool.random() ? .entered : .served)
-            question.since = Bool.random() ? 0 : noon + UInt64.random(in: 0..<2 * day)
-            if Bool.random() { question.until = noon + UInt64.random(in: 0..<3 * day) }
-            if Bool.random() { question.owner = ResourceOwner(subject: "id-of-u1@anl.gov", username: "u1@anl.gov") }
-            let (ours, expected) = (try await grouped.reader.sums(question), try await single.reader.sums(question))
-            #expect(ours.map(\.names) == expected.map(\.names), "\(question)")
-            #expect(ours.map(\.requests) == expected.map(\.requests), "\(question)")
-            #expect(ours.map(\.outputTokens) == expected.map(\.outputTokens), "\(question)")
+            query.since = Bool.random() ? 0 : noon + UInt64.random(in: 0..<2 * day)
+            if Bool.random() { query.until = noon + UInt64.random(in: 0..<3 * day) }
+            if Bool.random() { query.owner = ResourceOwner(subject: "id-of-u1@anl.gov", username: "u1@anl.gov") }
+            let (ours, expected) = (try await grouped.reader.sums(query), try await single.reader.sums(query))
+            #expect(ours.map(\.names) == expected.map(\.names), "\(query)")
+            #expect(ours.map(\.requests) == expected.map(\.requests), "\(query)")
+            #expect(ours.map(\.outputTokens) == expected.map(\.outputTokens), "\(query)")
             let hours = zip(ours, expected).map { abs(($0.nodeHours ?? -1) - ($1.nodeHours ?? -1)) }
-            #expect(hours.allSatisfy { $0 < 1e-9 }, "\(question)")
+            #expect(hours.allSatisfy { $0 < 1e-9 }, "\(query)")
         }
     }
 
-    /// What goes as an account stays as a sum, by number and by age.
+    /// Groups beyond the count or age limit are rolled up into totals.
     @Test func sumsOutliveGroups() async throws {
-        let books = try Books(AccountStore.Limits(rows: 500, rowDays: 30))
+        let accounts = try Accounts(AccountStore.Limits(rows: 500, rowDays: 30))
         for part in 0..<10 {
-            try await books.store.save((0..<200).map { row(part * 200 + $0, at: noon + UInt64(part)) }, now: noon)
+            try await accounts.store.save((0..<200).map { row(part * 200 + $0, at: noon + UInt64(part)) }, now: noon)
         }
-        let groups = try await books.store.count("accountGroups") ?? 0
+        let groups = try await accounts.store.count("accountGroups") ?? 0
         #expect((3...10).contains(groups))
-        #expect(try await books.requests == 2000)
-        while try await books.store.expire(now: noon + 31 * day) {}
-        #expect(try await books.store.count("accountGroups") == 0)
-        #expect(try await books.requests == 2000)
-        // The group that was the latest is gone: what comes now stands in another.
-        try await books.store.save([row(2000)], now: noon)
-        #expect(try await books.requests == 2001)
+        #expect(try await accounts.requests == 2000)
+        while try await accounts.store.expire(now: noon + 31 * day) {}
+        #expect(try await accounts.store.count("accountGroups") == 0)
+        #expect(try await accounts.requests == 2000)
+        // The latest group was rolled up, so a new record starts another.
+        try await accounts.store.save([row(2000)], now: noon)
+        #expect(try await accounts.requests == 2001)
     }
 
-    /// Of who is purged the sums stay, and not even the file remembers the name.
-    @Test func whoIsPurgedIsNobody() async throws {
-        let books = try Books()
-        try await books.store.save(
+    /// A purged user's sums remain, but the name is erased from the file.
+    @Test func purgeAnonymizesAUser() async throws {
+        let accounts = try Accounts()
+        try await accounts.store.save(
             (0..<200).map { row($0, user: $0 % 2 == 0 ? "alice@anl.gov" : "bob-7291@anl.gov") }, now: noon)
-        #expect(try await books.store.purge(user: "bob-7291@anl.gov") == 100)
-        #expect(try await books.store.purge(user: "bob-7291@anl.gov") == 0)
-        try await books.store.save([row(200)], now: noon)
-        let sums = try await books.reader.sums(UsageQuery(by: [.user]))
+        #expect(try await accounts.store.purge(user: "bob-7291@anl.gov") == 100)
+        #expect(try await accounts.store.purge(user: "bob-7291@anl.gov") == 0)
+        try await accounts.store.save([row(200)], now: noon)
+        let sums = try await accounts.reader.sums(UsageQuery(by: [.user]))
         #expect(sums.map(\.names) == [["alice@anl.gov"], [nil]])
         #expect(sums.map(\.requests) == [101, 100])
-        #expect(try await books.store.purge(user: "alice@anl.gov") == 101)
-        let institutions = try await books.reader.sums(UsageQuery(by: [.institution]))
+        #expect(try await accounts.store.purge(user: "alice@anl.gov") == 101)
+        let institutions = try await accounts.reader.sums(UsageQuery(by: [.institution]))
         #expect(institutions.map(\.names) == [["anl.gov"]] && institutions.map(\.requests) == [201])
         for side in ["", "-wal"] {
-            let bytes = (try? Data(contentsOf: URL(filePath: books.folder.path + "/usage.db" + side))) ?? Data()
+            let bytes = (try? Data(contentsOf: URL(filePath: accounts.folder.path + "/usage.db" + side))) ?? Data()
             #expect(bytes.firstRange(of: Data("bob-7291".utf8)) == nil)
         }
     }
 
-    /// A peer tells of a try at its site that broke: whose request it was, our own account of it says.
-    @Test func anotherTryIsKnownByItsGroup() async throws {
-        let books = try Books()
-        try await books.store.save([row(1)], now: noon)
+    /// When a peer reports a failed attempt, the user comes from our grouped record.
+    @Test func anAdoptedAttemptTakesItsUserFromTheGroup() async throws {
+        let accounts = try Accounts()
+        try await accounts.store.save([row(1)], now: noon)
         var reported = row(1, user: "mallory@anl.gov", server: "b/b1")
         reported.milliseconds = 10
-        _ = try await books.store.answer([reported], now: noon + hour, disputeMilliseconds: 60_000)
-        let found = try await books.reader.rows(of: reported.requestID)
+        _ = try await accounts.store.reconcile([reported], now: noon + hour, disputeMilliseconds: 60_000)
+        let found = try await accounts.reader.rows(of: reported.requestID)
         #expect(found.map(\.user) == ["alice@anl.gov", "alice@anl.gov"])
         #expect(found.map(\.requests) == [1, 0])
     }

@@ -7,7 +7,7 @@ import Testing
 private let noon: UInt64 = 1_797_595_200_000
 private let minute: UInt64 = 60_000
 
-/// The books of two nodes, `a/a1` and `b/b1`, as they compare them.
+/// The account stores of two nodes, `a/a1` and `b/b1`.
 private struct Pair {
     let folders: [Folder]
     let a: AccountStore
@@ -25,15 +25,17 @@ private struct Pair {
         return try AccountStore.open(folder.path + "/usage.db", me: me, thread: thread, now: now).store
     }
 
-    /// One tells the other of all that is open between them.
+    /// Reports all unreconciled rows from one store to the other.
     @discardableResult
     func sendReport(
-        _ from: AccountStore, _ name: String, _ to: AccountStore, now: UInt64, losesAnswer: Bool = false
+        _ from: AccountStore, _ name: String, _ to: AccountStore, now: UInt64, losesReply: Bool = false
     ) async throws -> (sender: AccountTally, receiver: AccountTally) {
         let open = try await from.rowsToReport(name, served: now, entered: now, after: 0, limit: 100)
-        let found = try await to.answer(open.rows, now: now, disputeMilliseconds: minute)
-        if losesAnswer { return (AccountTally(), found.tally) }
-        return (try await from.settle(open.rows, by: found.answers, now: now, disputeMilliseconds: minute), found.tally)
+        let found = try await to.reconcile(open.rows, now: now, disputeMilliseconds: minute)
+        if losesReply { return (AccountTally(), found.tally) }
+        return (
+            try await from.applyReplies(open.rows, by: found.replies, now: now, disputeMilliseconds: minute), found.tally
+        )
     }
 }
 
@@ -52,7 +54,7 @@ private func row(
     return row
 }
 
-/// What a node's books have of a request, as others are told.
+/// A store's row for a request, as it is reported to peers.
 private func found(_ id: String, in store: AccountStore) async throws -> AccountRow? {
     try await store.all().first { $0.requestID == id }
 }
@@ -75,15 +77,15 @@ extension AccountStore {
         return tally
     }
 
-    @Test func bothCountWhatTheServerCountedOfACutAnswer() async throws {
+    @Test func aTruncatedResponseUsesTheServersCount() async throws {
         let pair = try Pair()
-        // The entry saw 12 pieces and guessed the prompt; the server's own count is 20 tokens.
+        // The entry node saw 12 chunks and estimated the prompt; the server counted 20 tokens.
         var cut = row("cut", input: 14, output: 12, estimated: true)
         cut.outcome = "clientGone"
         try await pair.a.save([cut, row("whole")], now: noon + 2000)
         try await pair.b.save([row("cut"), row("whole")], now: noon + 2000)
-        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
-        #expect(came.sender == tally(agreed: 2) && came.receiver == tally(agreed: 2))
+        let result = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
+        #expect(result.sender == tally(agreed: 2) && result.receiver == tally(agreed: 2))
         let (a, b) = (try await pair.a.all(), try await pair.b.all())
         #expect(a == b)
         #expect(a[0].inputTokens == 10 && a[0].outputTokens == 20 && a[0].outcome == "clientGone")
@@ -91,18 +93,18 @@ extension AccountStore {
         #expect(try await pair.b.unreconciledPeers().isEmpty)
     }
 
-    @Test func theSameComesOfItWhenAnAnswerIsLost() async throws {
+    @Test func convergesAfterALostReply() async throws {
         let pair = try Pair()
         try await pair.a.save([row("x", input: 3, output: 5, estimated: true)], now: noon + 2000)
         try await pair.b.save([row("x")], now: noon + 2000)
-        try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000, losesAnswer: true)
+        try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000, losesReply: true)
         #expect(try await pair.b.unreconciledPeers() == ["a/a1"])
-        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 9000)
-        #expect(came.sender == tally(agreed: 1))
+        let result = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 9000)
+        #expect(result.sender == tally(agreed: 1))
         #expect(try await pair.a.all() == pair.b.all())
     }
 
-    @Test func aContinuedAnswersPromptIsCountedOnce() async throws {
+    @Test func aContinuedResponsesPromptIsCountedOnce() async throws {
         let pair = try Pair()
         var later = row("c", input: 0)
         later.isContinuation = true
@@ -115,8 +117,8 @@ extension AccountStore {
         #expect(try await found("c", in: pair.b)?.inputTokens == 0)
     }
 
-    /// The node that ran it was not given an answer to go on with.
-    @Test func nobodyIsSparedAPromptByCallingItAContinuationAfterwards() async throws {
+    /// The serving node did not record a continuation.
+    @Test func aFalseContinuationClaimIsDisputed() async throws {
         let pair = try Pair()
         var claimed = row("c", input: 0)
         claimed.isContinuation = true
@@ -126,177 +128,180 @@ extension AccountStore {
         #expect(try await found("c", in: pair.b)?.inputTokens == 300)
     }
 
-    /// In the books of the node that its user came to it stands since it began; what it took comes from the one that runs it, and counts
-    /// against the user's limits once.
-    @Test func whatAFileTookIsTakenOverOnce() async throws {
+    /// The entry node records a site batch when it starts. Its usage comes from the serving node, and counts
+    /// against the user's quotas once.
+    @Test func siteBatchUsageIsAdoptedOnce() async throws {
         let pair = try Pair()
         let id = "sitebatch_b_b1_1"
         try await pair.a.save([row(id, input: 0, output: 0, estimated: true)], now: noon + 2000)
         let open = try await pair.a.rowsToReport("b/b1", served: noon + 5000, entered: noon + 5000, after: 0, limit: 9)
-        // It runs still.
+        // It is still running.
         #expect(
-            try await pair.b.answer(open.rows, now: noon + 5000, disputeMilliseconds: minute).answers == [
+            try await pair.b.reconcile(open.rows, now: noon + 5000, disputeMilliseconds: minute).replies == [
                 ReconciliationReply(.later)
             ])
         try await pair.b.save([row(id, output: 900)], now: noon + 6000)
-        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 7000)
-        #expect(came.receiver.files.map(\.outputTokens) == [900] && came.sender.files.isEmpty)
-        // An answer that was on its way meanwhile.
-        let late = try await pair.b.answer(open.rows, now: noon + 7000, disputeMilliseconds: minute)
-        let settled = try await pair.a.settle(open.rows, by: late.answers, now: noon + 7000, disputeMilliseconds: minute)
-        #expect(settled.files.isEmpty && settled.disputed == 0)
+        let result = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 7000)
+        #expect(result.receiver.siteBatches.map(\.outputTokens) == [900] && result.sender.siteBatches.isEmpty)
+        // A reply that was in flight meanwhile.
+        let late = try await pair.b.reconcile(open.rows, now: noon + 7000, disputeMilliseconds: minute)
+        let settled = try await pair.a.applyReplies(
+            open.rows, by: late.replies, now: noon + 7000, disputeMilliseconds: minute)
+        #expect(settled.siteBatches.isEmpty && settled.disputed == 0)
         #expect(try await found(id, in: pair.a)?.outputTokens == 900)
     }
 
-    /// The node that ran a file tells what it took, not whose it was.
-    @Test func aFileIsChargedToWhomOurOwnBooksName() async throws {
+    /// The serving node determines the usage, but not the user.
+    @Test func aSiteBatchIsChargedToTheLocallyRecordedUser() async throws {
         let pair = try Pair()
         let id = "sitebatch_b_b1_1"
-        var own = row(id, input: 0, output: 0, estimated: true)
-        own.project = "climate"
-        try await pair.a.save([own], now: noon + 2000)
+        var local = row(id, input: 0, output: 0, estimated: true)
+        local.project = "climate"
+        try await pair.a.save([local], now: noon + 2000)
         var reported = row(id, output: 900)
         (reported.user, reported.subject, reported.project, reported.model) = ("bob@anl.gov", "2", "fusion", "other")
-        let came = try await pair.a.answer([reported], now: noon + 7000, disputeMilliseconds: minute)
-        let file = try #require(came.tally.files.first)
-        #expect(file.user == "alice@anl.gov" && file.subject == "1" && file.project == "climate" && file.model == "m")
-        #expect(file.inputTokens == 10 && file.outputTokens == 900)
+        let result = try await pair.a.reconcile([reported], now: noon + 7000, disputeMilliseconds: minute)
+        let siteBatch = try #require(result.tally.siteBatches.first)
+        #expect(
+            siteBatch.user == "alice@anl.gov" && siteBatch.subject == "1" && siteBatch.project == "climate"
+                && siteBatch.model == "m")
+        #expect(siteBatch.inputTokens == 10 && siteBatch.outputTokens == 900)
     }
 
     @Test("A file cannot have taken more than servers can read since it began", arguments: [true, false])
-    func aFileHasACeiling(isReported: Bool) async throws {
+    func siteBatchUsageHasAnUpperBound(isReported: Bool) async throws {
         let pair = try Pair()
         let id = "sitebatch_b_b1_1"
         let open = row(id, input: 0, output: 0, estimated: true)
         try await pair.a.save([open], now: noon + 2000)
         let reported = row(id, output: 1 << 40)
         func tally(of reported: AccountRow, now: UInt64) async throws -> AccountTally {
-            if isReported { return try await pair.a.answer([reported], now: now, disputeMilliseconds: minute).tally }
-            return try await pair.a.settle(
+            if isReported { return try await pair.a.reconcile([reported], now: now, disputeMilliseconds: minute).tally }
+            return try await pair.a.applyReplies(
                 [open], by: [ReconciliationReply(.known, reported)], now: now, disputeMilliseconds: minute)
         }
         #expect(try await tally(of: reported, now: noon + 60 * minute) == self.tally(disputed: 1))
         #expect(try await found(id, in: pair.a)?.outputTokens == 0)
-        // The largest that honest books have, a day later.
+        // The largest legitimate counts are accepted a day later.
         let large = try await tally(of: row(id, input: 1 << 32, output: 1 << 32), now: noon + 1440 * minute)
-        #expect(large.agreed == 1 && large.files.map(\.outputTokens) == [1 << 32])
+        #expect(large.agreed == 1 && large.siteBatches.map(\.outputTokens) == [1 << 32])
     }
 
-    /// After `kill -9` a file may be missing in our books: it is taken over, but nobody's quota is charged on another node's word.
-    @Test func aFileWithoutARowIsNotCharged() async throws {
+    /// A site batch lost to `kill -9` is adopted, but no quota is charged on a peer's report alone.
+    @Test func aSiteBatchWithoutALocalRowIsNotCharged() async throws {
         let pair = try Pair()
         try await pair.a.extendSpan(now: noon + 1050)
-        let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
-        let came = try await back.answer(
+        let restarted = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
+        let result = try await restarted.reconcile(
             [row("sitebatch_b_b1_1", output: 900)], now: noon + 5 * minute, disputeMilliseconds: minute)
-        #expect(came.tally == tally(adopted: 1))
+        #expect(result.tally == tally(adopted: 1))
     }
 
-    /// A site knows the ids of requests that it was sent, and could tell of a try that it booked to somebody else.
-    @Test func aTryIsItsOwnUsers() async throws {
+    /// A site knows the IDs of the requests that it received, and could report an attempt under another user.
+    @Test func anAdoptedAttemptKeepsTheLocalUser() async throws {
         let pair = try Pair()
-        var own = row("t", at: "a/a1")
-        own.project = "climate"
-        try await pair.a.save([own], now: noon + 2000)
+        var local = row("t", at: "a/a1")
+        local.project = "climate"
+        try await pair.a.save([local], now: noon + 2000)
         var reported = row("t", output: 4, time: noon + 500)
         (reported.user, reported.subject, reported.project) = ("bob@anl.gov", "2", "fusion")
         #expect(
-            try await pair.a.answer([reported], now: noon + 3000, disputeMilliseconds: minute).tally == tally(adopted: 1))
+            try await pair.a.reconcile([reported], now: noon + 3000, disputeMilliseconds: minute).tally == tally(adopted: 1))
         let rows = try await pair.a.all()
         #expect(rows.map(\.user) == ["alice@anl.gov", "alice@anl.gov"] && rows.map(\.subject) == ["1", "1"])
-        #expect(rows.map(\.project) == ["climate", "climate"] && rows.map(\.at) == [own.at, own.at])
+        #expect(rows.map(\.project) == ["climate", "climate"] && rows.map(\.at) == [local.at, local.at])
     }
 
     @Test("While a node was down nothing came to it", arguments: [(UInt64(0), true), (2, false), (60, false), (119, false)])
-    func nothingIsBookedIntoDowntime(minutes: UInt64, isAdopted: Bool) async throws {
+    func requestsDuringDowntimeAreDisputed(minutes: UInt64, isAdopted: Bool) async throws {
         let pair = try Pair()
         try await pair.a.extendSpan(now: noon + 900)
-        let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 120 * minute)
+        let restarted = try Pair.open(pair.folders[0], "a/a1", now: noon + 120 * minute)
         let reported = row("invented", time: noon + 1000 + minutes * minute)
-        let came = try await back.answer([reported], now: noon + 150 * minute, disputeMilliseconds: minute)
-        #expect(came.tally == (isAdopted ? tally(adopted: 1) : tally(disputed: 1)))
-        #expect(try await back.all().count == (isAdopted ? 1 : 0))
+        let result = try await restarted.reconcile([reported], now: noon + 150 * minute, disputeMilliseconds: minute)
+        #expect(result.tally == (isAdopted ? tally(adopted: 1) : tally(disputed: 1)))
+        #expect(try await restarted.all().count == (isAdopted ? 1 : 0))
     }
 
     /// A node that runs but cannot write loses rows all the while.
-    @Test func whatCouldNotBeWrittenIsTakenOver() async throws {
+    @Test func rowsLostToWriteFailuresAreAdopted() async throws {
         let pair = try Pair()
         try await pair.a.save([row("first")], now: noon + 2000)
         try await pair.a.save([row("later", time: noon + 120 * minute)], now: noon + 121 * minute, .begin)
         let reported = row("lost", time: noon + 60 * minute)
-        let came = try await pair.a.answer([reported], now: noon + 150 * minute, disputeMilliseconds: minute)
-        #expect(came.tally == tally(adopted: 1))
+        let result = try await pair.a.reconcile([reported], now: noon + 150 * minute, disputeMilliseconds: minute)
+        #expect(result.tally == tally(adopted: 1))
     }
 
-    @Test func whatWasAgreedOnStands() async throws {
+    @Test func anAgreementIsFinal() async throws {
         let pair = try Pair()
         try await pair.a.save([row("x")], now: noon + 2000)
         try await pair.b.save([row("x")], now: noon + 2000)
         try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
         var less = row("x")
         less.requests = 0
-        let came = try await pair.b.answer([less], now: noon + 4000, disputeMilliseconds: minute)
-        #expect(came.tally == tally(disputed: 1))
+        let result = try await pair.b.reconcile([less], now: noon + 4000, disputeMilliseconds: minute)
+        #expect(result.tally == tally(disputed: 1))
         #expect(try await found("x", in: pair.b)?.requests == 1)
         #expect(try await pair.b.disputes(limit: 9).count == 1)
     }
 
-    /// Who says for ever that it will know later, or that it has forgotten what has just been, denies it.
+    /// A peer that keeps replying "later", or claims to have forgotten a recent request, denies it.
     @Test(arguments: [ReconciliationReply.Verdict.later, .forgotten], [true, false])
-    func whoPutsOffAnAnswerDeniesTheRequest(verdict: ReconciliationReply.Verdict, isOld: Bool) async throws {
+    func anImplausibleLaterOrForgottenReplyIsDisputed(verdict: ReconciliationReply.Verdict, isOld: Bool) async throws {
         let pair = try Pair()
         try await pair.b.save([row("x")], now: noon + 2000)
         let age = verdict == .later ? (isOld ? 3 * minute : minute) : isOld ? 2 * 1440 * minute : minute
-        let came = try await pair.b.settle(
+        let result = try await pair.b.applyReplies(
             [row("x")], by: [ReconciliationReply(verdict)], now: noon + 1100 + age, disputeMilliseconds: minute)
-        #expect(came == tally(disputed: (verdict == .later) == isOld ? 1 : 0))
+        #expect(result == tally(disputed: (verdict == .later) == isOld ? 1 : 0))
     }
 
-    /// A node that stopped in order has all in its books.
-    @Test(arguments: [true, false]) func anOrderlyStopIsNoGapToBookInto(isEnded: Bool) async throws {
+    @Test(arguments: [true, false]) func aCleanShutdownLeavesNoGap(isEnded: Bool) async throws {
         let pair = try Pair()
         try await pair.a.extendSpan(now: noon + 1050, isEnd: isEnded)
-        let back = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
-        let came = try await back.answer([row("invented")], now: noon + 5 * minute, disputeMilliseconds: minute)
-        #expect(came.tally == (isEnded ? tally(disputed: 1) : tally(adopted: 1)))
+        let restarted = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
+        let result = try await restarted.reconcile([row("invented")], now: noon + 5 * minute, disputeMilliseconds: minute)
+        #expect(result.tally == (isEnded ? tally(disputed: 1) : tally(adopted: 1)))
         let large = row("large", input: 1 << 30)
         #expect(
-            try await back.answer([large], now: noon + 5 * minute, disputeMilliseconds: minute).tally == tally(disputed: 1))
+            try await restarted.reconcile([large], now: noon + 5 * minute, disputeMilliseconds: minute).tally
+                == tally(disputed: 1))
     }
 
     @Test(arguments: [true, false])
-    func whatAKillTookIsTakenOverFromTheOther(entryDied: Bool) async throws {
+    func rowsLostInAKillAreAdopted(entryDied: Bool) async throws {
         let pair = try Pair()
         let (dead, name) = entryDied ? (pair.folders[0], "a/a1") : (pair.folders[1], "b/b1")
-        let (whole, wholeName) = entryDied ? (pair.b, "b/b1") : (pair.a, "a/a1")
+        let (survivor, survivorName) = entryDied ? (pair.b, "b/b1") : (pair.a, "a/a1")
         try await (entryDied ? pair.a : pair.b).extendSpan(now: noon + 900)
-        try await whole.save([row("lost")], now: noon + 2000)
-        let back = try Pair.open(dead, name, now: noon + 5000)
-        let open = try await whole.rowsToReport(name, served: noon + 9000, entered: noon + 9000, after: 0, limit: 9)
+        try await survivor.save([row("lost")], now: noon + 2000)
+        let restarted = try Pair.open(dead, name, now: noon + 5000)
+        let open = try await survivor.rowsToReport(name, served: noon + 9000, entered: noon + 9000, after: 0, limit: 9)
         #expect(open.rows.count == 1)
-        let came = try await back.answer(open.rows, now: noon + 9000, disputeMilliseconds: minute)
-        #expect(came.tally == tally(adopted: 1))
+        let result = try await restarted.reconcile(open.rows, now: noon + 9000, disputeMilliseconds: minute)
+        #expect(result.tally == tally(adopted: 1))
         #expect(
-            try await whole.settle(open.rows, by: came.answers, now: noon + 9000, disputeMilliseconds: minute)
+            try await survivor.applyReplies(open.rows, by: result.replies, now: noon + 9000, disputeMilliseconds: minute)
                 == tally(agreed: 1))
-        #expect(try await back.all() == whole.all())
-        #expect(try await back.unreconciledPeers().isEmpty, "nothing is left to be said to \(wholeName)")
+        #expect(try await restarted.all() == survivor.all())
+        #expect(try await restarted.unreconciledPeers().isEmpty, "nothing is left to be said to \(survivorName)")
     }
 
-    @Test func aClaimOfUseThatNeverWasIsDisputedWithPatience() async throws {
+    @Test func anUnknownRequestIsDisputedAfterAGracePeriod() async throws {
         let pair = try Pair()
         try await pair.b.save([row("invented")], now: noon + 2000)
-        // It may still be on its way into the other's books.
+        // The peer may not have written its record yet.
         #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).receiver == tally())
         #expect(try await pair.b.unreconciledPeers() == ["a/a1"])
-        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 2 * minute)
-        #expect(came.sender == tally(disputed: 1) && came.receiver == tally(disputed: 1))
+        let result = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 2 * minute)
+        #expect(result.sender == tally(disputed: 1) && result.receiver == tally(disputed: 1))
         #expect(try await pair.a.all().isEmpty, "it is not booked on their word")
         let theirs = try #require(try await pair.a.disputes(limit: 9).first)
         #expect(theirs.reason == .notInOurs && theirs.ours == nil)
         #expect(theirs.theirs == AccountDispute.Tokens(input: 10, output: 20))
         #expect(try await pair.b.disputes(limit: 9).map(\.reason) == [.notInTheirs])
-        // It was true after all: a long answer to a slow client.
+        // The request was real after all: a long response to a slow client.
         try await pair.a.save([row("invented")], now: noon + 3 * minute)
         try await pair.sendReport(pair.a, "b/b1", pair.b, now: noon + 4 * minute)
         #expect(try await pair.a.disputes(limit: 9).isEmpty)
@@ -308,14 +313,14 @@ extension AccountStore {
         let pair = try Pair()
         try await pair.a.save([row("x")], now: noon + 2000)
         try await pair.b.save([row("x", input: input, output: output)], now: noon + 2000)
-        let came = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
-        #expect(came.sender == tally(disputed: 1) && came.receiver == tally(disputed: 1))
+        let result = try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
+        #expect(result.sender == tally(disputed: 1) && result.receiver == tally(disputed: 1))
         #expect(try await found("x", in: pair.a)?.outputTokens == 20)
         #expect(try await found("x", in: pair.b)?.outputTokens == output)
         #expect(try await pair.a.disputes(limit: 9).map(\.reason) == [.tokens])
     }
 
-    @Test func anEstimateIsNoLicenceToInvent() async throws {
+    @Test func aCountFarFromTheEstimateIsDisputed() async throws {
         let pair = try Pair()
         try await pair.a.save([row("x", output: 50, estimated: true)], now: noon + 2000)
         try await pair.b.save([row("x", output: 100_000)], now: noon + 2000)
@@ -323,9 +328,9 @@ extension AccountStore {
         #expect(try await found("x", in: pair.a)?.outputTokens == 50)
     }
 
-    @Test func aTryWhoseAnswerDidNotArriveIsNoRequestMore() async throws {
+    @Test func aFailedAttemptAddsTokensButNoRequest() async throws {
         let pair = try Pair()
-        // It was answered at home in the end.
+        // The entry node finally served it itself.
         try await pair.a.save([row("t", at: "a/a1")], now: noon + 2000)
         try await pair.b.save([row("t", output: 4)], now: noon + 2000)
         #expect(try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000).receiver == tally(adopted: 1))
@@ -336,12 +341,12 @@ extension AccountStore {
 
     @Test func whatIsOlderThanTheRowsIsNotDisputed() async throws {
         let pair = try Pair()
-        let came = try await pair.a.answer(
+        let result = try await pair.a.reconcile(
             [row("old", time: noon - minute)], now: noon + 100 * minute, disputeMilliseconds: minute)
-        #expect(came.answers == [ReconciliationReply(.forgotten)] && came.tally == tally())
+        #expect(result.replies == [ReconciliationReply(.forgotten)] && result.tally == tally())
     }
 
-    @Test func aPeerSpeaksOfItselfAndUsAlone() {
+    @Test func validatesReportedRows() {
         let good = row("r")
         #expect(good.isValid(between: "b/b1", and: "a/a1") && good.isValid(between: "a/a1", and: "b/b1"))
         var others: [AccountRow] = [row("r", from: "c/c1"), row("r", at: "c/c1"), row(""), row("r", output: -1)]
@@ -356,12 +361,12 @@ extension AccountStore {
         for (index, row) in others.enumerated() { #expect(!row.isValid(between: "b/b1", and: "a/a1"), "\(index)") }
     }
 
-    @Test func holdersOfStaticTokensHaveTheirNamesOfEachSite() {
+    @Test func staticTokenUsersAreQualifiedAtOtherSites() {
         var there = row("r")
         (there.user, there.subject) = ("user@a", "static:user@a")
-        let home = there.seen(from: "a/a1")
+        let home = there.localized(to: "a/a1")
         #expect(home.user == "user" && home.subject == "static:user")
-        #expect(home.seen(from: "b/b1") == there)
-        #expect(row("r").seen(from: "a/a1") == row("r"))
+        #expect(home.localized(to: "b/b1") == there)
+        #expect(row("r").localized(to: "a/a1") == row("r"))
     }
 }

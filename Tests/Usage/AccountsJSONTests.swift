@@ -21,7 +21,7 @@ struct AccountsJSONTests {
         return row
     }()
 
-    @Test func bothSidesReadWhatTheOtherWrites() throws {
+    @Test func interoperatesWithCodable() throws {
         var continued = Self.plain
         continued.isContinuation = true
         for rows in [[], [Self.plain, Self.full, continued]] {

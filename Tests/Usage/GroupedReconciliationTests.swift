@@ -37,24 +37,24 @@ private struct Node {
     ///
     /// - Returns: the numbers of agreed, adopted and disputed requests, at this node and then at the other.
     @discardableResult
-    func report(to other: Node, now: UInt64, losesAnswers: Bool = false) async throws -> [Int] {
+    func report(to other: Node, now: UInt64, losesReplies: Bool = false) async throws -> [Int] {
         var counts = [Int](repeating: 0, count: 6)
         var last: Int64 = 0
         while true {
             let due = try await store.rowsToReport(other.name, served: now, entered: now, after: last, limit: 200)
             guard !due.rows.isEmpty else { return counts }
             last = due.last
-            let (answers, theirs) = try await other.store.answer(due.rows, now: now, disputeMilliseconds: minute)
+            let (replies, theirs) = try await other.store.reconcile(due.rows, now: now, disputeMilliseconds: minute)
             #expect(due.rows.count <= 200)
-            #expect((due.rows + answers.compactMap(\.row)).allSatisfy { $0.isValid(between: other.name, and: name) })
+            #expect((due.rows + replies.compactMap(\.row)).allSatisfy { $0.isValid(between: other.name, and: name) })
             let ours =
-                losesAnswers
-                ? AccountTally() : try await store.settle(due.rows, by: answers, now: now, disputeMilliseconds: minute)
+                losesReplies
+                ? AccountTally() : try await store.applyReplies(due.rows, by: replies, now: now, disputeMilliseconds: minute)
             counts = zip(counts, [ours, theirs].flatMap { [$0.agreed, $0.adopted, $0.disputed] }).map(+)
         }
     }
 
-    /// All that the books say, without request IDs.
+    /// The store's peers, sums and disputes, in a form that can be compared.
     var summary: [String] {
         get async throws {
             var lines = try await store.unreconciledPeers()
@@ -105,7 +105,7 @@ extension AccountStore {
         try await b.report(to: a, now: noon + 3000)
         var less = row(1).withoutKey
         less.requests = 0
-        #expect(try await b.store.answer([less], now: noon + 4000, disputeMilliseconds: minute).tally.disputed == 1)
+        #expect(try await b.store.reconcile([less], now: noon + 4000, disputeMilliseconds: minute).tally.disputed == 1)
         #expect(try await b.reader.rows(of: less.requestID).map(\.requests) == [1])
     }
 
@@ -114,7 +114,8 @@ extension AccountStore {
         try await b.store.save([row(1)], now: noon + 2000)
         var claimed = row(1).withoutKey
         (claimed.entry, claimed.server) = ("b/b1", "a/a1")
-        #expect(try await b.store.answer([claimed], now: noon + 5 * minute, disputeMilliseconds: minute).tally.disputed == 1)
+        #expect(
+            try await b.store.reconcile([claimed], now: noon + 5 * minute, disputeMilliseconds: minute).tally.disputed == 1)
     }
 
     @Test func aPurgeAlsoErasesMovedRecords() async throws {
@@ -131,7 +132,7 @@ extension AccountStore {
         #expect(try await b.report(to: a, now: noon + 5000) == [1, 0, 0, 1, 0, 0])
     }
 
-    /// Records are lost, late, repeated, cut or wrong at random. The same happens to books in which each has a row of its own.
+    /// Records are lost, late, repeated, truncated or wrong at random. Stores without groups must reach the same result.
     @Test(arguments: (0..<4).map { _ in UInt64.random(in: 0...UInt64.max) })
     func groupsReconcileLikeRows(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
@@ -150,9 +151,9 @@ extension AccountStore {
                 for index in renamed.indices { renamed[index].requestID = "other_" + renamed[index].requestID }
                 try await single[side].store.save(renamed, now: now)
             }
-            let (from, losesAnswers) = (Int.random(in: 0..<2, using: &random), Int.random(in: 0..<4, using: &random) == 0)
+            let (from, losesReplies) = (Int.random(in: 0..<2, using: &random), Int.random(in: 0..<4, using: &random) == 0)
             for pair in [grouped, single] {
-                if losesAnswers { try await pair[from].report(to: pair[1 - from], now: now, losesAnswers: true) }
+                if losesReplies { try await pair[from].report(to: pair[1 - from], now: now, losesReplies: true) }
                 // A duplicate may have to wait for the next round.
                 for side in [from, from, 1 - from, 1 - from] { try await pair[side].report(to: pair[1 - side], now: now) }
             }

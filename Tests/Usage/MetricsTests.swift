@@ -66,8 +66,8 @@ struct MetricsTests {
         let metrics = ModelMetrics(me: Self.me)
         for number in 0..<1000 { metrics.take([account("m\(number)", server: Self.other)]) }
         let requests = lines(metrics).filter { $0.hasPrefix("meshnode_inference_requests_total{") }
-        #expect(requests.count == ModelMetrics.namesAllowed + 1)
-        let others = 1000 - ModelMetrics.namesAllowed
+        #expect(requests.count == ModelMetrics.maxSeries + 1)
+        let others = 1000 - ModelMetrics.maxSeries
         #expect(
             requests.contains(
                 "meshnode_inference_requests_total{model=\"other\",site=\"other\",outcome=\"answered\"} \(others)"))

@@ -25,7 +25,7 @@ extension String {
 }
 
 @Suite struct ProvenanceStoreTests {
-    @Test func whatIsKeptIsThereAtTheNextStart() async throws {
+    @Test func rowsSurviveARestart() async throws {
         let folder = try Folder()
         #expect(try await open(folder).save({ [row(1), row(2)] }, now: 1_000_000))
         let store = try open(folder)
@@ -34,7 +34,7 @@ extension String {
         #expect(folder.mode(folder.path + "/provenance.db") == 0o600)
     }
 
-    @Test func whatRequestsShareIsStoredOnce() {
+    @Test func sharedTextIsStoredOnce() {
         let rows = (0..<300).map { number in
             var one = row(number, user: "user-\(number % 40)")
             one.record = .parts(
@@ -48,8 +48,8 @@ extension String {
         #expect(PackedRequests.rows(packed.dropLast()) == nil)
     }
 
-    /// An id is of the node that the request came to: another node cannot put a request of its own in its place.
-    @Test func nodesHaveTheirOwnIDs() async throws {
+    /// Another entry node cannot replace a request by reusing its ID.
+    @Test func requestIDsAreScopedByEntryNode() async throws {
         let folder = try Folder()
         let store = try open(folder)
         let other = row(1, entry: "b/b1", user: "mallory")
@@ -58,8 +58,8 @@ extension String {
         #expect(try await store.find(requestID: "req_1", entry: "b/b1") == other)
     }
 
-    /// What ran here and went on elsewhere is told in halves, in either order.
-    @Test(arguments: [false, true]) func halvesBecomeOne(isReversed: Bool) async throws {
+    /// A request that ran here and continued elsewhere is saved as two partial rows, in either order.
+    @Test(arguments: [false, true]) func partialRowsAreMerged(isReversed: Bool) async throws {
         let folder = try Folder()
         let store = try open(folder)
         var rest = row(1)
@@ -71,7 +71,7 @@ extension String {
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == rest)
     }
 
-    @Test func theOldestMakesRoom() async throws {
+    @Test func theOldestRowsAreDeleted() async throws {
         let folder = try Folder()
         let store = try open(folder, ProvenanceStore.Limits(count: 10, days: 1))
         try await store.save({ (1...25).map { row($0) } }, now: 1_000_000)
@@ -84,7 +84,7 @@ extension String {
     }
 
     /// Earlier versions wrote a row for each request: what they wrote is found, joined with what is written now, and purged.
-    @Test func whatEarlierVersionsWroteIsStillThere() async throws {
+    @Test func readsRowsOfEarlierVersions() async throws {
         let folder = try Folder()
         do {
             let database = try DatabaseFile.open(
@@ -107,16 +107,16 @@ extension String {
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == rest)
         #expect(try await store.purge(user: "alice") == 2)
         #expect(try await store.find(requestID: "req_1", entry: "a/a1") == nil)
-        // They count among all, as the oldest.
+        // The old rows count toward the limit, as the oldest.
         try await store.save({ (10...13).map { row($0) } }, now: 1_000_000)
         #expect(try await store.find(requestID: "req_2", entry: "a/a1") == nil)
     }
 
-    /// Groups come and go as a whole; ids of this program's own form are found as any other.
+    /// Groups expire as a whole, and MeshNode's own IDs are found like any other.
     @Test func manyGroupsAreKeptWithinTheLimit() async throws {
         let folder = try Folder()
         let store = try open(folder, ProvenanceStore.Limits(count: 100, days: 1))
-        // Three of them begin alike.
+        // Every three IDs share their first half.
         @Sendable func id(_ number: Int) -> String {
             "req_" + String(0x019b_0000_0000_0000 + number / 3, radix: 16).leftPadded + String(number, radix: 16).leftPadded
         }
@@ -136,8 +136,8 @@ extension String {
         }
     }
 
-    /// Not even the file remembers the name.
-    @Test func whoIsPurgedIsGone() async throws {
+    /// The name is erased from the file too.
+    @Test func purgeErasesAUser() async throws {
         let folder = try Folder()
         let store = try open(folder)
         try await store.save({ (1...200).map { row($0, user: $0 % 2 == 0 ? "alice" : "bob-7291") } }, now: 1_000_000)

@@ -24,14 +24,14 @@ private func started() throws -> StorageThread {
 private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirst(6).prefix { $0 != "," }) } }
 
 @Suite struct ReceiptStoreTests {
-    @Test func whatIsKeptIsThereAtTheNextStart() async throws {
+    @Test func rowsSurviveARestart() async throws {
         let folder = try Folder()
         let path = folder.path + "/receipts.db"
         let thread = try started()
         let first = try ReceiptStore.open(path, thread: thread, now: 1_000_000)
         #expect(first.lastID == 0 && first.damagedFile == nil)
         try await first.store.save([row(7), row(9)], now: 1_000_000)
-        // What is there already stays as it is.
+        // An existing receipt is not overwritten.
         try await first.store.save([row(9, bytes: 100)], now: 1_000_000)
         let second = try ReceiptStore.open(path, thread: thread, now: 1_000_000)
         #expect(second.lastID == 9)
@@ -89,20 +89,20 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
         let day: UInt64 = 86_400_000
         let limits = ReceiptStore.Limits(count: 100, bytes: 50_000, days: 10)
         let store = try ReceiptStore.open(path, thread: thread, limits: limits, now: 20 * day).store
-        func kept() async throws -> [String] { ids(try await store.list(ReceiptStore.Filter(), limit: 1000)) }
-        for piece in 0..<5 {
-            try await store.save((1...70).map { row(UInt64(piece) * 70 + $0, at: 20 * day) }, now: 20 * day)
+        func stored() async throws -> [String] { ids(try await store.list(ReceiptStore.Filter(), limit: 1000)) }
+        for chunk in 0..<5 {
+            try await store.save((1...70).map { row(UInt64(chunk) * 70 + $0, at: 20 * day) }, now: 20 * day)
         }
-        #expect(try await kept() == (251...350).reversed().map { "\($0)" })
-        // Large ones: fewer.
+        #expect(try await stored() == (251...350).reversed().map { "\($0)" })
+        // Large receipts reach the size limit first.
         for number in UInt64(351)...380 { try await store.save([row(number, at: 21 * day, bytes: 4950)], now: 21 * day) }
-        let large = try await kept()
+        let large = try await stored()
         #expect(large.count == 50_000 / row(351, bytes: 4950).json.utf8.count && large.first == "380")
         try await store.save([row(400, at: 25 * day)], now: 31 * day + 1)
-        #expect(try await kept() == ["400"])
+        #expect(try await stored() == ["400"])
         // The count does not drift: there is room for as many as before.
         try await store.save((401...700).map { row($0, at: 31 * day) }, now: 31 * day)
-        #expect(try await kept().count == 100)
+        #expect(try await stored().count == 100)
         // A limit that was lowered holds from the next start.
         let few = ReceiptStore.Limits(count: 10, bytes: 50_000, days: 10)
         let second = try ReceiptStore.open(path, thread: thread, limits: few, now: 31 * day)
@@ -121,14 +121,13 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
         #expect(try await opened.store.list(ReceiptStore.Filter(), limit: 10).count == 1)
     }
 
-    @Test func whatCannotBeWrittenIsWrittenInNoPart() async throws {
+    @Test func aFailedWriteIsRolledBack() async throws {
         let folder = try Folder()
         let path = folder.path + "/receipts.db"
         let thread = try started()
         let store = try ReceiptStore.open(path, thread: thread, now: 1_000_000).store
         try await store.save([row(1)], now: 1_000_000)
-        // No more room than this: as on a full disk.
-        try await store.stopGrowing()
+        try await store.simulateFullDisk()
         let many = (2...2000).map { row($0, bytes: 1000) }
         let error = await #expect(throws: StorageError.self) { try await store.save(many, now: 1_000_000) }
         #expect(error?.code == .file)
@@ -136,4 +135,14 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
         try await store.save([row(3)], now: 1_000_000)
         #expect(ids(try await store.list(ReceiptStore.Filter(), limit: 10)) == ["3", "1"])
     }
+}
+
+extension ReceiptStore {
+    /// Simulates a disk with only a few free pages.
+    func simulateFullDisk() throws(StorageError) {
+        let pages = try database.integer("PRAGMA page_count") ?? 0
+        try database.execute("PRAGMA max_page_count=\(pages + 4)")
+    }
+
+    func freeDiskSpace() throws(StorageError) { try database.execute("PRAGMA max_page_count=1000000") }
 }

@@ -13,15 +13,15 @@ import Testing
 
 @Suite struct ReceiptWriterTests {
     private let choice = Choice()
-    private let said = Said()
+    private let recorder = Recorder()
 
-    private final class Said: Sendable {
+    private final class Recorder: Sendable {
         let lines = Locked<[String]>([])
         let now = Atomic<UInt64>(1_000_000_000)
     }
 
-    private func log(_ level: LogLevel, _ line: String) { said.lines.withLock { $0.append("\(level) \(line)") } }
-    private var lines: [String] { said.lines.withLock { $0 } }
+    private func log(_ level: LogLevel, _ line: String) { recorder.lines.withLock { $0.append("\(level) \(line)") } }
+    private var lines: [String] { recorder.lines.withLock { $0 } }
 
     private func thread() throws -> StorageThread {
         let thread = StorageThread()
@@ -29,7 +29,7 @@ import Testing
         return thread
     }
 
-    /// A request that fails at one site and is answered by another, among sites in a state of chance.
+    /// A request that fails at one site and succeeds at another, among sites with random loads.
     private func trail(_ number: UInt64) -> ReceiptTrail {
         var random = SplitMix64(seed: number)
         let candidates = (0..<Int(2 + random.next() % 20)).map { index in
@@ -62,26 +62,26 @@ import Testing
         return trail
     }
 
-    @Test func whatIsKeptReplaysAfterARestart() async throws {
+    @Test func storedReceiptsReplayAfterARestart() async throws {
         let directory = try TemporaryDirectory()
         let thread = try thread()
         let open = {
             ReceiptWriter.open(
                 ReceiptConfiguration(), directory: directory.path, choice: choice, thread: thread, log: log)
         }
-        var given: [UInt64: Receipt] = [:]
+        var receipts: [UInt64: Receipt] = [:]
         do {
             let (ring, writer) = open()
             for number in UInt64(0)..<300 {
                 _ = ring.add(TrailSlot(trail(number)))
             }
-            for trail in ring.latest(1000).trails { given[trail.id] = trail.receipt(choice) }
+            for trail in ring.latest(1000).trails { receipts[trail.id] = trail.receipt(choice) }
             await writer?.flush(seconds: 120)
         }
-        #expect(given.count == 300)
+        #expect(receipts.count == 300)
         let (ring, writer) = open()
         let store = try #require(writer?.store)
-        for (id, receipt) in given {
+        for (id, receipt) in receipts {
             let text = try #require(try await store.find(id: id))
             let read = try Receipt(json: Array(text.utf8))
             #expect(read == receipt)
@@ -89,11 +89,11 @@ import Testing
             #expect(try await store.find(requestID: receipt.requestID) == text)
         }
         // Later ids are above all of them, whatever the clock says.
-        #expect(ring.latest(1).oldest > given.keys.max() ?? .max)
+        #expect(ring.latest(1).oldest > receipts.keys.max() ?? .max)
         var filter = ReceiptStore.Filter()
         filter.reason = "failover"
         let listed = try await store.list(filter, limit: 1000)
-        #expect(listed.count == given.values.count { $0.reason == .failover } && listed.count > 200)
+        #expect(listed.count == receipts.values.count { $0.reason == .failover } && listed.count > 200)
         #expect(!listed.contains { $0.contains("decision") })
     }
 
@@ -101,19 +101,19 @@ import Testing
         let directory = try TemporaryDirectory()
         let (ring, writer) = ReceiptWriter.open(
             ReceiptConfiguration(), directory: directory.path, choice: choice, thread: try thread(), log: log,
-            clock: { [said] in said.now.load(ordering: .relaxed) })
+            clock: { [recorder] in recorder.now.load(ordering: .relaxed) })
         let store = try #require(writer?.store)
         let one = trail(5)
         for _ in 0..<5000 {
             _ = ring.add(TrailSlot(one))
         }
         await writer?.flush(seconds: 120)
-        let kept = try await store.list(ReceiptStore.Filter(), limit: 10_000).count
-        #expect(kept == ReceiptWriter.burst)
+        let stored = try await store.list(ReceiptStore.Filter(), limit: 10_000).count
+        #expect(stored == ReceiptWriter.burst)
         #expect(ring.size.count == ReceiptConfiguration().recentCount)
         #expect(lines.count == 1 && lines[0].contains("receipts exceeded the write limit"), "\(lines)")
         // As time goes by there is room for more.
-        said.now.add(2_000_000_000, ordering: .relaxed)
+        recorder.now.add(2_000_000_000, ordering: .relaxed)
         for _ in 0..<300 {
             _ = ring.add(TrailSlot(one))
         }
@@ -122,8 +122,8 @@ import Testing
         #expect(later == ReceiptWriter.burst + 2 * Int(ReceiptWriter.perSecond))
     }
 
-    /// A disk that never answers: requests go on, and what waits stays bounded.
-    @Test func aDiskThatHangsHoldsNobodyUp() throws {
+    /// Requests continue, and the queue stays bounded.
+    @Test func aHungDiskDoesNotBlockRequests() throws {
         let directory = try TemporaryDirectory()
         // Its thread does not run.
         let (ring, writer) = ReceiptWriter.open(
@@ -133,14 +133,14 @@ import Testing
             _ = ring.add(TrailSlot(one))
         }
         #expect(ring.size.count == ReceiptConfiguration().recentCount)
-        #expect(try #require(writer).waiting <= ReceiptWriter.queueLimit)
+        #expect(try #require(writer).waitingCount <= ReceiptWriter.queueLimit)
     }
 
-    @Test func aFullDiskIsSaidOnceAndSoIsItsEnd() async throws {
+    @Test func logsAFullDiskAndItsRecoveryOnce() async throws {
         let directory = try TemporaryDirectory()
         let (ring, writer) = ReceiptWriter.open(
             ReceiptConfiguration(), directory: directory.path, choice: choice, thread: try thread(), log: log,
-            clock: { [said] in said.now.load(ordering: .relaxed) })
+            clock: { [recorder] in recorder.now.load(ordering: .relaxed) })
         let store = try #require(writer?.store)
         func add(_ number: UInt64) async {
             _ = ring.add(TrailSlot(trail(number)))
@@ -148,25 +148,25 @@ import Testing
         }
         await add(1)
         #expect(lines == [])
-        try await store.stopGrowing()
+        try await store.simulateFullDisk()
         for number in UInt64(2)...60 { await add(number) }
         #expect(lines.count == 1 && lines[0].hasPrefix("warning cannot store receipts at the moment"), "\(lines)")
         #expect(ring.size.count == 60)
         #expect(try #require(writer).waitingCount > 50)
-        try await store.growAgain()
+        try await store.freeDiskSpace()
         await add(61)
-        // Not at once: it may fail again in a moment.
+        // Recovery is not logged yet: the next write may fail again.
         #expect(lines.count == 1)
-        said.now.add(ReceiptWriter.recoveryNanoseconds + 1, ordering: .relaxed)
+        recorder.now.add(ReceiptWriter.recoveryNanoseconds + 1, ordering: .relaxed)
         await add(62)
         await add(63)
         #expect(lines.count == 2 && lines[1] == "info receipts are being stored again")
-        // What could not be written waited.
+        // The receipts that could not be written stayed queued.
         for trail in ring.latest(100).trails { #expect(try await store.find(id: trail.id) != nil, "\(trail.requestID)") }
         #expect(writer?.waitingCount == 0)
     }
 
-    @Test func nothingIsKeptWhereNothingIsAskedFor() throws {
+    @Test func storesNothingIfDisabled() throws {
         let directory = try TemporaryDirectory()
         var configuration = ReceiptConfiguration()
         configuration.keptCount = 0
@@ -177,8 +177,8 @@ import Testing
         #expect(ring.latest(10).trails.count == 1)
     }
 
-    /// A state directory that is away costs the receipts on disk, and nothing else.
-    @Test func aDiskThatFailsIsNoReasonNotToStart() throws {
+    /// A missing state directory only disables receipts on disk.
+    @Test func startsDespiteAnUnusableDirectory() throws {
         let (ring, writer) = ReceiptWriter.open(
             ReceiptConfiguration(), directory: "/nonexistent", choice: choice, thread: try thread(), log: log)
         #expect(writer == nil)

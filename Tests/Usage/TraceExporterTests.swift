@@ -17,8 +17,8 @@ struct TraceExporterTests {
         let exporter = try TraceExporter(
             TracingConfiguration(endpoint: "http://127.0.0.1:1"), of: NodeID(site: "a", node: "a1"), federation: "f"
         ) { _ in }
-        let whole = TraceExporter.maxQueuedSpans / 16
-        for _ in 0..<whole + 10 { exporter.take(trace(spans: 16)) }
+        let capacity = TraceExporter.maxQueuedSpans / 16
+        for _ in 0..<capacity + 10 { exporter.take(trace(spans: 16)) }
         var page = MetricsPage()
         exporter.addMetrics(to: &page)
         let lines = page.document.split(separator: "\n")
@@ -32,5 +32,5 @@ struct TraceExporterTests {
             ("http://h:4318", "http://h:4318/v1/traces"), ("http://h:4318/", "http://h:4318/v1/traces"),
             ("https://h/otlp/v1/traces", "https://h/otlp/v1/traces"),
         ])
-    func address(given: String, used: String) { #expect(TracingConfiguration(endpoint: given).url == used) }
+    func address(endpoint: String, url: String) { #expect(TracingConfiguration(endpoint: endpoint).url == url) }
 }

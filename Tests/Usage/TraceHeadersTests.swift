@@ -33,7 +33,7 @@ struct TraceHeadersTests {
     @Test("More lines than a few are refused")
     func limit() {
         let line = "a: 1\n"
-        #expect(throws: Never.self) { try read(String(repeating: line, count: TraceHeaders.linesAllowed)) }
-        #expect(throws: TrustError.self) { try read(String(repeating: line, count: TraceHeaders.linesAllowed + 1)) }
+        #expect(throws: Never.self) { try read(String(repeating: line, count: TraceHeaders.maxLines)) }
+        #expect(throws: TrustError.self) { try read(String(repeating: line, count: TraceHeaders.maxLines + 1)) }
     }
 }

@@ -1,5 +1,4 @@
 import Base
-import Routing
 import Storage
 
 /// A row of the table `accountGroups`.
@@ -42,7 +41,7 @@ struct AccountGroups {
     }
 
     /// Maximum number of groups that stay in memory between two writes.
-    static let latestLimit = 256
+    static let maxLatestGroups = 256
 
     private let me: String
     private var latest: [Latest] = []
@@ -85,7 +84,7 @@ struct AccountGroups {
             latest[index].unwritten = newest
         }
         for index in latest.indices { try write(index, database) }
-        if latest.count > Self.latestLimit { latest = [] }
+        if latest.count > Self.maxLatestGroups { latest = [] }
         return others
     }
 
@@ -283,27 +282,27 @@ struct AccountSums {
     private var sums: [Sum] = []
     private var indexByKey: [SumKey: Int] = [:]
     /// The most recently used key: consecutive records often share it.
-    private var last: (name: SumKey, sumIndex: Int)?
+    private var last: (key: SumKey, sumIndex: Int)?
 
     /// - Parameter isInRange: whether the record is within the queried time range; see `AccountTables.recent`.
     mutating func add(_ record: AccountGroup.Record, isInRange: Bool = true) {
         let row = record.row
-        let name = SumKey(
+        let key = SumKey(
             day: row.at / AccountTables.dayMilliseconds, isInRange: isInRange, scope: record.scope, model: row.model,
             user: row.user,
             subject: row.subject, formerInstitution: record.formerInstitution, key: row.key, project: row.project,
             entry: row.entry, server: row.server)
         let sumIndex: Int
-        if let last, last.name == name {
+        if let last, last.key == key {
             sumIndex = last.sumIndex
-        } else if let known = indexByKey[name] {
+        } else if let known = indexByKey[key] {
             sumIndex = known
         } else {
             sumIndex = sums.count
-            indexByKey[name] = sumIndex
+            indexByKey[key] = sumIndex
             sums.append(Sum(institution: record.formerInstitution ?? row.institution))
         }
-        last = (name, sumIndex)
+        last = (key, sumIndex)
         sums[sumIndex].requests += row.requests
         sums[sumIndex].failures += row.failures
         sums[sumIndex].inputTokens += row.inputTokens
@@ -316,20 +315,20 @@ struct AccountSums {
     func write(_ sql: String, _ database: borrowing Database) throws(StorageError) {
         guard !sums.isEmpty else { return }
         var insert = try database.statement(sql)
-        for (name, sumIndex) in indexByKey {
+        for (key, sumIndex) in indexByKey {
             let sum = sums[sumIndex]
-            try insert.bind(1, Int64(name.day))
-            try insert.bind(2, name.scope)
+            try insert.bind(1, Int64(key.day))
+            try insert.bind(2, key.scope)
             let texts = [
-                name.user, name.subject, sum.institution, name.key ?? "", name.project ?? "", name.model, name.entry,
-                name.server ?? "",
+                key.user, key.subject, sum.institution, key.key ?? "", key.project ?? "", key.model, key.entry,
+                key.server ?? "",
             ]
             for (index, text) in texts.enumerated() { try insert.bind(3 + index, text) }
             let numbers = [
                 sum.requests, sum.failures, sum.inputTokens, sum.outputTokens, sum.cachedTokens, sum.milliseconds,
             ]
             for (index, number) in numbers.enumerated() { try insert.bind(11 + index, Int64(number)) }
-            if sql == AccountTables.addRecent { try insert.bind(17, name.isInRange ? 1 : 0) }
+            if sql == AccountTables.addRecent { try insert.bind(17, key.isInRange ? 1 : 0) }
             try insert.run()
             insert.reset()
         }

@@ -13,7 +13,7 @@ struct AccountSpan: Sendable, Equatable {
         /// Any record up to the next span may be missing: the node kept running but could not write, or an earlier version wrote this span.
         case withLosses
         /// Clean shutdown: nothing is missing.
-        case inOrder
+        case cleanShutdown
         /// Requests that finished just before the node was killed may be missing. The span is extended at least every `extensionSeconds`, so the
         /// kill happened soon after `aliveAt`. The current span also has this value.
         case killed
@@ -60,7 +60,7 @@ struct AccountSpan: Sendable, Equatable {
     ) throws(StorageError) {
         var update = try database.statement("UPDATE spans SET aliveAt = ?1, isEnded = ?2 WHERE id = ?3")
         try update.bind(1, Int64(clamping: now))
-        try update.bind(2, (isEnd ? End.inOrder : .killed).rawValue)
+        try update.bind(2, (isEnd ? End.cleanShutdown : .killed).rawValue)
         try update.bind(3, id)
         try update.run()
     }

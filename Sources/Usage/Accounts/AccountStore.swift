@@ -1,4 +1,3 @@
-import Base
 import Routing
 import Storage
 
@@ -217,9 +216,9 @@ extension AccountStore {
     private static func rollUp(
         _ database: borrowing Database, where condition: String, by order: String
     ) throws(StorageError) -> Int {
-        let some = "id IN (SELECT id FROM accounts WHERE \(condition) ORDER BY \(order) LIMIT \(rollUpBatchSize))"
-        try database.execute(AccountTables.addAccounts(where: some))
-        try database.execute("DELETE FROM accounts WHERE \(some)")
+        let selection = "id IN (SELECT id FROM accounts WHERE \(condition) ORDER BY \(order) LIMIT \(rollUpBatchSize))"
+        try database.execute(AccountTables.addAccounts(where: selection))
+        try database.execute("DELETE FROM accounts WHERE \(selection)")
         return database.changes
     }
 
@@ -265,13 +264,6 @@ struct JobTime: Sendable, Equatable {
     /// Compute nodes used for this model; fractional if several models share a node.
     var nodes: Double
     var elapsedSeconds: Int
-
-    init(job: String, model: String, nodes: Double, elapsedSeconds: Int) {
-        self.job = job
-        self.model = model
-        self.nodes = nodes
-        self.elapsedSeconds = elapsedSeconds
-    }
 }
 
 /// Compute node time per model and day, which is apportioned among the model's users.
@@ -283,17 +275,17 @@ extension AccountStore {
     /// accounting began is not counted.
     ///
     /// - Parameter now: milliseconds since 1970.
-    func note(_ times: [JobTime], now: UInt64) throws(StorageError) {
+    func recordJobTimes(_ times: [JobTime], now: UInt64) throws(StorageError) {
         try database.transaction { (database) throws(StorageError) in
             let startedAt = UInt64(clamping: try database.integer("SELECT min(startedAt) FROM spans") ?? 0)
             let age = Int(clamping: now > startedAt ? (now - startedAt) / 1000 : 0)
-            for time in times { try Self.note(time, age: age, now: now, database) }
+            for time in times { try Self.recordJobTime(time, age: age, now: now, database) }
             let oldest = now > Self.jobRetentionMilliseconds ? now - Self.jobRetentionMilliseconds : 0
             try database.execute("DELETE FROM jobs WHERE seenAt < \(oldest)")
         }
     }
 
-    private static func note(
+    private static func recordJobTime(
         _ time: JobTime, age: Int, now: UInt64, _ database: borrowing Database
     ) throws(StorageError) {
         var find = try database.prepare("SELECT elapsedSeconds FROM jobs WHERE id = ?1 AND model = ?2")

@@ -71,7 +71,7 @@ enum AccountTables {
 
     /// The columns that totals are keyed by (besides the day), and the columns that are summed.
     private static let names = "scope, user, subject, institution, key, project, model, entry, server"
-    private static let nameless = "scope, '', '', institution, '', project, model, entry, server"
+    private static let anonymousNames = "scope, '', '', institution, '', project, model, entry, server"
     static let sums = "requests, failures, inputTokens, outputTokens, cachedTokens, milliseconds"
     private static let summed = sums.split(separator: ", ").map { "sum(\($0))" }.joined(separator: ", ")
     private static let added = sums.split(separator: ", ").map { "\($0) = \($0) + excluded.\($0)" }.joined(separator: ", ")
@@ -109,7 +109,7 @@ enum AccountTables {
     static func addAnonymized(where condition: String) -> String {
         """
         INSERT INTO totals(day, \(names), \(sums))
-        SELECT day, \(nameless), \(summed) FROM totals WHERE \(condition)
+        SELECT day, \(anonymousNames), \(summed) FROM totals WHERE \(condition)
         GROUP BY day, scope, institution, project, model, entry, server
         ON CONFLICT(day, \(names)) DO UPDATE SET \(added)
         """

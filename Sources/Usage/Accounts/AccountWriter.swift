@@ -22,7 +22,7 @@ package final class AccountWriter: Sendable {
 
     package static let fileName = "usage.db"
     /// Maximum number of queued records, about 30 MB of memory.
-    static let heldLimit = 65_536
+    static let maxQueuedRecords = 65_536
     static let retryMilliseconds = 500
     /// Minimum interval between log lines about the same failure.
     private static let logIntervalNanoseconds: UInt64 = 60_000_000_000
@@ -31,7 +31,7 @@ package final class AccountWriter: Sendable {
     let reader: UsageReader
     let log: @Sendable (LogLevel, String) -> Void
     private let journal: RequestJournal
-    private let queue = WriteQueue<RequestRecord>(limit: heldLimit)
+    private let queue = WriteQueue<RequestRecord>(limit: maxQueuedRecords)
     private let failureState = Locked(FailureState())
 
     /// - Parameters:
@@ -46,8 +46,8 @@ package final class AccountWriter: Sendable {
     ) throws(StorageError) {
         let path = directory + "/" + Self.fileName
         let opened = try AccountStore.open(path, me: me, thread: thread, limits: limits, now: Self.now)
-        if let aside = opened.damagedFile {
-            log(.error, "the accounts database was damaged; it was set aside as \(aside) and a new one was created")
+        if let damagedFile = opened.damagedFile {
+            log(.error, "the accounts database was damaged; it was set aside as \(damagedFile) and a new one was created")
         }
         store = opened.store
         let readers = StorageThread()
@@ -55,13 +55,13 @@ package final class AccountWriter: Sendable {
         reader = try UsageReader(path, thread: readers)
         self.log = log
         self.journal = journal
-        journal.addReader { [self] in take($0, lost: $1) }
+        journal.addReader { [self] in enqueue($0, lost: $1) }
     }
 
     /// Milliseconds since 1970.
     static var now: UInt64 { mesh_realtime_ns() / 1_000_000 }
 
-    private func take(_ records: [RequestRecord], lost: Int) {
+    private func enqueue(_ records: [RequestRecord], lost: Int) {
         if queue.put(records, lost: lost) { Task { await write() } }
     }
 
@@ -91,15 +91,15 @@ package final class AccountWriter: Sendable {
     /// - Returns: whether there was a group.
     private func writeGroup(_ store: isolated AccountStore) throws(StorageError) -> Bool {
         guard let (records, isAll, dropped) = queue.first() else { return false }
-        let noted = failureState.withLock { $0.dropped }
-        let change: AccountSpan.Change = !isAll ? .none : dropped > noted ? .begin : .extend
+        let recordedDrops = failureState.withLock { $0.dropped }
+        let change: AccountSpan.Change = !isAll ? .none : dropped > recordedDrops ? .begin : .extend
         var labels = LabelMemo<AccountEntry.Labels>()
         try store.save(entries: records.map { AccountEntry($0, &labels) }, now: Self.now, change)
-        wrote(change == .begin ? dropped : noted)
+        didWrite(change == .begin ? dropped : recordedDrops)
         return true
     }
 
-    private func wrote(_ dropped: UInt64) {
+    private func didWrite(_ dropped: UInt64) {
         queue.wrote()
         let wasFailing = failureState.withLock { failureState in
             failureState.dropped = dropped
@@ -121,7 +121,7 @@ package final class AccountWriter: Sendable {
         log(
             .error,
             "accounts cannot be written: \(error.message). Requests are still served; the accounts of \(held) are held in memory, where "
-                + "there is room for \(Self.heldLimit)" + (dropped > 0 ? "; those of \(dropped) are lost" : ""))
+                + "there is room for \(Self.maxQueuedRecords)" + (dropped > 0 ? "; those of \(dropped) are lost" : ""))
     }
 
     // MARK: Metrics
@@ -188,7 +188,7 @@ extension AccountWriter {
         let times = jobs.map {
             JobTime(job: $0.id, model: $0.model, nodes: $0.nodes, elapsedSeconds: $0.elapsedSeconds)
         }
-        Task { try? await store.note(times, now: Self.now) }
+        Task { try? await store.recordJobTimes(times, now: Self.now) }
     }
 
     /// Flushes the accounts at shutdown.
@@ -201,12 +201,12 @@ extension AccountWriter {
     /// Time for a request to finish after its client has the response.
     private static let completionMilliseconds = 20
 
-    func sums(_ question: UsageQuery) async throws(StorageError) -> [UsageSum] {
+    func sums(_ query: UsageQuery) async throws(StorageError) -> [UsageSum] {
         // Wait, so that a client that has its response finds it in the sums.
         try? await Task.sleep(for: .milliseconds(Self.completionMilliseconds))
         // Incomplete sums are better than an error.
         try? await settle()
-        return try await reader.sums(question)
+        return try await reader.sums(query)
     }
 
     /// The rows of one request.
@@ -215,10 +215,6 @@ extension AccountWriter {
         try? await settle()
         return try await reader.rows(of: requestID)
     }
-
-    func disputes(limit: Int) async throws(StorageError) -> [AccountDispute] { try await store.disputes(limit: limit) }
-
-    func statements(limit: Int) async throws(StorageError) -> [UsageStatement] { try await store.statements(limit: limit) }
 }
 
 extension AccountWriter: PersonalStore {

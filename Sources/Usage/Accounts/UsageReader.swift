@@ -44,18 +44,18 @@ actor UsageReader {
     private static func sums(_ query: UsageQuery, _ database: borrowing Database) throws(StorageError) -> [UsageSum] {
         let day = AccountTables.dayMilliseconds
         let columns = "user, institution, key, project, model, server, peer, \(AccountTables.sums)"
-        let own = query.owner == nil ? "" : "AND user = ?4 AND subject = ?5"
+        let ownerFilter = query.owner == nil ? "" : "AND user = ?4 AND subject = ?5"
         let numbers = (1...query.by.count).map { "\($0)" }.joined(separator: ", ")
         let isTimed =
             query.scope == .served ? try database.integer("SELECT 1 FROM nodeTimes LIMIT 1") != nil : false
         var rows = try database.prepare(
             """
             WITH used AS (
-                SELECT at / \(day) AS day, \(columns) FROM accounts WHERE at >= ?1 AND at < ?2 AND scope & ?3 \(own)
+                SELECT at / \(day) AS day, \(columns) FROM accounts WHERE at >= ?1 AND at < ?2 AND scope & ?3 \(ownerFilter)
                 UNION ALL
-                SELECT day, \(columns) FROM totals WHERE day >= ?1 / \(day) AND day <= (?2 - 1) / \(day) AND scope & ?3 \(own)
+                SELECT day, \(columns) FROM totals WHERE day >= ?1 / \(day) AND day <= (?2 - 1) / \(day) AND scope & ?3 \(ownerFilter)
                 UNION ALL
-                SELECT day, \(columns) FROM recent WHERE isAsked AND scope & ?3 \(own))
+                SELECT day, \(columns) FROM recent WHERE isAsked AND scope & ?3 \(ownerFilter))
                 \(isTimed ? Self.paces : "")
             SELECT \(query.by.map(\.expression).joined(separator: ", ")), sum(requests), sum(failures),
                 sum(inputTokens), sum(outputTokens), sum(cachedTokens), \(isTimed ? "sum(milliseconds * pace)" : "NULL")

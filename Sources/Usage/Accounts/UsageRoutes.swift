@@ -35,76 +35,76 @@ extension UsageCapability {
 
     /// `GET /mesh/usage?by=user,model&scope=entered|served&since=T&until=T&limit=N&offset=N`: usage according to this node's accounts.
     func showUsage(_ call: HTTPCall) async throws(APIError) {
-        var question = try usageQuestion(call.exchange, by: [.user])
+        var query = try usageQuery(call.exchange, by: [.user])
         if let text = call.exchange.query("scope") {
             guard let scope = AccountScope(rawValue: text) else {
-                throw invalidUsage("scope", AccountScope.allCases.map(\.rawValue).joined(separator: ", "))
+                throw invalid("scope", AccountScope.allCases.map(\.rawValue).joined(separator: ", "))
             }
-            question.scope = scope
+            query.scope = scope
         }
-        try await answer(call, question)
+        try await respond(call, query)
     }
 
     /// `GET /v1/usage`: the caller's own usage at this node.
     func showOwnUsage(_ call: HTTPCall) async throws(APIError) {
-        var question = try usageQuestion(call.exchange, by: [.model, .day])
+        var query = try usageQuery(call.exchange, by: [.model, .day])
         guard let identity = call.caller?.user.identity else { return }
-        question.owner = ResourceOwner(subject: identity.subject, username: identity.username)
-        try await answer(call, question)
+        query.owner = ResourceOwner(subject: identity.subject, username: identity.username)
+        try await respond(call, query)
     }
 
     /// The allowed number of rows in one response.
-    static let usageRowsAllowed = 1...10_000
+    static let usageLimitRange = 1...10_000
 
-    private func usageQuestion(
+    private func usageQuery(
         _ exchange: HTTPExchange, by defaultParts: [UsageQuery.Part]
     ) throws(APIError) -> UsageQuery {
-        var question = UsageQuery(by: defaultParts)
+        var query = UsageQuery(by: defaultParts)
         if let text = exchange.query("by") {
             let parts = text.split(separator: ",", omittingEmptySubsequences: false).map {
                 UsageQuery.Part(rawValue: String($0))
             }
             let known = parts.compactMap(\.self)
             guard known.count == parts.count, Set(known).count == known.count else {
-                throw invalidUsage(
+                throw invalid(
                     "by",
                     "one or more of \(UsageQuery.Part.allCases.map(\.rawValue).joined(separator: ", ")), separated by commas"
                 )
             }
-            question.by = known
+            query.by = known
         }
-        if let since = try moment("since", exchange) { question.since = since }
-        if let until = try moment("until", exchange) { question.until = until }
-        question.limit = try number("limit", Self.usageRowsAllowed, exchange) ?? question.limit
-        question.offset = try number("offset", 0...1_000_000_000, exchange) ?? 0
-        return question
+        if let since = try parseTime("since", exchange) { query.since = since }
+        if let until = try parseTime("until", exchange) { query.until = until }
+        query.limit = try number("limit", Self.usageLimitRange, exchange) ?? query.limit
+        query.offset = try number("offset", 0...1_000_000_000, exchange) ?? 0
+        return query
     }
 
-    private func moment(_ name: String, _ exchange: HTTPExchange) throws(APIError) -> UInt64? {
+    private func parseTime(_ name: String, _ exchange: HTTPExchange) throws(APIError) -> UInt64? {
         guard let text = exchange.query(name) else { return nil }
-        guard let moment = Timestamp.milliseconds(text + "T00:00:00Z") ?? Self.moment(text, nowSeconds: wallSeconds())
+        guard let moment = Timestamp.milliseconds(text + "T00:00:00Z") ?? Self.parseTime(text, nowSeconds: wallSeconds())
         else {
-            throw invalidUsage(
+            throw invalid(
                 name, "a day such as 2026-12-01, a time such as 2026-12-01T14:00:00Z, or how long ago: 90s, 30m, 24h, 7d")
         }
         return moment
     }
 
-    package func number(_ name: String, _ allowed: ClosedRange<Int>, _ exchange: HTTPExchange) throws(APIError) -> Int? {
+    private func number(_ name: String, _ allowed: ClosedRange<Int>, _ exchange: HTTPExchange) throws(APIError) -> Int? {
         guard let text = exchange.query(name) else { return nil }
         guard let number = Int(text), allowed.contains(number) else {
-            throw invalidUsage(name, "a number from \(allowed.lowerBound) to \(allowed.upperBound)")
+            throw invalid(name, "a number from \(allowed.lowerBound) to \(allowed.upperBound)")
         }
         return number
     }
 
-    private func answer(_ call: HTTPCall, _ question: UsageQuery) async throws(APIError) {
+    private func respond(_ call: HTTPCall, _ query: UsageQuery) async throws(APIError) {
         // Fetch one extra row to detect whether there are more.
-        var wanted = question
-        wanted.limit += 1
-        let sums = try await queryAccounts { (usage) throws(StorageError) in try await usage.sums(wanted) }
+        var extended = query
+        extended.limit += 1
+        let sums = try await queryAccounts { (usage) throws(StorageError) in try await usage.sums(extended) }
         // Encode off the event loops: there may be thousands of rows.
-        await call.json(await Task.detached { Self.written(sums, question) }.value)
+        await call.json(await Task.detached { Self.json(sums, query) }.value)
     }
 
     /// Runs a query against this node's accounts.
@@ -121,28 +121,19 @@ extension UsageCapability {
         }
     }
 
-    private static func written(_ sums: [UsageSum], _ question: UsageQuery) -> String {
+    private static func json(_ sums: [UsageSum], _ query: UsageQuery) -> String {
         JSONWriter.object { root in
-            root.key("rows")
-            root.array { rows in
-                for sum in sums.prefix(question.limit) {
-                    rows.object { row in
-                        for (part, name) in zip(question.by, sum.names) { row.field(part.rawValue, name) }
-                        row.field("requests", sum.requests)
-                        row.field("failures", sum.failures)
-                        row.field("inputTokens", sum.inputTokens)
-                        row.field("outputTokens", sum.outputTokens)
-                        row.field("cachedTokens", sum.cachedTokens)
-                        row.field("nodeHours", sum.nodeHours)
-                    }
-                }
+            root.objects("rows", sums.prefix(query.limit)) { row, sum in
+                for (part, name) in zip(query.by, sum.names) { row.field(part.rawValue, name) }
+                row.field("requests", sum.requests)
+                row.field("failures", sum.failures)
+                row.field("inputTokens", sum.inputTokens)
+                row.field("outputTokens", sum.outputTokens)
+                row.field("cachedTokens", sum.cachedTokens)
+                row.field("nodeHours", sum.nodeHours)
             }
-            root.field("more", sums.count > question.limit)
+            root.field("more", sums.count > query.limit)
         }
-    }
-
-    private func invalidUsage(_ parameter: String, _ allowed: String) -> APIError {
-        APIError(400, code: "invalid_parameter", parameter: parameter, "\(parameter) takes \(allowed)")
     }
 }
 
@@ -150,25 +141,21 @@ extension UsageCapability {
 extension UsageCapability {
     /// `GET /mesh/usage/disputes?limit=N`: requests on which two nodes do not agree.
     func showDisputes(_ call: HTTPCall) async throws(APIError) {
-        let limit = try number("limit", Self.usageRowsAllowed, call.exchange) ?? 1000
-        let disputes = try await queryAccounts { (usage) throws(StorageError) in try await usage.disputes(limit: limit) }
+        let limit = try number("limit", Self.usageLimitRange, call.exchange) ?? 1000
+        let disputes = try await queryAccounts { (usage) throws(StorageError) in try await usage.store.disputes(limit: limit)
+        }
         await call.json(
             JSONWriter.object { root in
-                root.key("disputes")
-                root.array { list in
-                    for dispute in disputes {
-                        list.object { item in
-                            item.field("foundAt", Timestamp.text(milliseconds: dispute.foundAt))
-                            item.field("at", Timestamp.text(milliseconds: dispute.at))
-                            item.field("requestId", dispute.requestID)
-                            item.field("model", dispute.model)
-                            item.field("entry", dispute.entry)
-                            item.field("server", dispute.server)
-                            item.field("reason", dispute.reason.rawValue)
-                            Self.write(dispute.ours, as: "ours", &item)
-                            Self.write(dispute.theirs, as: "theirs", &item)
-                        }
-                    }
+                root.objects("disputes", disputes) { item, dispute in
+                    item.field("foundAt", Timestamp.text(milliseconds: dispute.foundAt))
+                    item.field("at", Timestamp.text(milliseconds: dispute.at))
+                    item.field("requestId", dispute.requestID)
+                    item.field("model", dispute.model)
+                    item.field("entry", dispute.entry)
+                    item.field("server", dispute.server)
+                    item.field("reason", dispute.reason.rawValue)
+                    Self.write(dispute.ours, as: "ours", &item)
+                    Self.write(dispute.theirs, as: "theirs", &item)
                 }
             })
     }
@@ -184,23 +171,20 @@ extension UsageCapability {
 
     /// `GET /mesh/usage/statements?limit=N`: other nodes' signed statements of the usage between them and this node.
     func showStatements(_ call: HTTPCall) async throws(APIError) {
-        let limit = try number("limit", Self.usageRowsAllowed, call.exchange) ?? 1000
-        let statements = try await queryAccounts { (usage) throws(StorageError) in try await usage.statements(limit: limit) }
+        let limit = try number("limit", Self.usageLimitRange, call.exchange) ?? 1000
+        let statements = try await queryAccounts { (usage) throws(StorageError) in
+            try await usage.store.statements(limit: limit)
+        }
         await call.json(
             JSONWriter.object { root in
-                root.key("statements")
-                root.array { list in
-                    for statement in statements {
-                        list.object { item in
-                            item.field("at", Timestamp.text(milliseconds: statement.at))
-                            item.field("peer", statement.peer)
-                            item.field("requests", statement.requests)
-                            item.field("inputTokens", statement.inputTokens)
-                            item.field("outputTokens", statement.outputTokens)
-                            item.field("cachedTokens", statement.cachedTokens)
-                            item.field("jws", statement.jws)
-                        }
-                    }
+                root.objects("statements", statements) { item, statement in
+                    item.field("at", Timestamp.text(milliseconds: statement.at))
+                    item.field("peer", statement.peer)
+                    item.field("requests", statement.requests)
+                    item.field("inputTokens", statement.inputTokens)
+                    item.field("outputTokens", statement.outputTokens)
+                    item.field("cachedTokens", statement.cachedTokens)
+                    item.field("jws", statement.jws)
                 }
             })
     }
@@ -245,13 +229,13 @@ extension [OperationDescription.Parameter] {
         .init(name: "by", text: "the dimensions to group by, separated by commas", schema: .pattern(usageParts)),
         .init(name: "since", text: "a day such as `2026-12-01`, a time, or how long ago: `90s`, `30m`, `24h`, `7d`"),
         .init(name: "until", text: "same format as `since`; exclusive"),
-        .init(name: "limit", text: "maximum number of rows; default 1000", schema: .count(UsageCapability.usageRowsAllowed)),
+        .init(name: "limit", text: "maximum number of rows; default 1000", schema: .count(UsageCapability.usageLimitRange)),
         .init(name: "offset", text: "number of rows to skip", schema: .count(0...1_000_000_000)),
     ]
 
     static let usageLimit: Self = [
         .init(
-            name: "limit", text: "maximum number of entries; default 1000", schema: .count(UsageCapability.usageRowsAllowed))
+            name: "limit", text: "maximum number of entries; default 1000", schema: .count(UsageCapability.usageLimitRange))
     ]
 
     private static let usageParts = {

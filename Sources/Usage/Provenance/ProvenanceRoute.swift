@@ -19,17 +19,12 @@ extension UsageCapability {
             throw APIError(
                 404, code: "provenance_disabled", "this node does not store the data needed for provenance records")
         }
-        let id = String(call.path.dropFirst("/v1/provenance/".count))
-        guard (1...64).contains(id.utf8.count), id.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
-            throw APIError(
-                400, code: "invalid_parameter", parameter: "id",
-                "invalid id: expected the X-Request-Id of a response")
-        }
+        let id = try pathID(call, after: "/v1/provenance/", "invalid id: expected the X-Request-Id of a response")
         let requester: String?
         do throws(ProvenanceFailure) { requester = try await signer.requester(of: id) } catch { throw APIError(error) }
         guard let requester else {
             throw APIError(
-                .none(
+                .notFound(
                     "\(api.entry) has no record of an answered request \(id): ask the node named in the response's X-Mesh-Entry, which keeps it "
                         + "for a while"))
         }
@@ -46,16 +41,16 @@ extension UsageCapability {
 
 extension APIError {
     /// The `Retry-After` for an unreachable site, in seconds.
-    private static let awaySeconds = 30
+    private static let unreachableRetrySeconds = 30
 
     fileprivate init(_ failure: ProvenanceFailure) {
         switch failure {
-        case .away(let site):
+        case .unreachable(let site):
             self.init(
                 503, type: "server_error", code: "site_away",
                 "site \(site), which ran the request and signs its record, is currently unreachable",
-                retryAfterSeconds: Self.awaySeconds)
-        case .none(let why): self.init(404, code: "provenance_not_found", parameter: "id", why)
+                retryAfterSeconds: Self.unreachableRetrySeconds)
+        case .notFound(let reason): self.init(404, code: "provenance_not_found", parameter: "id", reason)
         case .unavailable:
             self.init(
                 503, type: "server_error", code: "storage_unavailable", "provenance records are temporarily unavailable",

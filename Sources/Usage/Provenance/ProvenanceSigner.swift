@@ -1,4 +1,3 @@
-import API
 import CLinux
 import Gossip
 import Host
@@ -40,12 +39,12 @@ package struct ProvenanceSigner {
 
     func signedRecord(of requestID: String) async throws(ProvenanceFailure) -> String {
         guard let row = try await find(requestID, entry: writer.me) else {
-            throw .none("\(writer.me) no longer has a record of the request \(requestID)")
+            throw .notFound("\(writer.me) no longer has a record of the request \(requestID)")
         }
         var parts: [String] = []
         for name in row.nodes ?? ["\(writer.me)"] {
             if name != "\(writer.me)" {
-                parts.append(try await ask(name, for: requestID))
+                parts.append(try await fetchRecord(name, for: requestID))
             } else if let record = row.recordText {
                 parts.append(try sign(record))
             }
@@ -75,24 +74,24 @@ package struct ProvenanceSigner {
     /// Fetches a signed record from another node.
     ///
     /// - Parameter name: the node that ran the request, or part of it.
-    private func ask(_ name: String, for requestID: String) async throws(ProvenanceFailure) -> String {
+    private func fetchRecord(_ name: String, for requestID: String) async throws(ProvenanceFailure) -> String {
         let site = String(name.prefix { $0 != "/" })
         guard !site.contains(":") else {
-            throw .none("site \(site) ran the request and signs records only for nodes of its own federation")
+            throw .notFound("site \(site) ran the request and signs records only for nodes of its own federation")
         }
         guard let node = router.view.mesh.nodes.first(where: { "\($0.id)" == name }), let address = node.identity?.mesh,
             node.state == .alive || node.state == .suspect
-        else { throw .away(site: site) }
-        let answer: BufferedHTTPResponse
+        else { throw .unreachable(site: site) }
+        let response: BufferedHTTPResponse
         do throws(TransportError) {
-            answer = try await mesh.post(
+            response = try await mesh.post(
                 Self.path, to: node.id, at: address, fields: [("Content-Type", "text/plain")], body: Array(requestID.utf8),
                 limit: SignedRecord.bytes, seconds: Self.queryTimeoutSeconds)
-        } catch { throw .away(site: site) }
-        switch answer.status {
-        case 200: return String(decoding: answer.body, as: UTF8.self)
-        case 404: throw .none("site \(site), which ran the request, has no record of it; the record may have expired")
-        default: throw .away(site: site)
+        } catch { throw .unreachable(site: site) }
+        switch response.status {
+        case 200: return String(decoding: response.body, as: UTF8.self)
+        case 404: throw .notFound("site \(site), which ran the request, has no record of it; the record may have expired")
+        default: throw .unreachable(site: site)
         }
     }
 }
@@ -100,26 +99,9 @@ package struct ProvenanceSigner {
 /// Why a record is unavailable, permanently or for now.
 enum ProvenanceFailure: Error, Sendable, Equatable {
     /// The node that ran the request, at this site, is unreachable.
-    case away(site: String)
+    case unreachable(site: String)
     /// No record exists. The string explains why to the user.
-    case none(String)
+    case notFound(String)
     /// This node cannot read its stored data, or cannot sign.
     case unavailable
-}
-
-/// A node's receipts in memory and on disk, as a store of personal data.
-struct ReceiptHistory: PersonalStore {
-    let ring: ReceiptRing
-    let writer: ReceiptWriter?
-
-    var storeName: String { "receipts" }
-
-    func purge(user: String) async throws -> Int {
-        var ids = Set(ring.purge(user: user))
-        if let writer {
-            await writer.flush()
-            ids.formUnion(try await writer.store.purge(user: user))
-        }
-        return ids.count
-    }
 }

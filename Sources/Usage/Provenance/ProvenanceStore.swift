@@ -42,19 +42,6 @@ actor ProvenanceStore {
         var record: Record?
         /// For a request that arrived here and was served at least partly elsewhere: all nodes that contributed to the response, in order.
         var nodes: [String]?
-
-        init(
-            id: RequestID, entry: String, at: UInt64, user: String, subject: String, record: Record? = nil,
-            nodes: [String]? = nil
-        ) {
-            self.id = id
-            self.entry = entry
-            self.at = at
-            self.user = user
-            self.subject = subject
-            self.record = record
-            self.nodes = nodes
-        }
     }
 
     /// Schema version 1 has one row per request in `requests`. Those rows are still read until they expire.
@@ -101,21 +88,21 @@ actor ProvenanceStore {
     ///
     /// - Parameters:
     ///   - rows: produces the rows on the storage thread, so that the next lookup finds them; nil if there are no more.
-    ///   - ended: called before any other lookup can run, with nil on success or with the error.
+    ///   - onFinished: called before any other lookup can run, with nil on success or with the error.
     ///   - now: milliseconds since 1970.
     /// - Returns: whether there may be more rows.
     @discardableResult
     func save(
-        _ rows: @Sendable () -> [Row]?, ended: @Sendable (StorageError?) -> Void = { _ in }, now: UInt64
+        _ rows: @Sendable () -> [Row]?, onFinished: @Sendable (StorageError?) -> Void = { _ in }, now: UInt64
     ) throws(StorageError) -> Bool {
         guard let rows = rows() else { return false }
         do throws(StorageError) {
             if !rows.isEmpty { try write(rows, now: now) }
         } catch {
-            ended(error)
+            onFinished(error)
             throw error
         }
-        ended(nil)
+        onFinished(nil)
         return true
     }
 
@@ -193,21 +180,21 @@ actor ProvenanceStore {
     /// - Parameter entry: the entry node.
     func find(requestID: String, entry: String) throws(StorageError) -> Row? {
         let id = RequestID(requestID)
-        var found = try findOld(requestID: requestID, entry: entry)
+        var found = try findLegacy(requestID: requestID, entry: entry)
         var places = try database.prepare("SELECT groupId FROM places WHERE key = ?1 ORDER BY groupId")
         try places.bind(1, Row.key(of: id))
         while try places.step() {
             let rows = try Self.rows(of: places.integer(0), database)
             // Skip the rows of a group that are already beyond the count limit.
-            let tooMany = newest - Int64(max(0, limits.count)) - places.integer(0) + Int64(rows.count)
-            for row in rows.dropFirst(Int(clamping: max(0, tooMany))) where row.id == id && row.entry == entry {
-                found = found?.joined(with: row) ?? row
+            let excess = newest - Int64(max(0, limits.count)) - places.integer(0) + Int64(rows.count)
+            for row in rows.dropFirst(Int(clamping: max(0, excess))) where row.id == id && row.entry == entry {
+                found = found?.merged(with: row) ?? row
             }
         }
         return found
     }
 
-    private func findOld(requestID: String, entry: String) throws(StorageError) -> Row? {
+    private func findLegacy(requestID: String, entry: String) throws(StorageError) -> Row? {
         var row = try database.prepare(
             "SELECT at, user, subject, record, nodes FROM requests WHERE requestId = ?1 AND entry = ?2")
         try row.bind(1, requestID)
@@ -253,11 +240,11 @@ actor ProvenanceStore {
 
 extension ProvenanceStore.Row {
     /// Merges this row with a later partial row of the same request.
-    fileprivate func joined(with later: ProvenanceStore.Row) -> ProvenanceStore.Row {
-        var whole = self
-        whole.record = later.record ?? record
-        whole.nodes = later.nodes ?? nodes
-        return whole
+    fileprivate func merged(with later: ProvenanceStore.Row) -> ProvenanceStore.Row {
+        var row = self
+        row.record = later.record ?? record
+        row.nodes = later.nodes ?? nodes
+        return row
     }
 }
 

@@ -10,8 +10,8 @@ import Synchronization
 package final class ProvenanceWriter: Sendable {
     package static let fileName = "provenance.db"
     /// Maximum number of queued records, about 30 MB. Records beyond it are dropped, so a slow disk never slows down requests.
-    static let heldLimit = 16_384
-    private static let gatherMilliseconds = 200
+    static let maxQueuedRecords = 16_384
+    private static let batchDelayMilliseconds = 200
     private static let recordsPerWrite = 4096
     /// Interval between write attempts while the disk is full or failing.
     private static let retrySeconds = 5
@@ -23,7 +23,7 @@ package final class ProvenanceWriter: Sendable {
     let me: NodeID
     private let log: @Sendable (String) -> Void
     private let journal: RequestJournal
-    private let queue = WriteQueue<RequestRecord>(limit: heldLimit)
+    private let queue = WriteQueue<RequestRecord>(limit: maxQueuedRecords)
     /// Number of queued groups in the current write.
     private let groupsInWrite = Atomic<Int>(0)
 
@@ -37,32 +37,32 @@ package final class ProvenanceWriter: Sendable {
         log: @escaping @Sendable (String) -> Void
     ) throws(StorageError) {
         let opened = try ProvenanceStore.open(path, thread: thread, limits: limits, now: Self.now)
-        if let aside = opened.damagedFile {
-            log("the provenance database was damaged; it is set aside as \(aside)")
+        if let damagedFile = opened.damagedFile {
+            log("the provenance database was damaged; it is set aside as \(damagedFile)")
         }
         store = opened.store
         self.federation = federation
         self.me = me
         self.log = log
         self.journal = journal
-        journal.addReader { [self] records, _ in take(records) }
+        journal.addReader { [self] records, _ in enqueue(records) }
     }
 
     /// Milliseconds since 1970.
     private static var now: UInt64 { mesh_realtime_ns() / 1_000_000 }
 
-    private func take(_ records: [RequestRecord]) {
-        let begins = queue.put(records)
+    private func enqueue(_ records: [RequestRecord]) {
+        let shouldStartWriter = queue.put(records)
         if queue.takeDropped() > 0 {
             log("the provenance write queue is full: some records are dropped")
         }
-        if begins { Task { await gather() } }
+        if shouldStartWriter { Task { await writeUntilEmpty() } }
     }
 
-    private func gather() async {
+    private func writeUntilEmpty() async {
         repeat {
             // A lookup does not wait for this, so many records can share a write.
-            try? await Task.sleep(for: .milliseconds(Self.gatherMilliseconds))
+            try? await Task.sleep(for: .milliseconds(Self.batchDelayMilliseconds))
             while await !write() { try? await Task.sleep(for: .seconds(Self.retrySeconds)) }
         } while !queue.stopIfEmpty()
     }
@@ -76,7 +76,7 @@ package final class ProvenanceWriter: Sendable {
     /// - Returns: false if the disk is full or failing. The records then stay queued for a retry.
     private func write() async -> Bool {
         do throws(StorageError) {
-            while try await store.save({ self.next() }, ended: { self.ended($0) }, now: Self.now) {}
+            while try await store.save({ self.next() }, onFinished: { self.finishWrite($0) }, now: Self.now) {}
             return true
         } catch {
             guard !error.isTransient else {
@@ -88,7 +88,7 @@ package final class ProvenanceWriter: Sendable {
         }
     }
 
-    /// The rows to write next; nil if the queue is empty. `next` and `ended` run on the storage thread, one write after the other.
+    /// The rows to write next; nil if the queue is empty. `next` and `finishWrite` run on the storage thread, one write after the other.
     private func next() -> [ProvenanceStore.Row]? {
         let groups = queue.first(about: Self.recordsPerWrite)
         groupsInWrite.store(groups.count, ordering: .relaxed)
@@ -111,7 +111,7 @@ package final class ProvenanceWriter: Sendable {
     }
 
     /// Dequeues the records that were written or have failed permanently.
-    private func ended(_ error: StorageError?) {
+    private func finishWrite(_ error: StorageError?) {
         if error?.isTransient != true { queue.wrote(groups: groupsInWrite.load(ordering: .relaxed)) }
     }
 
@@ -119,16 +119,16 @@ package final class ProvenanceWriter: Sendable {
     private func template(_ labels: borrowing RequestLabels) -> ProvenanceStore.Row? {
         let labels = copy labels
         let text = RecordText(federation: federation, node: me)
-        let isAlone = labels.server == me && labels.earlierServers.isEmpty
-        let nodes = labels.entry == me && !isAlone ? labels.servingNodes(me: me) : []
-        let isOfOthers = nodes.contains { $0 != me }
-        guard labels.run != nil || isOfOthers else { return nil }
+        let ranOnlyHere = labels.server == me && labels.earlierServers.isEmpty
+        let nodes = labels.entry == me && !ranOnlyHere ? labels.servingNodes(me: me) : []
+        let involvesOthers = nodes.contains { $0 != me }
+        guard labels.run != nil || involvesOthers else { return nil }
         return ProvenanceStore.Row(
             id: .empty, entry: labels.entry.description, at: 0, user: labels.user, subject: labels.subject,
             record: labels.run.map {
                 .parts(shared: text.sharedMembers(of: labels, $0), inputTokens: nil, outputTokens: nil)
             },
-            nodes: isOfOthers ? nodes.map(\.description) : nil)
+            nodes: involvesOthers ? nodes.map(\.description) : nil)
     }
 
     /// Looks up a request by its id and entry node. Returns nil if it is unknown.

@@ -38,19 +38,15 @@ extension UsageCapability {
             older.below = oldest
             do throws(StorageError) {
                 texts += try await store.list(older, limit: limit - texts.count)
-            } catch { throw unreadable(error) }
+            } catch { throw storageUnavailable(error) }
         }
         await call.json(#"{"receipts":[\#(texts.joined(separator: ","))]}"#)
     }
 
     /// `GET /mesh/receipts/ID`: a full receipt, by its own ID or its request's.
     func showReceipt(_ call: HTTPCall) async throws(APIError) {
-        let name = String(call.path.dropFirst("/mesh/receipts/".count))
-        guard (1...64).contains(name.utf8.count), name.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
-            throw APIError(
-                400, code: "invalid_parameter", parameter: "id",
-                "invalid id: expected a receipt's id or a request's X-Request-Id")
-        }
+        let name = try pathID(
+            call, after: "/mesh/receipts/", "invalid id: expected a receipt's id or a request's X-Request-Id")
         let id = UInt64(name)
         if let trail = id.flatMap({ router.receipts.find(id: $0) }) ?? router.receipts.find(requestID: name) {
             guard let text = await encoded([trail], whole: true).first else { throw APIError(unwritable: "the receipt") }
@@ -61,7 +57,7 @@ extension UsageCapability {
             do throws(StorageError) {
                 if let id { storedJSON = try await store.find(id: id) }
                 if storedJSON == nil { storedJSON = try await store.find(requestID: name) }
-            } catch { throw unreadable(error) }
+            } catch { throw storageUnavailable(error) }
         }
         guard let storedJSON else {
             throw APIError(
@@ -72,6 +68,17 @@ extension UsageCapability {
         await call.json(storedJSON)
     }
 
+    /// The ID that follows `prefix` in the path.
+    ///
+    /// - Throws: 400 with `message` unless it is 1 to 64 printable ASCII characters.
+    func pathID(_ call: HTTPCall, after prefix: String, _ message: String) throws(APIError) -> String {
+        let id = String(call.path.dropFirst(prefix.count))
+        guard (1...64).contains(id.utf8.count), id.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
+            throw .invalidParameter("id", message)
+        }
+        return id
+    }
+
     /// Encodes receipts off the event loops: a thousand receipts of fifty candidates take half a second.
     private func encoded(_ trails: [ReceiptTrail], whole: Bool) async -> [String] {
         let choice = router.choice
@@ -79,13 +86,13 @@ extension UsageCapability {
     }
 
     /// Maximum number of receipts in one response.
-    private static let receiptLimit = 1000
+    private static let maxReceipts = 1000
 
     private func receiptFilter(_ exchange: HTTPExchange) throws(APIError) -> (ReceiptStore.Filter, limit: Int) {
         var limit = 50
         if let text = exchange.query("limit") {
-            guard let number = Int(text), (1...Self.receiptLimit).contains(number) else {
-                throw invalid("limit", "a number from 1 to \(Self.receiptLimit)")
+            guard let number = Int(text), (1...Self.maxReceipts).contains(number) else {
+                throw invalid("limit", "a number from 1 to \(Self.maxReceipts)")
             }
             limit = number
         }
@@ -110,7 +117,7 @@ extension UsageCapability {
             }
         }
         if let text = exchange.query("since") {
-            guard let since = Self.moment(text, nowSeconds: wallSeconds()) else {
+            guard let since = Self.parseTime(text, nowSeconds: wallSeconds()) else {
                 throw invalid("since", "a time such as 2026-11-25T14:00:00Z, or how long ago: 90s, 30m, 24h, 7d")
             }
             filter.since = since
@@ -119,7 +126,7 @@ extension UsageCapability {
     }
 
     /// Parses a timestamp or an age such as `30m` into Unix time in milliseconds.
-    static func moment(_ text: String, nowSeconds: UInt64) -> UInt64? {
+    static func parseTime(_ text: String, nowSeconds: UInt64) -> UInt64? {
         if let moment = Timestamp.milliseconds(text) { return moment }
         let units: [Character: UInt64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
         guard let unit = text.last.flatMap({ units[$0] }), let count = UInt64(text.dropLast()), count <= 1 << 32,
@@ -128,11 +135,11 @@ extension UsageCapability {
         return (nowSeconds - min(nowSeconds, count * unit)) * 1000
     }
 
-    private func invalid(_ parameter: String, _ allowed: String) -> APIError {
-        APIError(400, code: "invalid_parameter", parameter: parameter, "\(parameter) takes \(allowed)")
+    func invalid(_ parameter: String, _ allowed: String) -> APIError {
+        .invalidParameter(parameter, "\(parameter) takes \(allowed)")
     }
 
-    private func unreadable(_ error: StorageError) -> APIError {
+    private func storageUnavailable(_ error: StorageError) -> APIError {
         log.error("cannot read the stored receipts: \(error)")
         return APIError(
             503, type: "server_error", code: "storage_unavailable", "the stored receipts are temporarily unavailable",
@@ -155,12 +162,7 @@ extension ReceiptStore.Filter {
 extension UsageCapability {
     /// `GET /mesh/requests/ID`: each involved node's record of a request.
     func showRequest(_ call: HTTPCall) async throws(APIError) {
-        let id = String(call.path.dropFirst("/mesh/requests/".count))
-        guard (1...64).contains(id.utf8.count), id.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
-            throw APIError(
-                400, code: "invalid_parameter", parameter: "id",
-                "invalid id: expected the X-Request-Id of a response")
-        }
+        let id = try pathID(call, after: "/mesh/requests/", "invalid id: expected the X-Request-Id of a response")
         let parts: [RequestPart]
         do throws(StorageError) {
             parts = try await requests.parts(of: id)
@@ -179,8 +181,7 @@ extension UsageCapability {
         await call.json(
             JSONWriter.object { root in
                 root.field("requestId", id)
-                root.key("parts")
-                root.array { list in for part in parts { list.object { Self.write(part, &$0) } } }
+                root.objects("parts", parts) { Self.write($1, &$0) }
             })
     }
 
@@ -189,27 +190,22 @@ extension UsageCapability {
         writer.key("receipt")
         writer.value(json: part.receipt ?? "null")
         writer.field("problem", part.problem)
-        writer.key("accounts")
-        writer.array { list in
-            for row in part.accounts {
-                list.object {
-                    $0.field("entry", row.entry)
-                    $0.field("server", row.server.flatMap { $0.isEmpty ? nil : $0 })
-                    $0.field("at", Timestamp.text(milliseconds: row.at))
-                    $0.field("user", row.user)
-                    $0.field("project", row.project)
-                    $0.field("model", row.model)
-                    $0.field("variant", row.variant)
-                    $0.field("route", row.route)
-                    $0.field("inputTokens", row.inputTokens)
-                    $0.field("outputTokens", row.outputTokens)
-                    $0.field("cachedTokens", row.cachedTokens)
-                    $0.field("firstTokenMilliseconds", row.firstTokenMilliseconds)
-                    $0.field("milliseconds", row.milliseconds)
-                    $0.field("outcome", row.outcome)
-                    $0.field("status", row.status)
-                }
-            }
+        writer.objects("accounts", part.accounts) { item, row in
+            item.field("entry", row.entry)
+            item.field("server", row.server.flatMap { $0.isEmpty ? nil : $0 })
+            item.field("at", Timestamp.text(milliseconds: row.at))
+            item.field("user", row.user)
+            item.field("project", row.project)
+            item.field("model", row.model)
+            item.field("variant", row.variant)
+            item.field("route", row.route)
+            item.field("inputTokens", row.inputTokens)
+            item.field("outputTokens", row.outputTokens)
+            item.field("cachedTokens", row.cachedTokens)
+            item.field("firstTokenMilliseconds", row.firstTokenMilliseconds)
+            item.field("milliseconds", row.milliseconds)
+            item.field("outcome", row.outcome)
+            item.field("status", row.status)
         }
     }
 }

@@ -4,10 +4,10 @@ import Storage
 package actor ReceiptStore {
     nonisolated let thread: StorageThread
     package nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
-    private let database: Database
+    let database: Database
     private let limits: Limits
     /// Count and total size of the stored receipts.
-    private var held: Totals
+    private var totals: Totals
 
     /// Retention limits. The oldest receipts are deleted first.
     package struct Limits: Sendable, Equatable {
@@ -37,20 +37,6 @@ package actor ReceiptStore {
         var outcome: String
         /// The whole receipt as JSON. Lists omit its `decision` member.
         var json: String
-
-        init(
-            id: UInt64, requestID: String, at: UInt64, model: String, sites: [String], reason: String?, outcome: String,
-            json: String
-        ) {
-            self.id = id
-            self.requestID = requestID
-            self.at = at
-            self.model = model
-            self.sites = sites
-            self.reason = reason
-            self.outcome = outcome
-            self.json = json
-        }
     }
 
     /// The result of opening the store.
@@ -83,20 +69,20 @@ package actor ReceiptStore {
         _ path: String, thread: StorageThread, limits: Limits = Limits(), now: UInt64
     ) throws(StorageError) -> Opened {
         let database = try DatabaseFile.open(path, migrations: migrations, nowSeconds: now / 1000)
-        var held = try count(database)
+        var totals = try count(database)
         // Apply lowered limits immediately.
-        try trim(database, &held, limits, now: now)
+        try trim(database, &totals, limits, now: now)
         let last = UInt64(max(0, try database.integer("SELECT max(id) FROM receipts") ?? 0))
         let damaged = database.damagedFile
         return Opened(
-            store: ReceiptStore(database, thread, limits, held), lastID: last, damagedFile: damaged)
+            store: ReceiptStore(database, thread, limits, totals), lastID: last, damagedFile: damaged)
     }
 
-    private init(_ database: consuming Database, _ thread: StorageThread, _ limits: Limits, _ held: Totals) {
+    private init(_ database: consuming Database, _ thread: StorageThread, _ limits: Limits, _ totals: Totals) {
         self.database = database
         self.thread = thread
         self.limits = limits
-        self.held = held
+        self.totals = totals
     }
 
     /// Writes receipts atomically, then enforces the retention limits.
@@ -104,9 +90,9 @@ package actor ReceiptStore {
     /// - Parameter now: milliseconds since 1970.
     func save(_ rows: [Row], now: UInt64) throws(StorageError) {
         let limits = limits
-        let before = held
-        held = try database.transaction { (database) throws(StorageError) in
-            var held = before
+        let before = totals
+        totals = try database.transaction { (database) throws(StorageError) in
+            var totals = before
             var insert = try database.prepare("INSERT OR IGNORE INTO receipts VALUES(?1,?2,?3,?4,?5,?6,?7,?8,?9)")
             for row in rows {
                 try insert.bind(1, Int64(clamping: row.id))
@@ -122,11 +108,11 @@ package actor ReceiptStore {
                 try insert.run()
                 insert.reset()
                 guard database.changes > 0 else { continue }
-                held.count += 1
-                held.bytes += Int64(row.json.utf8.count)
+                totals.count += 1
+                totals.bytes += Int64(row.json.utf8.count)
             }
-            try Self.trim(database, &held, limits, now: now)
-            return held
+            try Self.trim(database, &totals, limits, now: now)
+            return totals
         }
     }
 
@@ -141,24 +127,24 @@ package actor ReceiptStore {
     }
 
     private static func trim(
-        _ database: borrowing Database, _ held: inout Totals, _ limits: Limits, now: UInt64
+        _ database: borrowing Database, _ totals: inout Totals, _ limits: Limits, now: UInt64
     ) throws(StorageError) {
         let span = UInt64(max(0, limits.days)) * 86_400_000
         let tooOld = "at < \(Int64(clamping: now > span ? now - span : 0))"
         let old = try count(database, where: tooOld)
         if old.count > 0 {
             try database.execute("DELETE FROM receipts WHERE \(tooOld)")
-            held.count -= old.count
-            held.bytes -= old.bytes
+            totals.count -= old.count
+            totals.bytes -= old.bytes
         }
-        guard held.count > Int64(limits.count) || held.bytes > Int64(limits.bytes) else { return }
+        guard totals.count > Int64(limits.count) || totals.bytes > Int64(limits.bytes) else { return }
         var through: Int64?
         do {
             var oldest = try database.prepare("SELECT id, bytes FROM receipts ORDER BY id")
-            while held.count > Int64(limits.count) || held.bytes > Int64(limits.bytes), try oldest.step() {
+            while totals.count > Int64(limits.count) || totals.bytes > Int64(limits.bytes), try oldest.step() {
                 through = oldest.integer(0)
-                held.count -= 1
-                held.bytes -= oldest.integer(1)
+                totals.count -= 1
+                totals.bytes -= oldest.integer(1)
             }
         }
         if let through { try database.execute("DELETE FROM receipts WHERE id <= \(through)") }
@@ -179,7 +165,7 @@ package actor ReceiptStore {
             try delete.run()
             return ids
         }
-        held = try Self.count(database)
+        totals = try Self.count(database)
         try database.scrubDeletedData()
         return ids
     }
@@ -198,8 +184,6 @@ package actor ReceiptStore {
         var since: UInt64?
         /// Match only IDs below this one.
         var below: UInt64?
-
-        init() {}
     }
 
     /// Newest first, as JSON, each without its `decision`.
@@ -236,11 +220,4 @@ package actor ReceiptStore {
         return try row.step() ? row.text(0) : nil
     }
 
-    /// For tests: simulates a disk with only a few free pages.
-    func stopGrowing() throws(StorageError) {
-        let pages = try database.integer("PRAGMA page_count") ?? 0
-        try database.execute("PRAGMA max_page_count=\(pages + 4)")
-    }
-
-    func growAgain() throws(StorageError) { try database.execute("PRAGMA max_page_count=1000000") }
 }

@@ -13,7 +13,6 @@ import Synchronization
 /// rate-limited, so in a flood of failures the excess receipts stay in memory only.
 package final class ReceiptWriter: Sendable {
     private struct State {
-
         /// The token bucket: how many receipts may be written now, and when that was computed.
         var allowance = Double(burst)
         var at: UInt64 = 0
@@ -27,7 +26,7 @@ package final class ReceiptWriter: Sendable {
     static let burst = 500
     /// Maximum number of queued receipts, and of receipts per write.
     static let queueLimit = 512
-    static let batch = 64
+    static let receiptsPerWrite = 64
 
     let store: ReceiptStore
     private let choice: Choice
@@ -37,7 +36,7 @@ package final class ReceiptWriter: Sendable {
     private let clock: @Sendable () -> UInt64
     /// The time of the last write failure, or 0 if writes are succeeding.
     private let failedAt = Atomic<UInt64>(0)
-    private let retries = Atomic<Bool>(false)
+    private let isRetryScheduled = Atomic<Bool>(false)
     private static let retrySeconds = 5
     /// Nanoseconds without a failure before recovery is logged. A nearly full disk accepts some writes and rejects others.
     static let recoveryNanoseconds: UInt64 = 60_000_000_000
@@ -68,12 +67,12 @@ package final class ReceiptWriter: Sendable {
         do throws(StorageError) {
             let opened = try ReceiptStore.open(
                 directory + "/" + fileName, thread: thread, limits: configuration.storeLimits, now: now)
-            if let aside = opened.damagedFile {
-                log(.warning, "the receipts database was damaged; it was set aside as \(aside)")
+            if let damagedFile = opened.damagedFile {
+                log(.warning, "the receipts database was damaged; it was set aside as \(damagedFile)")
             }
             firstID = max(firstID, opened.lastID + 1)
             let writer = ReceiptWriter(opened.store, choice, log, clock)
-            return (ReceiptRing(limits: configuration.ring, firstID: firstID) { writer.take($0) }, writer)
+            return (ReceiptRing(limits: configuration.ring, firstID: firstID) { writer.enqueue($0) }, writer)
         } catch {
             log(.warning, "cannot store receipts, only the latest are kept in memory: \(error.message)")
             return (ReceiptRing(limits: configuration.ring, firstID: firstID), nil)
@@ -81,11 +80,11 @@ package final class ReceiptWriter: Sendable {
     }
 
     /// Queues a receipt without waiting.
-    private func take(_ trail: ReceiptTrail) {
+    private func enqueue(_ trail: ReceiptTrail) {
         let now = clock()
         let isAllowed = state.withLock { state in
-            let passed = state.at == 0 ? 0 : Double(now - min(now, state.at)) / 1e9
-            state.allowance = min(state.allowance + passed * Self.perSecond, Double(Self.burst))
+            let elapsedSeconds = state.at == 0 ? 0 : Double(now - min(now, state.at)) / 1e9
+            state.allowance = min(state.allowance + elapsedSeconds * Self.perSecond, Double(Self.burst))
             state.at = now
             guard state.allowance >= 1 else {
                 state.dropped += 1
@@ -100,7 +99,7 @@ package final class ReceiptWriter: Sendable {
     /// Writes until the queue is empty.
     private func drain() async {
         repeat {
-            let groups = queue.first(about: Self.batch)
+            let groups = queue.first(about: Self.receiptsPerWrite)
             let isDone = await write(groups.joined().compactMap { row($0) })
             logDrops()
             guard isDone else {
@@ -132,10 +131,10 @@ package final class ReceiptWriter: Sendable {
 
     /// Schedules a retry, in case no new receipt triggers one first.
     private func retryLater() {
-        guard !retries.exchange(true, ordering: .relaxed) else { return }
+        guard !isRetryScheduled.exchange(true, ordering: .relaxed) else { return }
         Task {
             try? await Task.sleep(for: .seconds(Self.retrySeconds))
-            retries.store(false, ordering: .relaxed)
+            isRetryScheduled.store(false, ordering: .relaxed)
             if queue.claimWriter() { await drain() }
         }
     }
@@ -167,15 +166,11 @@ package final class ReceiptWriter: Sendable {
         if queue.claimWriter() { await drain() }
         for _ in 0..<seconds * 200 where queue.hasWriter { try? await Task.sleep(for: .milliseconds(5)) }
     }
-
-    /// The number of queued receipts.
-    var waiting: Int { queue.counts.held }
-
 }
 
 extension ReceiptWriter: DatabaseWriter {
     package var databaseName: String { Self.fileName }
-    package var waitingCount: Int { waiting }
+    package var waitingCount: Int { queue.counts.held }
 }
 
 extension ReceiptConfiguration {
@@ -190,4 +185,21 @@ extension ReceiptConfiguration {
     package var storeLimits: ReceiptStore.Limits { ReceiptStore.Limits(count: keptCount, bytes: keptBytes, days: keptDays) }
 
     var records: ProvenanceStore.Limits { ProvenanceStore.Limits(count: recordCount, days: recordDays) }
+}
+
+/// A node's receipts in memory and on disk, as a store of personal data.
+struct ReceiptHistory: PersonalStore {
+    let ring: ReceiptRing
+    let writer: ReceiptWriter?
+
+    var storeName: String { "receipts" }
+
+    func purge(user: String) async throws -> Int {
+        var ids = Set(ring.purge(user: user))
+        if let writer {
+            await writer.flush()
+            ids.formUnion(try await writer.store.purge(user: user))
+        }
+        return ids.count
+    }
 }

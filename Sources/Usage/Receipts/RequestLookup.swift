@@ -1,6 +1,7 @@
 import API
 import FoundationEssentials
 import Gossip
+import Host
 import NodeCore
 import Routing
 import Storage
@@ -15,8 +16,8 @@ package struct RequestLookup {
 
     /// The mesh port route. It takes a request id and responds with a `LookupResponse`.
     private static let path: StaticString = "/meshnode/v1/request"
-    private static let idBytes = 64
-    private static let answerBytes = 4 << 20
+    private static let maxIDBytes = 64
+    private static let maxResponseBytes = 4 << 20
     private static let queryTimeoutSeconds = 5.0
     /// Maximum number of other nodes to query for one request. No request involves more.
     private static let maximumNodesQueried = 8
@@ -36,50 +37,48 @@ package struct RequestLookup {
         let receipt = try await receipt(of: requestID)
         guard !rows.isEmpty || receipt != nil else { return [] }
         var parts = [RequestPart(node: me, receipt: receipt, accounts: rows)]
-        var others: [String] = []
-        for name in rows.flatMap({ [$0.entry, $0.server ?? ""] }) + Self.tried(receipt)
-        where name != me && !name.isEmpty && !others.contains(name) {
-            others.append(name)
-        }
+        let names = rows.flatMap { [$0.entry, $0.server ?? ""] } + Self.attemptedNodes(receipt)
+        let others = names.filter { $0 != me && !$0.isEmpty }.uniqued
         parts += await withTaskGroup(of: RequestPart.self) { group in
-            for name in others.prefix(Self.maximumNodesQueried) { group.addTask { await ask(name, for: requestID) } }
+            for name in others.prefix(Self.maximumNodesQueried) { group.addTask { await fetchPart(name, for: requestID) } }
             var found: [RequestPart] = []
-            for await one in group { found.append(one) }
+            for await part in group { found.append(part) }
             return found.sorted { $0.node < $1.node }
         }
         return parts
     }
 
     /// The nodes of this federation at which the request was attempted.
-    private static func tried(_ receipt: String?) -> [String] {
+    private static func attemptedNodes(_ receipt: String?) -> [String] {
         guard let receipt, let decision = (try? Receipt(json: receipt.utf8))?.decision else { return [] }
         return decision.steps.indices.compactMap { number -> String? in
-            let places = decision.among(number)
-            guard let picked = decision.steps[number].picked, places.indices.contains(picked.index),
-                places[picked.index].federation == nil
+            let candidates = decision.among(number)
+            guard let picked = decision.steps[number].picked, candidates.indices.contains(picked.index),
+                candidates[picked.index].federation == nil
             else { return nil }
-            return places[picked.index].name
+            return candidates[picked.index].name
         }
     }
 
-    private func ask(_ name: String, for requestID: String) async -> RequestPart {
-        func none(_ why: String) -> RequestPart { RequestPart(node: name, problem: why) }
+    private func fetchPart(_ name: String, for requestID: String) async -> RequestPart {
+        func missing(_ reason: String) -> RequestPart { RequestPart(node: name, problem: reason) }
         guard let node = router.view.mesh.nodes.first(where: { "\($0.id)" == name }) else {
-            return none(name.contains(":") ? "it belongs to another federation" : "it is not in the mesh any more")
+            return missing(name.contains(":") ? "it belongs to another federation" : "it is not in the mesh any more")
         }
         guard node.state == .alive || node.state == .suspect, let address = node.identity?.mesh else {
-            return none("it is \(node.state.rawValue): ask again once it is back")
+            return missing("it is \(node.state.rawValue): ask again once it is back")
         }
-        let answer: BufferedHTTPResponse
+        let response: BufferedHTTPResponse
         do throws(TransportError) {
-            answer = try await mesh.post(
+            response = try await mesh.post(
                 Self.path, to: node.id, at: address, fields: [("Content-Type", "text/plain")], body: Array(requestID.utf8),
-                limit: Self.answerBytes, seconds: Self.queryTimeoutSeconds)
-        } catch { return none("it cannot be queried: \(error.message)") }
-        guard answer.status == 200,
-            let lookupResponse = try? JSONDecoder().decode(LookupResponse.self, from: Data(answer.body))
+                limit: Self.maxResponseBytes, seconds: Self.queryTimeoutSeconds)
+        } catch { return missing("it cannot be queried: \(error.message)") }
+        guard response.status == 200,
+            let lookupResponse = JSONCoding.decode(LookupResponse.self, response.body)
         else {
-            return none(answer.status == 404 ? "its version does not support this query" : "it answered \(answer.status)")
+            return missing(
+                response.status == 404 ? "its version does not support this query" : "it answered \(response.status)")
         }
         let rows = lookupResponse.accounts.filter { $0.requestID == requestID && $0.isValid(between: name, and: me) }
         // Parse and re-encode the receipt, so that another node's text cannot alter the structure of our response.
@@ -87,7 +86,7 @@ package struct RequestLookup {
             $0.requestID == requestID ? $0.json : nil
         }
         guard !rows.isEmpty || receipt != nil else {
-            return none("it has no record of it: it refused the request before it ran, or the record has expired")
+            return missing("it has no record of it: it refused the request before it ran, or the record has expired")
         }
         return RequestPart(node: name, receipt: receipt, accounts: rows)
     }
@@ -95,13 +94,13 @@ package struct RequestLookup {
     // MARK: Serving queries
 
     var route: MeshRoute {
-        MeshRoute(Self.path, bodyLimit: Self.idBytes) { call in
+        MeshRoute(Self.path, bodyLimit: Self.maxIDBytes) { call in
             guard call.peer.federation == nil else {
                 return .refusal(403, "other_federation", "this route is only for nodes of the federation")
             }
             let requestID = String(decoding: call.body, as: UTF8.self)
             do throws(StorageError) {
-                let lookupResponse = try await lookUp(of: requestID, to: "\(call.peer)")
+                let lookupResponse = try await lookUp(requestID, for: "\(call.peer)")
                 guard let body = try? JSONEncoder().encode(lookupResponse) else {
                     return .refusal(500, "internal", "cannot encode the response")
                 }
@@ -112,7 +111,7 @@ package struct RequestLookup {
 
     /// Returns only the records between this node and the peer. The receipt goes only to a peer that ran the request, because it contains the
     /// loads that routing used.
-    private func lookUp(of requestID: String, to peer: String) async throws(StorageError) -> LookupResponse {
+    private func lookUp(_ requestID: String, for peer: String) async throws(StorageError) -> LookupResponse {
         let rows = try await accounts.rows(of: requestID).filter {
             $0.entry == peer && $0.server == me || $0.entry == me && $0.server == peer
         }
@@ -133,14 +132,7 @@ struct RequestPart: Sendable, Equatable {
     /// The routing receipt as JSON. The entry node retains it for a while.
     var receipt: String?
     /// The node's accounting rows, one for each node that ran the request.
-    var accounts: [AccountRow]
+    var accounts: [AccountRow] = []
     /// Why the node returned no record.
     var problem: String?
-
-    init(node: String, receipt: String? = nil, accounts: [AccountRow] = [], problem: String? = nil) {
-        self.node = node
-        self.receipt = receipt
-        self.accounts = accounts
-        self.problem = problem
-    }
 }

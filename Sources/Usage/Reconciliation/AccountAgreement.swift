@@ -21,16 +21,16 @@ struct AccountAgreement: Equatable {
     private static let inputSlack = 8192
     private static let outputFactor = 4
     private static let outputSlack = 1024
-    /// Upper bound on a batch file's tokens per second, including cached prompts. It exceeds what one job's servers can process.
-    private static let maxFileTokensPerSecond = 1_000_000
+    /// Upper bound on a site batch's tokens per second, including cached prompts. It exceeds what one job's servers can process.
+    private static let maxSiteBatchTokensPerSecond = 1_000_000
 
     /// - Parameter now: milliseconds since 1970.
     /// - Returns: nil if the two rows contradict each other.
     init?(server: AccountRow, entry: AccountRow, now: UInt64) {
-        // For a batch file, the entry node only knows that it started, and when.
-        if server.isFile {
+        // For a site batch, the entry node only knows that it started, and when.
+        if server.isSiteBatch {
             let seconds = Int(clamping: (now - min(now, entry.at)) / 1000) + 1
-            guard (server.inputTokens + server.outputTokens) / Self.maxFileTokensPerSecond < seconds else { return nil }
+            guard (server.inputTokens + server.outputTokens) / Self.maxSiteBatchTokensPerSecond < seconds else { return nil }
             requests = server.requests
             failures = server.failures
             inputTokens = server.inputTokens
@@ -154,10 +154,8 @@ struct AccountTally: Sendable, Equatable {
     /// Records copied from the peer because this node lost them when it was killed or could not write.
     var adopted = 0
     var disputed = 0
-    /// This node's records of batch files that were submitted here and whose usage is now known.
-    var files: [AccountRow] = []
-
-    init() {}
+    /// This node's records of site batches that were submitted here and whose usage is now known.
+    var siteBatches: [AccountRow] = []
 }
 
 /// A peer's signed statement of the usage between it and this node, stored as evidence.
@@ -171,18 +169,6 @@ struct UsageStatement: Sendable, Equatable {
     var cachedTokens: Int
     /// The signed statement itself, a compact JWS.
     var jws: String
-
-    init(
-        peer: String, at: UInt64, requests: Int, inputTokens: Int, outputTokens: Int, cachedTokens: Int, jws: String
-    ) {
-        self.peer = peer
-        self.at = at
-        self.requests = requests
-        self.inputTokens = inputTokens
-        self.outputTokens = outputTokens
-        self.cachedTokens = cachedTokens
-        self.jws = jws
-    }
 }
 
 extension AccountStore {

@@ -14,8 +14,8 @@ final class AccountReconciler: Sendable {
     static let path: StaticString = "/meshnode/v1/accounts"
     /// Maximum number of rows in one message.
     static let maxRowsPerMessage = 500
-    static let messageBytes = 2 << 20
-    private static let answerSeconds = 20.0
+    static let maxMessageBytes = 2 << 20
+    private static let responseTimeoutSeconds = 20.0
     /// Time after the end of a request in which both nodes may still be writing its accounts.
     private static let graceMilliseconds: UInt64 = 2000
 
@@ -67,16 +67,16 @@ final class AccountReconciler: Sendable {
         let entered = served - UInt64(settings.reconcileSeconds * 4000)
         var last: Int64 = 0
         while true {
-            let open = try await writer.store.rowsToReport(
+            let due = try await writer.store.rowsToReport(
                 "\(peer)", served: served, entered: entered, after: last, limit: Self.maxRowsPerMessage)
-            guard !open.rows.isEmpty else { return }
-            last = open.last
+            guard !due.rows.isEmpty else { return }
+            last = due.last
             do {
-                let answer = try await ask(peer, at: address, open.rows)
-                try await writer.store.save(answer.message.storedForm)
-                note(
-                    try await writer.store.settle(
-                        open.rows, by: answer.answers, now: AccountWriter.now,
+                let result = try await send(peer, at: address, due.rows)
+                try await writer.store.save(result.message.storedForm)
+                record(
+                    try await writer.store.applyReplies(
+                        due.rows, by: result.replies, now: AccountWriter.now,
                         disputeMilliseconds: UInt64(settings.disputeSeconds * 1000)), with: peer)
             } catch let error as StorageError {
                 throw error
@@ -87,26 +87,26 @@ final class AccountReconciler: Sendable {
         }
     }
 
-    private func ask(
+    private func send(
         _ peer: NodeID, at address: String, _ rows: [AccountRow]
-    ) async throws -> (message: SignedMessage, answers: [ReconciliationReply]) {
+    ) async throws -> (message: SignedMessage, replies: [ReconciliationReply]) {
         let message = try SignedMessage.seal(
             AccountsJSON.encode(rows), .accounts, of: rows, sides(from: me, to: peer), by: trust.key(of: ""),
             now: AccountWriter.now)
-        let answer = try await mesh.post(
+        let response = try await mesh.post(
             Self.path, to: peer, at: address, fields: [("Content-Type", "application/octet-stream")], body: message,
-            limit: Self.messageBytes, seconds: Self.answerSeconds)
-        guard answer.status == 200 else { throw TransportError(.protocolViolation, "it answered \(answer.status)") }
-        let reply = try open(Array(answer.body), from: peer)
+            limit: Self.maxMessageBytes, seconds: Self.responseTimeoutSeconds)
+        guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
+        let reply = try open(Array(response.body), from: peer)
         let (peerName, ownName) = (peer.description, me.description)
-        guard let answers = AccountsJSON.replies(reply.content), answers.count == rows.count,
-            zip(rows, answers).allSatisfy({ Self.isValid($1, to: $0, peer: peerName, me: ownName) })
+        guard let replies = AccountsJSON.replies(reply.content), replies.count == rows.count,
+            zip(rows, replies).allSatisfy({ Self.isValid($1, to: $0, peer: peerName, me: ownName) })
         else { throw TransportError(.protocolViolation, "its response does not match the rows that were sent") }
-        return (reply, answers)
+        return (reply, replies)
     }
 
-    private static func isValid(_ answer: ReconciliationReply, to row: AccountRow, peer: String, me: String) -> Bool {
-        guard let theirs = answer.row else { return answer.verdict != .known }
+    private static func isValid(_ reply: ReconciliationReply, to row: AccountRow, peer: String, me: String) -> Bool {
+        guard let theirs = reply.row else { return reply.verdict != .known }
         return theirs.requestID == row.requestID && theirs.entry == row.entry && theirs.server == row.server
             && theirs.isValid(between: peer, and: me)
     }
@@ -114,12 +114,12 @@ final class AccountReconciler: Sendable {
     // MARK: Receiving
 
     var route: MeshRoute {
-        MeshRoute(Self.path, bodyLimit: Self.messageBytes) { [self] call in
+        MeshRoute(Self.path, bodyLimit: Self.maxMessageBytes) { [self] call in
             guard call.peer.federation == nil else {
                 return .refusal(403, "other_federation", "accounts are compared within a federation")
             }
             do {
-                return try await answer(call)
+                return try await handle(call)
             } catch let error as StorageError {
                 mesh.log.warnThrottled("accounts", "accounts cannot be compared with other nodes': \(error.message)")
                 return .refusal(503, "storage_unavailable", "the accounts are temporarily unavailable")
@@ -127,7 +127,7 @@ final class AccountReconciler: Sendable {
         }
     }
 
-    private func answer(_ call: MeshCall) async throws -> MeshResponse {
+    private func handle(_ call: MeshCall) async throws -> MeshResponse {
         let message = try open(call.body, from: call.peer)
         let (peerName, ownName) = (call.peer.description, me.description)
         guard let rows = AccountsJSON.rows(message.content), rows.count <= Self.maxRowsPerMessage,
@@ -136,12 +136,12 @@ final class AccountReconciler: Sendable {
         // Write the finished requests before comparing.
         try await writer.settle()
         let now = AccountWriter.now
-        let found = try await writer.store.answer(
+        let result = try await writer.store.reconcile(
             rows, now: now, disputeMilliseconds: UInt64(settings.disputeSeconds * 1000))
         try await writer.store.save(message.storedForm)
-        note(found.tally, with: call.peer)
+        record(result.tally, with: call.peer)
         let reply = try SignedMessage.seal(
-            AccountsJSON.encode(found.answers), .accounts, of: found.answers.compactMap(\.row),
+            AccountsJSON.encode(result.replies), .accounts, of: result.replies.compactMap(\.row),
             sides(from: me, to: call.peer),
             by: trust.key(of: ""), now: now)
         return MeshResponse(200, "application/octet-stream", reply)
@@ -157,13 +157,13 @@ final class AccountReconciler: Sendable {
 
     // MARK: Results
 
-    private func note(_ tally: AccountTally, with peer: NodeID) {
+    private func record(_ tally: AccountTally, with peer: NodeID) {
         counts.withLock {
             $0.agreed += tally.agreed
             $0.adopted += tally.adopted
             $0.disputed += tally.disputed
         }
-        for file in tally.files { charge(file) }
+        for siteBatch in tally.siteBatches { charge(siteBatch) }
         if tally.adopted > 0 {
             mesh.log.info("\(tally.adopted) accounts missing on this node were recovered from \(peer)")
         }
@@ -173,19 +173,19 @@ final class AccountReconciler: Sendable {
         }
     }
 
-    /// Charges the usage of a batch file at its user's own site too, as soon as it is reported. The user comes from our own row, so without one
+    /// Charges the usage of a site batch at its user's own site too, as soon as it is reported. The user comes from our own row, so without one
     /// nobody is charged.
-    private func charge(_ file: AccountRow) {
-        let user = UserIdentity(subject: file.subject, username: file.user)
+    private func charge(_ siteBatch: AccountRow) {
+        let user = UserIdentity(subject: siteBatch.subject, username: siteBatch.user)
         router.quotas?.charge(
-            file.inputTokens + file.outputTokens, for: file.requestID,
+            siteBatch.inputTokens + siteBatch.outputTokens, for: siteBatch.requestID,
             otherwise: QuotaRequest(
-                user: RequestUser(user, project: file.project), project: file.project, model: file.model),
+                user: RequestUser(user, project: siteBatch.project), project: siteBatch.project, model: siteBatch.model),
             now: AccountWriter.now)
     }
 
     func addMetrics(to page: inout MetricsPage) {
-        let counts = tally
+        let counts = counts.withLock { $0 }
         page.family(
             .counter, "meshnode_accounts_compared_total",
             "Requests that involved two nodes, by the result of reconciling their accounts."
@@ -195,8 +195,6 @@ final class AccountReconciler: Sendable {
             $0.add(["result": "disputed"], counts.disputed)
         }
     }
-
-    private var tally: AccountTally { counts.withLock { $0 } }
 }
 
 extension SignedMessage {

@@ -57,23 +57,23 @@ extension AccountStore {
     }
 
     /// Applies a peer's replies to the reported rows.
-    func settle(
-        _ reported: [AccountRow], by answers: [ReconciliationReply], now: UInt64, disputeMilliseconds: UInt64
+    func applyReplies(
+        _ reported: [AccountRow], by replies: [ReconciliationReply], now: UInt64, disputeMilliseconds: UInt64
     ) throws(StorageError) -> AccountTally {
         let me = me
         return try transaction(matching: reported) { (grouped, database) throws(StorageError) in
             var tally = AccountTally()
-            for (row, answer) in zip(reported, answers) {
+            for (row, reply) in zip(reported, replies) {
                 let age = now - min(now, row.at + UInt64(row.milliseconds))
-                if answer.verdict == .later, age <= 2 * row.waitMilliseconds(disputeMilliseconds) { continue }
-                if answer.verdict == .known, let theirs = answer.row,
+                if reply.verdict == .later, age <= 2 * row.waitMilliseconds(disputeMilliseconds) { continue }
+                if reply.verdict == .known, let theirs = reply.row,
                     try grouped.agree(with: theirs, now: now, database) != nil
                 {
                     tally.agreed += 1
                     continue
                 }
                 try grouped.moveOut(row, database)
-                switch answer.verdict {
+                switch reply.verdict {
                 // Rows are only rolled up into totals once they are more than a day old.
                 case .forgotten where age > AccountTables.dayMilliseconds: try Self.set(.agreed, of: row, database)
                 case .later, .forgotten, .unknown:
@@ -81,7 +81,7 @@ extension AccountStore {
                     tally.disputed += 1
                 case .known:
                     // The peer may have reported this row in the meantime.
-                    guard let theirs = answer.row, let (ours, state) = try Self.find(row, database) else { continue }
+                    guard let theirs = reply.row, let (ours, state) = try Self.find(row, database) else { continue }
                     try Self.compare(ours, theirs, database, me: me, now: now, isAgreed: state == .agreed, &tally)
                 }
             }
@@ -155,12 +155,12 @@ extension AccountStore {
         try bindPrimaryKey(of: ours, &settled)
         try settled.run()
         tally.agreed += 1
-        guard ours.isFile, ours.server != me, !isAgreed else { return }
+        guard ours.isSiteBatch, ours.server != me, !isAgreed else { return }
         // The entry node determines the user; the serving node only the usage.
-        var file = ours
-        file.inputTokens = agreement.inputTokens
-        file.outputTokens = agreement.outputTokens
-        tally.files.append(file)
+        var siteBatch = ours
+        siteBatch.inputTokens = agreement.inputTokens
+        siteBatch.outputTokens = agreement.outputTokens
+        tally.siteBatches.append(siteBatch)
     }
 
     static func set(_ state: AccountState, of row: AccountRow, _ database: borrowing Database) throws(StorageError) {
@@ -189,38 +189,38 @@ extension AccountStore {
     ///   - reported: the reported rows, already validated as requests between the two nodes.
     ///   - now: milliseconds since 1970.
     ///   - disputeMilliseconds: how long after its reported end a request may still be in flight here, in milliseconds.
-    func answer(
+    func reconcile(
         _ reported: [AccountRow], now: UInt64, disputeMilliseconds: UInt64
-    ) throws(StorageError) -> (answers: [ReconciliationReply], tally: AccountTally) {
+    ) throws(StorageError) -> (replies: [ReconciliationReply], tally: AccountTally) {
         let (me, spans) = (me, try spans())
         return try transaction(matching: reported) { (grouped, database) throws(StorageError) in
             var tally = AccountTally()
-            var answers: [ReconciliationReply] = []
+            var replies: [ReconciliationReply] = []
             let oldest = try Self.oldestRecord(database)
             for row in reported {
                 if let ours = try grouped.agree(with: row, now: now, database) {
-                    answers.append(ReconciliationReply(.known, ours))
+                    replies.append(ReconciliationReply(.known, ours))
                     tally.agreed += 1
                     continue
                 }
                 try grouped.moveOut(row, database)
                 if let (ours, state) = try Self.find(row, database) {
-                    answers.append(ReconciliationReply(.known, ours))
+                    replies.append(ReconciliationReply(.known, ours))
                     try Self.compare(ours, row, database, me: me, now: now, isAgreed: state == .agreed, &tally)
                 } else if Int64(clamping: row.at) < oldest || row.at < spans[0].startedAt {
-                    answers.append(ReconciliationReply(.forgotten))
+                    replies.append(ReconciliationReply(.forgotten))
                 } else if let adopted = try Self.adopt(row, spans, database, me: me) {
-                    answers.append(ReconciliationReply(.known, adopted))
+                    replies.append(ReconciliationReply(.known, adopted))
                     tally.adopted += 1
                 } else if row.at + UInt64(row.milliseconds) + row.waitMilliseconds(disputeMilliseconds) > now {
-                    answers.append(ReconciliationReply(.later))
+                    replies.append(ReconciliationReply(.later))
                 } else {
                     try Self.dispute(nil, row, .notInOurs, database, now: now)
-                    answers.append(ReconciliationReply(.unknown))
+                    replies.append(ReconciliationReply(.unknown))
                     tally.disputed += 1
                 }
             }
-            return (answers, tally)
+            return (replies, tally)
         }
     }
 
@@ -235,13 +235,13 @@ extension AccountStore {
             """) ?? .max
     }
 
-    private static let finding =
+    private static let findSQL =
         "SELECT state, \(reportedColumns) FROM accounts WHERE requestId = ?1 AND entry = ?2 AND server = ?3"
 
     static func find(
         _ row: AccountRow, _ database: borrowing Database
     ) throws(StorageError) -> (row: AccountRow, state: AccountState?)? {
-        var rows = try database.statement(finding)
+        var rows = try database.statement(findSQL)
         try bindPrimaryKey(of: row, &rows)
         return try rows.step() ? (Self.row(rows, from: 1), AccountState(rawValue: rows.integer(0))) : nil
     }
@@ -250,17 +250,17 @@ extension AccountStore {
     private static func adopt(
         _ row: AccountRow, _ spans: [AccountSpan], _ database: borrowing Database, me: String
     ) throws(StorageError) -> AccountRow? {
-        var row = row.seen(from: me)
-        // The node that runs a batch file records its usage at the end. Until then the peer only knows that it started.
-        if row.isFile, row.server == me { return nil }
+        var row = row.localized(to: me)
+        // The node that runs a site batch records its usage at the end. Until then the peer only knows that it started.
+        if row.isSiteBatch, row.server == me { return nil }
         // Reject implausibly large counts.
         guard row.inputTokens + row.outputTokens <= Self.maxAdoptedTokens else { return nil }
-        if row.entry == me, let own = try ownRow(of: row, database) {
-            // A batch file runs on exactly one node, which our own row names.
-            if row.isFile { return nil }
+        if row.entry == me, let local = try localRow(of: row, database) {
+            // A site batch runs on exactly one node, which our own row names.
+            if row.isSiteBatch { return nil }
             // An attempt at a request that arrived here and was finally served elsewhere. Its tokens count, but not as another request. The user
             // is taken from our own row.
-            (row.user, row.subject, row.project, row.at) = (own.user, own.subject, own.project, own.at)
+            (row.user, row.subject, row.project, row.at) = (local.user, local.subject, local.project, local.at)
             row.requests = 0
             row.failures = 0
         } else if !mayBeLost(row, spans) {
@@ -275,7 +275,7 @@ extension AccountStore {
     private static let maxAdoptedTokens = 1 << 24
 
     /// Our record of the same request, wherever it was served; nil if the request did not arrive at this node.
-    private static func ownRow(of row: AccountRow, _ database: borrowing Database) throws(StorageError) -> AccountRow? {
+    private static func localRow(of row: AccountRow, _ database: borrowing Database) throws(StorageError) -> AccountRow? {
         var rows = try database.statement(
             "SELECT \(reportedColumns) FROM accounts WHERE requestId = ?1 AND entry = ?2 ORDER BY id LIMIT 1")
         try rows.bind(1, row.requestID)
@@ -289,13 +289,10 @@ extension AccountStore {
     static func mayBeLost(_ row: AccountRow, _ spans: [AccountSpan]) -> Bool {
         let ended = row.at + UInt64(row.milliseconds) + clockSkewMilliseconds
         let startedAt = row.at - min(row.at, clockSkewMilliseconds)
-        for (before, after) in zip(spans, spans.dropFirst())
-        where before.end != .inOrder && ended >= before.aliveAt
-            && startedAt <= min(after.startedAt, before.latestLossAt ?? .max)
-        {
-            return true
+        return zip(spans, spans.dropFirst()).contains { before, after in
+            before.end != .cleanShutdown && ended >= before.aliveAt
+                && startedAt <= min(after.startedAt, before.latestLossAt ?? .max)
         }
-        return false
     }
 
     // MARK: Disputes
@@ -428,10 +425,10 @@ extension AccountRow {
 
     /// Whether this is a valid row for `peer` to report about a request between it and this node.
     func isValid(between peer: String, and me: String) -> Bool {
-        let isOfBoth = entry == peer && server == me || entry == me && server == peer
+        let involvesBoth = entry == peer && server == me || entry == me && server == peer
         let texts = [requestID, user, subject, project ?? "", model, variant, route, outcome]
         let numbers = [inputTokens, outputTokens, cachedTokens]
-        return isOfBoth && !requestID.isEmpty && key == nil && !isDirect
+        return involvesBoth && !requestID.isEmpty && key == nil && !isDirect
             && texts.allSatisfy { $0.utf8.count <= Self.maxReportedTextBytes }
             && numbers.allSatisfy { (0...1 << 40).contains($0) }
             && (0...Self.maxAttempts).contains(requests) && (0...Self.maxAttempts).contains(failures)
@@ -440,15 +437,15 @@ extension AccountRow {
             && (0...999).contains(status) && at < 1 << 50
     }
 
-    /// Whether this is a batch file that the other site processed on its own file system (`StoredObjectID` of kind `siteBatch`).
-    package var isFile: Bool { requestID.hasPrefix("sitebatch_") }
+    /// Whether this is a batch that the other site ran on its own file system (`StoredObjectID` of kind `siteBatch`).
+    var isSiteBatch: Bool { requestID.hasPrefix("sitebatch_") }
 
-    /// How long after the request's end the peer may still have no record of it, in milliseconds. One node records a batch file when it starts,
+    /// How long after the request's end the peer may still have no record of it, in milliseconds. One node records a site batch when it starts,
     /// the other when it ends.
-    func waitMilliseconds(_ defaultWait: UInt64) -> UInt64 { isFile ? 8 * AccountTables.dayMilliseconds : defaultWait }
+    func waitMilliseconds(_ defaultWait: UInt64) -> UInt64 { isSiteBatch ? 8 * AccountTables.dayMilliseconds : defaultWait }
 
     /// The row with its user named as on this node. On other nodes, static token holders are qualified by their site.
-    func seen(from me: String) -> AccountRow {
+    func localized(to me: String) -> AccountRow {
         guard subject.hasPrefix("static:") else { return self }
         var row = self
         let site = "@" + entry.prefix { $0 != "/" }

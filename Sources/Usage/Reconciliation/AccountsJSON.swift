@@ -176,13 +176,13 @@ private struct RowReader: JSONFieldVisitor {
     var row = AccountRow(
         requestID: "", entry: "", server: nil, at: 0, user: "", subject: "", model: "", route: "", outcome: "", status: 0)
     /// One bit for each `Member`.
-    var seen: UInt32 = 0
+    var present: UInt32 = 0
     var previous = Member.milliseconds
 
     static func read(_ bytes: UnsafeRawBufferPointer, _ range: Range<Int>) throws(JSONSyntaxError) -> AccountRow {
         var reader = RowReader(bytes: bytes)
         try JSONScanner.object(bytes, in: range, visitor: &reader)
-        guard reader.seen & Member.required == Member.required else { throw invalid(range) }
+        guard reader.present & Member.required == Member.required else { throw invalid(range) }
         return reader.row
     }
 
@@ -191,7 +191,7 @@ private struct RowReader: JSONFieldVisitor {
         guard kind != .null, let member = Member(UnsafeRawBufferPointer(rebasing: bytes[key]), after: previous) else {
             return
         }
-        seen |= member.bit
+        present |= member.bit
         previous = member
         func text() throws(JSONSyntaxError) -> String {
             guard kind == .string else { throw invalid(value) }

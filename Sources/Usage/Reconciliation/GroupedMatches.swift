@@ -31,12 +31,12 @@ struct GroupedMatches {
         guard let first = numbers.first, let last = numbers.last,
             let parties = rows.lazy.compactMap({ AccountGroup.Parties(of: $0, me: me) }).first(where: \.isShared)
         else { return }
-        indices = Dictionary(numbers.lazy.map { ($0, []) }) { none, _ in none }
-        var seen: Set<Int64> = []
+        indices = Dictionary(numbers.lazy.map { ($0, []) }) { empty, _ in empty }
+        var visited: Set<Int64> = []
         for times in Self.runs(of: numbers) {
             try AccountGroups.read(idsIn: times, peer: parties.peer, database) {
                 (group) throws(StorageError) in
-                if seen.insert(group.id).inserted { try add(group, database) }
+                if visited.insert(group.id).inserted { try add(group, database) }
             }
         }
         var others = try database.statement(
