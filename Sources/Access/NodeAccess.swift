@@ -59,7 +59,7 @@ package struct NodeAccess: Sendable {
         authenticator.replaceTokens(with: StaticTokens(configured: configuration.tokens))
         let access = configuration.access
         let rules = [access.federation, access.site, access.roles.operator, access.roles.viewer, access.roles.user]
-        globus?.namedUsers.replace(with: Set((rules + configuration.models.map(\.access)).flatMap { $0?.users ?? [] }))
+        globus?.namedUsers.replace(with: Set((rules + configuration.policies.map(\.rule)).flatMap { $0?.users ?? [] }))
     }
 
     /// The login with Globus at `/login`; nil if it is not offered.

@@ -13,31 +13,7 @@ struct PolicyDigests: Equatable {
     private var parts: [String: String] = [:]
 
     init(_ configuration: NodeConfiguration) {
-        add("access") { configuration.access.render(&$0) }
-        add("data") { configuration.data.render(&$0) }
-        if !configuration.projects.isEmpty { add("projects") { Project.render(configuration.projects, &$0) } }
-        if !configuration.quotas.isEmpty { add("quotas") { QuotaRule.render(configuration.quotas, &$0) } }
-        for link in configuration.links { add("the link with \(link.link.federation)") { link.render(&$0) } }
-        for token in configuration.tokens {
-            add(token, as: token.role)
-        }
-        for model in configuration.models {
-            add("model \(model.id)") { out in
-                model.access?.render("access", &out)
-                model.data.render(&out)
-                out.field("policy", .text("\(model.policy.rawValue) \(model.path?.rawValue ?? "")"))
-            }
-        }
-    }
-
-    private mutating func add(_ token: TokenConfiguration, as role: TokenRole) {
-        add("token \(token.name)") { $0.field(token.sha256, .text(role.rawValue)) }
-    }
-
-    private mutating func add(_ name: String, _ render: (inout ConfigurationWriter) -> Void) {
-        var out = ConfigurationWriter()
-        render(&out)
-        parts[name] = Digest.hex(Digest.sha256(Array(out.text.utf8)))
+        for policy in configuration.policies { parts[policy.name] = policy.digest }
     }
 
     /// Parses lines of a digest and a name. Names contain no newline.
@@ -64,15 +40,9 @@ struct PolicyDigests: Equatable {
         Set(
             tokens.filter { token in
                 guard let before = old.parts["token \(token.name)"] else { return false }
-                return !TokenRole.allCases.contains { role in
-                    var same = PolicyDigests()
-                    same.add(token, as: role)
-                    return same.parts.values.contains(before)
-                }
+                return !TokenRole.allCases.contains { token.policy(as: $0).digest == before }
             }.map(\.name))
     }
-
-    private init() {}
 
     /// Compares the policy with the previous one, records changes in the audit log, and stores the new digests.
     ///
@@ -98,4 +68,8 @@ struct PolicyDigests: Equatable {
             return []
         }
     }
+}
+
+extension PolicyText {
+    fileprivate var digest: String { Digest.hex(Digest.sha256(Array(text.utf8))) }
 }

@@ -10,33 +10,16 @@ package struct ConfigurationChange {
         next.log = new.log
         // Whether the port uses TLS at all was decided when it was opened.
         if old.tls != nil, new.tls != nil { next.tls = new.tls }
-        next.tokens = new.tokens
         next.access.federation = new.access.federation
         next.access.site = new.access.site
         next.projects = new.projects
-        next.quotas = new.quotas
         next.clusters = new.clusters
         next.cors = new.cors
         next.limits.connections = new.limits.connections
         next.limits.heldBodiesBytes = new.limits.heldBodiesBytes
-        next.models = Self.models(from: old.models, to: new.models)
+        next.capabilities.reload(from: new.capabilities)
         self.next = next
         (applied, waiting) = (next.settings.differences(to: old.settings), new.settings.differences(to: next.settings))
-    }
-
-    /// Merges the model lists. Globus Compute models are set up at startup (functions, callbacks, offers to other sites), so a reload cannot add
-    /// or remove them.
-    private static func models(from old: [ModelConfiguration], to new: [ModelConfiguration]) -> [ModelConfiguration] {
-        let changed = new.compactMap { model -> ModelConfiguration? in
-            let before = old.first { $0.id == model.id }
-            guard model.isBehindGlobus || before?.isBehindGlobus == true else { return model }
-            guard let before else { return nil }
-            // Access rules follow the new file; how the model runs stays unchanged.
-            var next = model
-            (next.backend, next.admission, next.start) = (before.backend, before.admission, before.start)
-            return next
-        }
-        return changed + old.filter { before in before.isBehindGlobus && !new.contains { $0.id == before.id } }
     }
 }
 

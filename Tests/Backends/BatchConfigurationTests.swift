@@ -23,7 +23,8 @@ import Testing
 
     private func decode(_ text: String) throws(ConfigurationErrors) -> NodeConfiguration {
         try Decoding.decode(
-            Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false, NodeConfiguration.decode)
+            Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false
+        ) { NodeConfiguration.decode($0, with: [BackendSettings()]) }
     }
 
     private func batch(_ node: NodeConfiguration) -> GlobusComputeBackend.Batch? {

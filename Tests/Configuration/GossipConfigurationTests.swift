@@ -10,7 +10,8 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
           \(fields) }
         """
     return try Decoding.decode(
-        Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false, NodeConfiguration.decode)
+        Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false
+    ) { NodeConfiguration.decode($0, with: []) }
 }
 
 @Suite struct GossipConfigurationTests {
@@ -32,7 +33,8 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
         let node = try decode(fields)
         #expect(node.gossip != Settings())
         let again = try Decoding.decode(
-            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false
+        ) { NodeConfiguration.decode($0, with: []) }
         #expect(again == node)
     }
 

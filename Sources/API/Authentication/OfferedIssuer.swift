@@ -3,6 +3,11 @@ import Routing
 
 /// An OpenID provider as clients and the login page see it.
 package struct OfferedIssuer: Sendable {
+    /// The reserved name that selects Globus.
+    package static let globus = "globus"
+    /// Separates a provider's name from a token that is tagged with it.
+    package static let tagSeparator = "~"
+
     package var name: String
     /// The name on the login page.
     package var title: String

@@ -29,7 +29,7 @@ struct IdentityProviders: Sendable {
                 try configuration.proxy?.httpProxy())
             issuers.append(
                 (
-                    configured, Array((configured.name + IssuerConfiguration.tagSeparator).utf8),
+                    configured, Array((configured.name + OfferedIssuer.tagSeparator).utf8),
                     OpenIDIssuer(settings, web: WebClient(web))
                 ))
         }
@@ -68,7 +68,7 @@ struct IdentityProviders: Sendable {
     }
 
     private func refusal(_ message: String) -> UserIntrospection {
-        let names = (globus == nil ? [] : [IssuerConfiguration.globus]) + issuers.map(\.configured.name)
+        let names = (globus == nil ? [] : [OfferedIssuer.globus]) + issuers.map(\.configured.name)
         return .refused(
             AuthenticationRefusal(code: "invalid_token", "\(message); issuers here: \(names.joined(separator: ", "))"))
     }

@@ -192,13 +192,3 @@ extension BatchManager: PersonalStore {
 extension FileStore: PersonalStore {
     package nonisolated var storeName: String { "files" }
 }
-
-extension BatchConfiguration {
-    package var files: FileStore.Limits {
-        FileStore.Limits(fileBytes: fileBytes, bytesPerUser: bytesPerUser, countPerUser: filesPerUser)
-    }
-
-    package var settings: BatchManager.Settings {
-        BatchManager.Settings(lines: lines, lineBytes: lineBytes, perUser: batchesPerUser, keptDays: keptDays)
-    }
-}

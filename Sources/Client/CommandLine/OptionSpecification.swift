@@ -394,7 +394,7 @@ extension OptionSpecification {
         name: "--failure-rate", value: .number(SimulatedServerOptions.failureRateAllowed), placeholder: "SHARE",
         summary: "share of requests that fail, 0 to 1", fallback: "0")
     package static let contextTokens = OptionSpecification(
-        name: "--context-tokens", value: .integer(ModelDescription.contextTokensAllowed), placeholder: "N",
+        name: "--context-tokens", value: .integer(NodeConfiguration.contextTokensRange), placeholder: "N",
         summary: "maximum context length", fallback: "8192")
 
     // MARK: Options of `emulate globus`

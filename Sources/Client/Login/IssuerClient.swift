@@ -1,3 +1,4 @@
+import API
 import Configuration
 import Globus
 import Host
@@ -13,7 +14,7 @@ struct IssuerClient {
 
     /// - Parameter name: the issuer's name in the nodes' configuration.
     init(_ stored: FederationLogin, name: String) throws(AuthorizationServer.Failure) {
-        tag = name + IssuerConfiguration.tagSeparator
+        tag = name + OfferedIssuer.tagSeparator
         login = try AuthorizationServer.perform { () async throws(GlobusError) in
             try await OpenIDLogin.discover(
                 issuer: stored.authorizationServer, clientID: stored.clientID,
@@ -123,10 +124,10 @@ extension NodeDiscovery {
     func issuer(_ wanted: String?, at node: String) throws(CommandFailure) -> Issuer? {
         let issuers = (authentication.issuers ?? []).filter { $0.nativeClientId != nil }
         let hasGlobus = authentication.nativeClientId != nil
-        if wanted ?? IssuerConfiguration.globus == IssuerConfiguration.globus, hasGlobus || issuers.isEmpty { return nil }
+        if wanted ?? OfferedIssuer.globus == OfferedIssuer.globus, hasGlobus || issuers.isEmpty { return nil }
         let found = issuers.filter { wanted == nil || wanted == $0.name || wanted == $0.issuer }
         guard found.count == 1, let issuer = found.first else {
-            let names = (hasGlobus ? [IssuerConfiguration.globus] : []) + issuers.map { Quoting.cut($0.name) }
+            let names = (hasGlobus ? [OfferedIssuer.globus] : []) + issuers.map { Quoting.cut($0.name) }
             let problem = wanted.map { "has no login at \(Quoting.excerpt($0))" } ?? "has several logins"
             throw CommandFailure(
                 exitCode: 2,

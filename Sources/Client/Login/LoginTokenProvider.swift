@@ -206,7 +206,7 @@ package struct CallerCredential: Sendable {
     /// address.
     private static func localOperatorCredential(for node: String?) -> (node: String, CallerCredential)? {
         let nodes = JoinFolder.nearby.compactMap { folder in
-            (try? NodeConfiguration.load(path: folder.configurationFile)).map { (folder, $0) }
+            (try? NodeConfiguration.loadCore(path: folder.configurationFile)).map { (folder, $0) }
         }
         for (folder, configuration) in nodes.filter({ $0.1.trust.issuer != nil }) + nodes {
             let url = configuration.apiURL

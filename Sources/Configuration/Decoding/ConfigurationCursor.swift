@@ -10,7 +10,7 @@ package struct ConfigurationCursor {
     /// The position of the value or, if it is absent, of the enclosing object.
     package let position: SourcePosition
     package let path: FieldPath
-    let decoding: Decoding
+    package let decoding: Decoding
     /// Suppresses errors inside a value that has already been reported as invalid.
     let isMuted: Bool
     /// Whether the field may be omitted. Only meaningful in a survey.
@@ -217,7 +217,7 @@ extension ConfigurationCursor {
     }
 
     /// The name of an environment variable that holds a secret (POSIX.1 §8.1).
-    func environmentVariable() -> String {
+    package func environmentVariable() -> String {
         let name = string(length: 1...128, allowed: "the name of an environment variable such as VLLM_API_KEY") { text in
             text.utf8.allSatisfy { Names.isLetter($0) || Names.isDigit($0) || $0 == UInt8(ascii: "_") }
                 && text.utf8.first.map(Names.isDigit) == false
@@ -269,7 +269,7 @@ package enum Names {
 
     package static func isDigit(_ byte: UInt8) -> Bool { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) }
 
-    static func isLetter(_ byte: UInt8) -> Bool {
+    package static func isLetter(_ byte: UInt8) -> Bool {
         (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 0x20)
     }
 }

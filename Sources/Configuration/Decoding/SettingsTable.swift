@@ -53,7 +53,7 @@ package struct SettingsTable {
     }
 
     /// The object that is read, for checks that concern several settings; nil while writing.
-    let reading: ConfigurationFields?
+    package let reading: ConfigurationFields?
     private let output = Output()
     private var comment = ""
     private var isWritten: Bool?
@@ -85,7 +85,7 @@ package struct SettingsTable {
     }
 
     /// A table that writes its setting if and only if the condition is true.
-    func written(if condition: Bool) -> SettingsTable {
+    package func written(if condition: Bool) -> SettingsTable {
         var table = self
         table.isWritten = condition
         return table
@@ -110,7 +110,7 @@ package struct SettingsTable {
     // MARK: Values
 
     /// A setting with its own code to write and to read it. Nil is not written.
-    func custom(_ key: String, write value: ConfigurationWriter.Value?, read: (ConfigurationCursor) -> Void) {
+    package func custom(_ key: String, write value: ConfigurationWriter.Value?, read: (ConfigurationCursor) -> Void) {
         if let reading { return read(reading[key]) }
         guard let value else { return }
         add(key, byDefault: value != .texts([])) { [value.json] }
@@ -168,7 +168,7 @@ package struct SettingsTable {
         number(key, &value, in: range, unit: "seconds")
     }
 
-    func choice<Choice: CaseIterable & RawRepresentable<String>>(_ key: String, _ value: inout Choice) {
+    package func choice<Choice: CaseIterable & RawRepresentable<String>>(_ key: String, _ value: inout Choice) {
         custom(key, write: .text(value.rawValue)) { value = $0.enumeration(Choice.self, default: value) }
     }
 
@@ -231,7 +231,7 @@ package struct SettingsTable {
     private func heading(_ text: String) -> SettingsTable { comment.isEmpty ? comment(text) : self }
 
     /// A list of objects, each of which is `initial` before it is read.
-    func objects<Item>(
+    package func objects<Item>(
         _ key: String, _ items: inout [Item], initial: Item, atMost: Int, _ visit: (inout Item, SettingsTable) -> Void
     ) {
         if let reading {

@@ -7,14 +7,14 @@ package struct LimitConfiguration: Equatable, Sendable {
     /// Maximum number of open client connections.
     package var connections = 10_000
     /// Maximum number of queued requests per model.
-    var queueRequests = 256
+    package var queueRequests = 256
     /// Maximum time that a request waits for a slot.
     package var queueSeconds = 30.0
     /// Maximum number of models being started at once for other sites' users.
     package var startsForOthers = 4
 
-    static let queueRequestsAllowed = 0...100_000
-    static let queueSecondsAllowed = 0.0...3600.0
+    package static let queueRequestsAllowed = 0...100_000
+    package static let queueSecondsAllowed = 0.0...3600.0
 }
 
 /// A node's timeouts, in seconds.
@@ -41,12 +41,6 @@ package struct TimeoutConfiguration: Equatable, Sendable {
     package var linkKeepAliveSeconds = 25.0
     /// How long in-flight requests may take after the node has begun to stop.
     package var drainSeconds = 30.0
-}
-
-/// The interval and timeout of server health checks, in seconds.
-package struct HealthConfiguration: Equatable, Sendable {
-    package var intervalSeconds = 2.0
-    package var timeoutSeconds = 5.0
 }
 
 extension LimitConfiguration: ConfigurationSection {
@@ -84,14 +78,5 @@ extension TimeoutConfiguration: ConfigurationSection {
         table.seconds("streamKeepAliveSeconds", &streamKeepAliveSeconds, in: 0.1...300)
         table.seconds("linkKeepAliveSeconds", &linkKeepAliveSeconds, in: 0.1...300)
         table.written(if: drainSeconds != Self.initial.drainSeconds).seconds("drainSeconds", &drainSeconds, in: 1...3600)
-    }
-}
-
-extension HealthConfiguration: ConfigurationSection {
-    package static var initial: Self { Self() }
-
-    package mutating func visit(_ table: SettingsTable) {
-        table.seconds("intervalSeconds", &intervalSeconds, in: 0.1...300)
-        table.seconds("timeoutSeconds", &timeoutSeconds, in: 0.1...60)
     }
 }

@@ -198,3 +198,30 @@ extension ConfigurationCursor {
         }
     }
 }
+
+/// Overrides for the URLs of the Globus services, and how to connect to them.
+package struct GlobusServicesConfiguration: Equatable, Sendable {
+    package var auth: String?
+    package var groups: String?
+    package var compute: String?
+    /// Roots for these services' certificates instead of the system's.
+    package var caFile: String?
+    /// The outbound proxy as `http://host:port`. `noProxy` lists the hosts that bypass it.
+    package var proxy: String?
+    package var noProxy: [String] = []
+}
+
+extension GlobusServicesConfiguration: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.text("auth", &auth) { $0.webAddress(allowsPath: false) }
+        table.text("groups", &groups) { $0.webAddress(allowsPath: false) }
+        table.text("compute", &compute) { $0.webAddress(allowsPath: false) }
+        table.file("caFile", &caFile)
+        table.text("proxy", &proxy) { $0.webAddress(schemes: ["http"], allowsPath: false) }
+        table.list("noProxy", &noProxy, atMost: 64) {
+            $0.string(length: 1...253, allowed: "a host or domain", where: Names.isVisible)
+        }
+    }
+}

@@ -1,3 +1,4 @@
+import Backends
 import Client
 import Configuration
 import Host

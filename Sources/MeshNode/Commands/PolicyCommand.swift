@@ -1,3 +1,4 @@
+import Backends
 import API
 import Base
 import Client

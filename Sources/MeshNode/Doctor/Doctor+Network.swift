@@ -1,3 +1,5 @@
+import Backends
+import Access
 import API
 import CLinux
 import Client

@@ -1,3 +1,6 @@
+import Usage
+import Backends
+import Access
 import Client
 import Configuration
 import Federation

@@ -1,3 +1,4 @@
+import Access
 import Backends
 import CLinux
 import Client

@@ -1,3 +1,7 @@
+import Batches
+import Usage
+import Quotas
+import Access
 import API
 import Backends
 import Base

@@ -1,3 +1,8 @@
+import Quotas
+import Batches
+import Usage
+import Access
+import Backends
 import API
 import Client
 import Configuration
@@ -219,7 +224,7 @@ extension SimulatedServerOptions {
             startupSeconds: fields["startupSeconds"].duration(in: startupSecondsAllowed, default: own.startupSeconds),
             failureRate: fields["failureRate"].number(in: failureRateAllowed, default: own.failureRate),
             contextTokens: fields["contextTokens"].integer(
-                in: ModelDescription.contextTokensAllowed, default: contextTokens ?? own.contextTokens))
+                in: NodeConfiguration.contextTokensRange, default: contextTokens ?? own.contextTokens))
     }
 }
 

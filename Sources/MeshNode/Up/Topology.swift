@@ -1,3 +1,7 @@
+import Batches
+import Usage
+import Access
+import Backends
 import API
 import Client
 import Configuration

@@ -1,3 +1,6 @@
+@testable import Usage
+@testable import Backends
+@testable import Access
 import Glibc
 import Routing
 import TestSupport
@@ -20,37 +23,40 @@ import Testing
         return start
     }()
 
-    static let full = NodeConfiguration(
-        federation: "demo.example.org", site: "argonne", node: "a1",
-        listen: ListenConfiguration(
-            api: ListenAddress(address: "0.0.0.0", port: 8101), mesh: ListenAddress(address: "::1", port: 0),
-            admin: ListenAddress(address: "127.0.0.1", port: 8301)),
-        advertise: AdvertiseConfiguration(api: "https://mesh.example.org", mesh: "https://[2001:db8::1]:8201"),
-        tls: CertificateConfiguration(certificateFile: "/k/api.pem", keyFile: "/k/api \"key\".pem"),
-        trustedProxies: ["10.0.0.0/8", "2001:db8::/32"].compactMap { AddressRange($0) },
-        trust: TrustConfiguration(caFile: "/k/ca.pem", certificateFile: "/k/node.pem", keyFile: "/k/\\é.pem"),
-        seeds: [HostAndPort(host: "b.example.org", port: 8201), HostAndPort(host: "::1", port: 1)],
-        stateDirectory: "/var/lib/meshnode",
-        tokens: [TokenConfiguration(name: "ci", role: .operator, sha256: String(repeating: "0f", count: 32))],
-        clusters: ClusterNames(sites: ["sophia": "argonne", "old-one": "b"]),
-        cors: CrossOriginPolicy(origins: ["https://chat.example.org", "app://obsidian.md"]), loops: 2,
-        limits: LimitConfiguration(
-            bodyBytes: 2048, heldBodiesBytes: 4096, connections: 7, queueRequests: 0, queueSeconds: 0.25),
-        routing: RoutingPolicies(
-            defaultRule: RoutingPolicies.Rule(.latency),
-            models: [
-                "n": RoutingPolicies.Rule(.pinned, sites: ["argonne", "b.other.org"]), "s": RoutingPolicies.Rule(.home),
-            ], hedge: HedgeRule(promptTokens: 77, share: 0.005), aliases: ["gpt-4o": "org/model:8b@site-b", "small": "n"],
-            headers: HeaderForwarding(sites: ["x-own"], servers: ["x-tool-token", "x.y"])),
-        timeouts: TimeoutConfiguration(headSeconds: 0.1, connectSeconds: 1.5, startSeconds: 0, streamKeepAliveSeconds: 1),
-        health: HealthConfiguration(intervalSeconds: 0.2, timeoutSeconds: 1),
-        log: LogConfiguration(level: .debug, format: .json), fips: .required,
-        receipts: ReceiptConfiguration(
+    static let full: NodeConfiguration = {
+        var node = NodeConfiguration(
+            federation: "demo.example.org", site: "argonne", node: "a1",
+            listen: ListenConfiguration(
+                api: ListenAddress(address: "0.0.0.0", port: 8101), mesh: ListenAddress(address: "::1", port: 0),
+                admin: ListenAddress(address: "127.0.0.1", port: 8301)),
+            advertise: AdvertiseConfiguration(api: "https://mesh.example.org", mesh: "https://[2001:db8::1]:8201"),
+            tls: CertificateConfiguration(certificateFile: "/k/api.pem", keyFile: "/k/api \"key\".pem"),
+            trustedProxies: ["10.0.0.0/8", "2001:db8::/32"].compactMap { AddressRange($0) },
+            trust: TrustConfiguration(caFile: "/k/ca.pem", certificateFile: "/k/node.pem", keyFile: "/k/\\é.pem"),
+            seeds: [HostAndPort(host: "b.example.org", port: 8201), HostAndPort(host: "::1", port: 1)],
+            stateDirectory: "/var/lib/meshnode",
+            clusters: ClusterNames(sites: ["sophia": "argonne", "old-one": "b"]),
+            cors: CrossOriginPolicy(origins: ["https://chat.example.org", "app://obsidian.md"]), loops: 2,
+            limits: LimitConfiguration(
+                bodyBytes: 2048, heldBodiesBytes: 4096, connections: 7, queueRequests: 0, queueSeconds: 0.25),
+            routing: RoutingPolicies(
+                defaultRule: RoutingPolicies.Rule(.latency),
+                models: [
+                    "n": RoutingPolicies.Rule(.pinned, sites: ["argonne", "b.other.org"]), "s": RoutingPolicies.Rule(.home),
+                ], hedge: HedgeRule(promptTokens: 77, share: 0.005),
+                aliases: ["gpt-4o": "org/model:8b@site-b", "small": "n"],
+                headers: HeaderForwarding(sites: ["x-own"], servers: ["x-tool-token", "x.y"])),
+            timeouts: TimeoutConfiguration(
+                headSeconds: 0.1, connectSeconds: 1.5, startSeconds: 0, streamKeepAliveSeconds: 1),
+            log: LogConfiguration(level: .debug, format: .json), fips: .required,
+            responses: ResponseConfiguration(
+                store: true, keptDays: 1, countPerUser: 2, bytesPerUser: 65_536, keptBytes: 1_048_576))
+        node.tokens = [TokenConfiguration(name: "ci", role: .operator, sha256: String(repeating: "0f", count: 32))]
+        node.health = HealthConfiguration(intervalSeconds: 0.2, timeoutSeconds: 1)
+        node.receipts = ReceiptConfiguration(
             recentCount: 99, recentBytes: 262_144, sampledShare: 0.125, keptCount: 0, keptBytes: 1_048_576, keptDays: 3650,
-            recordCount: 7, recordDays: 8),
-        responses: ResponseConfiguration(
-            store: true, keptDays: 1, countPerUser: 2, bytesPerUser: 65_536, keptBytes: 1_048_576),
-        models: [
+            recordCount: 7, recordDays: 8)
+        node.models = [
             ModelConfiguration(
                 id: "org/model:8b", aliases: ["m", "default"],
                 backend: .openAI(
@@ -82,7 +88,9 @@ import Testing
                             arguments: ["a \"b\"", "$c"], seconds: 60, environment: ["VAULT_TOKEN"])))),
             ModelConfiguration(id: "t", backend: .openAI(OpenAIBackend(url: "http://h/v1", tokenFile: "/k/token"))),
             ModelConfiguration(id: "s", backend: .simulated(url: "http://127.0.0.1:9000")),
-        ])
+        ]
+        return node
+    }()
 
     static let small = NodeConfiguration(
         federation: "d", site: "a", node: "a1", listen: ListenConfiguration(api: .loopback, mesh: .loopback),

@@ -1,3 +1,4 @@
+@testable import Backends
 import FoundationEssentials
 import Storage
 import Testing

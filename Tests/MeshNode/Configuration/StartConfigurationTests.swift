@@ -1,3 +1,4 @@
+@testable import Backends
 import Base
 import Routing
 import Testing

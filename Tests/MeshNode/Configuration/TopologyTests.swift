@@ -1,3 +1,4 @@
+@testable import Backends
 import Routing
 import Testing
 

@@ -1,3 +1,4 @@
+@testable import Backends
 import Gossip
 import Routing
 import Testing

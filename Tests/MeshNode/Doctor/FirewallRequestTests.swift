@@ -1,3 +1,5 @@
+@testable import Usage
+@testable import Backends
 import Testing
 
 @testable import Configuration

@@ -1,3 +1,5 @@
+@testable import Access
+@testable import Backends
 import Foundation
 import Testing
 import Trust

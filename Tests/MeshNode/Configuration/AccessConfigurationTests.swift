@@ -1,7 +1,10 @@
+@testable import Backends
+@testable import Access
 import Gossip
 import Testing
 
 @testable import Configuration
+@testable import MeshNode
 
 private let group = "1f1a2b3c-0000-4000-8000-00000000000A"
 private let client = "6a2fc1e0-7d3f-4c0a-9c55-0e1d6f3c2b1a"

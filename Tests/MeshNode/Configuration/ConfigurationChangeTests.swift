@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Configuration
+@testable import MeshNode
 
 private func configuration(_ changes: [String: String] = [:]) throws(ConfigurationErrors) -> NodeConfiguration {
     var fields = [

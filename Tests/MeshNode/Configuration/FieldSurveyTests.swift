@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Configuration
+@testable import MeshNode
 
 @Suite struct FieldSurveyTests {
     private static let node = FieldSurvey.fields(NodeConfiguration.decode)

@@ -1,9 +1,11 @@
+@testable import Backends
 import Gossip
 import Routing
 import Testing
 import Trust
 
 @testable import Configuration
+@testable import MeshNode
 
 private let text = """
     {
@@ -31,25 +33,19 @@ private let text = """
     """
 private let uuid = "facd7ccc-c5f4-42aa-916b-a0e270e2c2a9"
 
-private func written(_ render: (inout ConfigurationWriter) -> Void) -> String {
-    var out = ConfigurationWriter()
-    render(&out)
-    return out.text
-}
-
-private func digest(_ render: (inout ConfigurationWriter) -> Void) -> Substring {
-    Digest.hex(Digest.sha256(Array(written(render).utf8))).prefix(16)
-}
-
 /// State directories hold digests of these texts, which earlier versions wrote.
 @Test func policyTextsStayAsEarlierVersionsWroteThem() throws {
     let node = try Decoding.decode(
         Array(text.utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
-    #expect(digest(node.access.render) == "5c04d89c1d2c8917")
-    #expect(digest(node.data.render) == "703f4ff6e91a0389")
-    #expect(digest { Project.render(node.projects, &$0) } == "3f4250086868428e")
-    #expect(digest { QuotaRule.render(node.quotas, &$0) } == "9189b57b5034b4bd")
-    #expect(written(node.models[0].data.render) == "highAssurance: true,\ndataClasses: [\"phi\"],\n")
+    let texts = Dictionary(uniqueKeysWithValues: node.policies.map { ($0.name, $0.text) })
+    func digest(_ name: String) -> Substring? { texts[name].map { Digest.hex(Digest.sha256(Array($0.utf8))).prefix(16) } }
+    #expect(digest("access") == "5c04d89c1d2c8917")
+    #expect(digest("data") == "703f4ff6e91a0389")
+    #expect(digest("projects") == "3f4250086868428e")
+    #expect(digest("quotas") == "9189b57b5034b4bd")
+    #expect(
+        texts["model \(node.models[0].id)"]
+            == "highAssurance: true,\ndataClasses: [\"phi\"],\npolicy: \"federation onSite\",\n")
     let link = """
         federation: "north",
         caFile: "/north.pem",
@@ -62,5 +58,5 @@ private func digest(_ render: (inout ConfigurationWriter) -> Void) -> Substring 
         vouches: ["anl.gov"],
 
         """
-    #expect(written(node.links[0].render) == link)
+    #expect(texts["the link with north"] == link)
 }

@@ -1,14 +1,12 @@
+import API
+import Configuration
 import Globus
 import Gossip
 
 /// An OpenID provider whose users this node accepts.
 package struct IssuerConfiguration: Equatable, Sendable {
     package static let limit = 16
-    /// Maximum length of the issuer URL. It leaves room for a subject's digest in the 256 bytes of an identity.
-    static let urlBytes = 160
     static let defaultScopes = ["openid", "profile", "email"]
-    /// The reserved issuer name that selects Globus.
-    package static let globus = "globus"
 
     package var name: String
     package var title: String?
@@ -60,7 +58,7 @@ package struct IssuerConfiguration: Equatable, Sendable {
     }
 
     private func check(_ fields: ConfigurationFields) {
-        if name == Self.globus {
+        if name == OfferedIssuer.globus {
             fields["name"].fail("found \"globus\", which stands for Globus Auth; allowed: another name")
         }
         if secretFile != nil, secretEnvironment != nil {
@@ -81,7 +79,7 @@ extension ClaimRules {
     fileprivate mutating func visit(_ table: SettingsTable, _ claimed: UniqueNames) {
         table.text("issuer", &issuer) {
             $0.string(
-                length: 1...IssuerConfiguration.urlBytes,
+                length: 1...Names.maxIssuerBytes,
                 allowed: "the issuer's https URL as its tokens spell it, without /.well-known/…", where: Names.isIssuer)
         }
         table.list("domains", &domains, atLeast: 1, atMost: Vouching.domainsAllowed) { item in
@@ -99,56 +97,10 @@ extension ClaimRules {
     }
 }
 
-extension Names {
-    package static func isIssuer(_ text: String) -> Bool {
-        guard isVisible(text), UserIdentity.isOpenID(text), let address = WebAddress(text) else { return false }
-        return (address.scheme == "https" || address.isLoopback) && !text.contains("#") && !text.contains("/.well-known/")
-    }
-
-    /// A Globus group's UUID, or `ISSUER#GROUP`.
-    package static func isGroup(_ text: String) -> Bool {
-        let parts = text.split(separator: "#", maxSplits: 1)
-        return isUUID(text) || parts.count == 2 && isIssuer(String(parts[0])) && isPlain(text)
-    }
-
-    package static let groupForms = "a UUID of a Globus group, or ISSUER#GROUP such as https://cilogon.org#physics"
-
-    /// Lowercases UUIDs. Other names are case-sensitive and stay unchanged.
-    package static func normalized(_ text: String) -> String { isUUID(text) ? text.lowercased() : text }
-
-    fileprivate static func isPlain(_ text: String) -> Bool {
-        text.utf8.count <= AccessRule.entryBytesAllowed && text.utf8.allSatisfy { $0 >= 32 && $0 != 127 }
-    }
-}
-
 extension ConfigurationCursor {
-    package func group() -> String {
-        Names.normalized(string(length: 1...AccessRule.entryBytesAllowed, allowed: Names.groupForms, where: Names.isGroup))
-    }
-
-    package func identityProvider() -> String {
-        Names.normalized(
-            string(
-                length: 1...IssuerConfiguration.urlBytes, allowed: "a UUID of a Globus identity provider, or an issuer's URL"
-            ) {
-                Names.isUUID($0) || Names.isIssuer($0)
-            })
-    }
-
-    func assurance() -> String {
-        string(length: 1...AccessRule.entryBytesAllowed, allowed: "a URL such as https://refeds.org/assurance/IAP/medium") {
-            $0.hasPrefix("https://") && Names.isVisible($0)
-        }
-    }
-
     fileprivate func word(_ what: String) -> String {
         string(length: 1...256, allowed: "\(what), without spaces", where: Names.isVisible)
     }
 
     fileprivate func plainText(_ what: String) -> String { string(length: 1...256, allowed: what, where: Names.isPlain) }
-}
-
-extension IssuerConfiguration {
-    package static let tagSeparator = "~"
-
 }

@@ -1,4 +1,20 @@
-import API
+import Configuration
+
+/// The settings of the capability `Batches`.
+package struct BatchSettings: CapabilitySettings {
+    var batches = BatchConfiguration()
+
+    package init() {}
+
+    package mutating func visit(_ table: SettingsTable, node: NodeConfiguration) { table.section("batches", &batches) }
+}
+
+extension NodeConfiguration {
+    package var batches: BatchConfiguration {
+        get { capabilities[BatchSettings.self].batches }
+        set { capabilities[BatchSettings.self].batches = newValue }
+    }
+}
 
 /// Files that users upload, and the batches that run them: docs/batches.md.
 package struct BatchConfiguration: Equatable, Sendable {
@@ -15,7 +31,6 @@ package struct BatchConfiguration: Equatable, Sendable {
     /// Maximum number of unfinished batches per user.
     package var batchesPerUser = 20
     package var keptDays = 30
-
 }
 
 extension BatchConfiguration: ConfigurationSection {
@@ -33,5 +48,15 @@ extension BatchConfiguration: ConfigurationSection {
         table.integer("lineBytes", &lineBytes, in: 1024...16_777_216)
         table.integer("batchesPerUser", &batchesPerUser, in: 1...10_000)
         table.integer("keptDays", &keptDays, in: 1...3650)
+    }
+}
+
+extension BatchConfiguration {
+    var files: FileStore.Limits {
+        FileStore.Limits(fileBytes: fileBytes, bytesPerUser: bytesPerUser, countPerUser: filesPerUser)
+    }
+
+    var settings: BatchManager.Settings {
+        BatchManager.Settings(lines: lines, lineBytes: lineBytes, perUser: batchesPerUser, keptDays: keptDays)
     }
 }

@@ -24,15 +24,6 @@ extension NodeConfiguration {
     package var entryRules: [NamedRule] {
         [access.federation.map { NamedRule(name: "the federation \(federation)", rule: $0) }].compactMap { $0 }
     }
-
-    /// All rules for one of this site's models. They are published, and other nodes check them too.
-    package func rules(of model: ModelConfiguration) -> [NamedRule] {
-        entryRules
-            + [
-                access.site.map { NamedRule(name: "site \(site)", rule: $0) },
-                model.access.map { NamedRule(name: "model \(model.id) at \(site)", rule: $0) },
-            ].compactMap { $0 }
-    }
 }
 
 extension AccessConfiguration: ConfigurationSection {
@@ -82,7 +73,7 @@ extension AccessRule: ConfigurationSection {
     }
 
     /// The users that a rule applies to. Data, project and quota rules have these fields next to their own; none set means everyone.
-    mutating func visitUsers(_ table: SettingsTable, withPolicies: Bool = false) {
+    package mutating func visitUsers(_ table: SettingsTable, withPolicies: Bool = false) {
         table.list("domains", &domains, atMost: Self.entriesAllowed) { $0.domain() }
         table.list("identityProviders", &identityProviders, atMost: Self.entriesAllowed) { $0.identityProvider() }
         table.list("groups", &groups, atMost: Self.entriesAllowed) { $0.group() }

@@ -1,6 +1,7 @@
 import Routing
 import Testing
 
+@testable import Backends
 @testable import Configuration
 
 private func decode(_ admission: String) throws(ConfigurationErrors) -> NodeConfiguration {
@@ -11,7 +12,8 @@ private func decode(_ admission: String) throws(ConfigurationErrors) -> NodeConf
           models: [{ id: "m", backend: { kind: "openai", url: "http://h/v1" }, admission: { \(admission) } }] }
         """
     return try Decoding.decode(
-        Array(text.utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+        Array(text.utf8), file: "node.json5", directory: "/", validatingFiles: false
+    ) { NodeConfiguration.decode($0, with: [BackendSettings()]) }
 }
 
 private func settings(_ admission: String, measures: Bool = false) throws -> Gate.Settings {
@@ -28,7 +30,8 @@ private func settings(_ admission: String, measures: Bool = false) throws -> Gat
     func roundTrip(_ fields: String) throws {
         let node = try decode(fields)
         let again = try Decoding.decode(
-            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false
+        ) { NodeConfiguration.decode($0, with: [BackendSettings()]) }
         #expect(again == node)
         #expect(node.render().contains("admission:") == !fields.isEmpty)
     }

@@ -1,7 +1,9 @@
+@testable import Backends
 import Gossip
 import Testing
 
 @testable import Configuration
+@testable import MeshNode
 
 private let group = "1f1a2b3c-0000-4000-8000-00000000000a"
 

@@ -1,5 +1,30 @@
+import Configuration
 import Gossip
 import Routing
+
+/// The settings of the capability `Quotas`.
+package struct QuotaSettings: CapabilitySettings {
+    var quotas: [QuotaRule] = []
+
+    package init() {}
+
+    package mutating func visit(_ table: SettingsTable, node: NodeConfiguration) {
+        QuotaRule.visit(&quotas, table, projects: node.projects)
+    }
+
+    package mutating func reload(from next: Self) { quotas = next.quotas }
+
+    package var policies: [PolicyText] {
+        quotas.isEmpty ? [] : [PolicyText("quotas") { $0.settings(of: quotas) { QuotaRule.visit(&$0, $1, projects: []) } }]
+    }
+}
+
+extension NodeConfiguration {
+    package var quotas: [QuotaRule] {
+        get { capabilities[QuotaSettings.self].quotas }
+        set { capabilities[QuotaSettings.self].quotas = newValue }
+    }
+}
 
 /// `quotas`: limits on the use of the federation.
 extension QuotaRule {

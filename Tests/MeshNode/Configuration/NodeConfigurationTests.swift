@@ -1,6 +1,8 @@
+@testable import Backends
 import Testing
 
 @testable import Configuration
+@testable import MeshNode
 
 /// A small valid configuration; tests change one line of it. Line numbers matter to them.
 private let base = """

@@ -1,5 +1,6 @@
 import API
 import Base
+import Configuration
 import Gossip
 import Host
 import Routing
@@ -82,7 +83,6 @@ package struct ModelDescription: Equatable, Sendable {
 
 /// Reads the fields next to `id` in the model's object.
 extension ModelDescription: ConfigurationSection {
-    package static let contextTokensAllowed = 1...100_000_000
     package static var initial: Self { Self() }
 
     package mutating func visit(_ table: SettingsTable) {
@@ -90,7 +90,7 @@ extension ModelDescription: ConfigurationSection {
         table.text("revision", &revision, Self.text)
         table.text("dtype", &dtype, Self.text)
         table.text("engine", &engine, Self.text)
-        table.integer("contextTokens", &contextTokens, in: Self.contextTokensAllowed)
+        table.integer("contextTokens", &contextTokens, in: NodeConfiguration.contextTokensRange)
         let names = UniqueNames()
         table.list("capabilities", &capabilities, atMost: ModelCapability.allCases.count) { item in
             let capability = item.enumeration(ModelCapability.self)

@@ -1,8 +1,10 @@
+@testable import Quotas
 import Gossip
 import Routing
 import Testing
 
 @testable import Configuration
+@testable import MeshNode
 
 private let group = "1f1a2b3c-0000-4000-8000-00000000000a"
 

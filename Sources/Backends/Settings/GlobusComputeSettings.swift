@@ -1,3 +1,5 @@
+import Configuration
+
 /// How this site reaches Globus Compute, for all of its models with the backend `globusCompute`.
 package struct GlobusComputeConfiguration: Equatable, Sendable {
     /// The confidential client that owns the tasks. Its identity must own the endpoints or be mapped at them.
@@ -5,7 +7,7 @@ package struct GlobusComputeConfiguration: Equatable, Sendable {
     /// The source of the client secret: exactly one of a file and an environment variable.
     package var secretFile: String?
     package var secretEnvironment: String?
-    package var services = GlobusServicesConfiguration()
+    package var services = GlobusServicesConfiguration.initial
     /// Maximum requests in any ten seconds, counting submissions, polls and status checks. The service's limit is 20.
     package var requestsPerTenSeconds = 20
     /// How long an endpoint's status is cached. Each check uses a request from the budget.
@@ -66,33 +68,6 @@ extension GlobusComputeConfiguration: ConfigurationSection {
         case (false, false) where isNeeded:
             fields[first].fail("is missing; allowed: \(first), a file, or \(second), a variable's name")
         default: break
-        }
-    }
-}
-
-/// Overrides for the URLs of the Globus services, and how to connect to them.
-package struct GlobusServicesConfiguration: Equatable, Sendable {
-    package var auth: String?
-    package var groups: String?
-    package var compute: String?
-    /// Roots for these services' certificates instead of the system's.
-    package var caFile: String?
-    /// The outbound proxy as `http://host:port`. `noProxy` lists the hosts that bypass it.
-    package var proxy: String?
-    package var noProxy: [String] = []
-}
-
-extension GlobusServicesConfiguration: ConfigurationSection {
-    package static var initial: Self { Self() }
-
-    package mutating func visit(_ table: SettingsTable) {
-        table.text("auth", &auth) { $0.webAddress(allowsPath: false) }
-        table.text("groups", &groups) { $0.webAddress(allowsPath: false) }
-        table.text("compute", &compute) { $0.webAddress(allowsPath: false) }
-        table.file("caFile", &caFile)
-        table.text("proxy", &proxy) { $0.webAddress(schemes: ["http"], allowsPath: false) }
-        table.list("noProxy", &noProxy, atMost: 64) {
-            $0.string(length: 1...253, allowed: "a host or domain", where: Names.isVisible)
         }
     }
 }

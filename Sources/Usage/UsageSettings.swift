@@ -1,4 +1,38 @@
+import Configuration
 import Routing
+
+/// The settings of the capability `Usage`.
+package struct UsageSettings: CapabilitySettings {
+    /// The export of request traces; nil disables tracing.
+    var tracing: TracingConfiguration?
+    var receipts = ReceiptConfiguration()
+    var accounts = AccountConfiguration()
+
+    package init() {}
+
+    package mutating func visit(_ table: SettingsTable, node: NodeConfiguration) {
+        table.section("tracing", &tracing)
+        table.section("receipts", &receipts)
+        table.section("accounts", &accounts)
+    }
+}
+
+extension NodeConfiguration {
+    package var tracing: TracingConfiguration? {
+        get { capabilities[UsageSettings.self].tracing }
+        set { capabilities[UsageSettings.self].tracing = newValue }
+    }
+
+    package var receipts: ReceiptConfiguration {
+        get { capabilities[UsageSettings.self].receipts }
+        set { capabilities[UsageSettings.self].receipts = newValue }
+    }
+
+    package var accounts: AccountConfiguration {
+        get { capabilities[UsageSettings.self].accounts }
+        set { capabilities[UsageSettings.self].accounts = newValue }
+    }
+}
 
 /// Retention and reconciliation of usage records.
 package struct AccountConfiguration: Equatable, Sendable {

@@ -1,4 +1,41 @@
+import Configuration
 import Globus
+
+/// The settings of the capability `Access`: how callers prove who they are. The rules on what they may use belong to the node's core.
+package struct AccessSettings: CapabilitySettings {
+    var tokens: [TokenConfiguration] = []
+    var authentication = AuthenticationConfiguration()
+    var keys = KeyConfiguration()
+
+    package init() {}
+
+    package mutating func visit(_ table: SettingsTable, node: NodeConfiguration) {
+        TokenConfiguration.visit(&tokens, table)
+        table.section("authentication", &authentication)
+        table.section("keys", &keys)
+    }
+
+    package mutating func reload(from next: Self) { tokens = next.tokens }
+
+    package var policies: [PolicyText] { tokens.map { $0.policy(as: $0.role) } }
+}
+
+extension NodeConfiguration {
+    package var tokens: [TokenConfiguration] {
+        get { capabilities[AccessSettings.self].tokens }
+        set { capabilities[AccessSettings.self].tokens = newValue }
+    }
+
+    package var authentication: AuthenticationConfiguration {
+        get { capabilities[AccessSettings.self].authentication }
+        set { capabilities[AccessSettings.self].authentication = newValue }
+    }
+
+    package var keys: KeyConfiguration {
+        get { capabilities[AccessSettings.self].keys }
+        set { capabilities[AccessSettings.self].keys = newValue }
+    }
+}
 
 /// How people log in.
 package struct AuthenticationConfiguration: Equatable, Sendable {
@@ -41,7 +78,7 @@ package struct GlobusConfiguration: Equatable, Sendable {
     /// How much longer a cached result is used while Globus is unreachable.
     package var staleSeconds = 3600.0
     /// `services` in the file: the URLs of the Globus services, and how to connect to them.
-    package var reach = GlobusServicesConfiguration()
+    package var reach = GlobusServicesConfiguration.initial
     /// For a user with several linked identities, the domains whose identity is preferred.
     package var preferredDomains: [String] = []
     /// The login page's redirect URL: this node's `/login/callback` as registered. Nil disables the page.
@@ -130,6 +167,8 @@ package struct TokenConfiguration: Equatable, Sendable {
         self.role = role
         self.sha256 = sha256
     }
+
+    func policy(as role: TokenRole) -> PolicyText { PolicyText("token \(name)") { $0.field(sha256, .text(role.rawValue)) } }
 }
 
 extension TokenConfiguration {
