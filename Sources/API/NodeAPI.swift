@@ -78,7 +78,7 @@ package final class NodeAPI: Sendable {
     package let events = EventBuffer(firstID: mesh_realtime_ns() / 1000)
     /// The number of in-flight client requests.
     package let inFlight = Atomic<Int>(0)
-    private let onRefusal: @Sendable (RefusedRequest) -> Void
+    let onRefusal: @Sendable (RefusedRequest) -> Void
 
     /// - Parameter onRefusal: called for each inference request that fails before it is routed, and so leaves no record.
     package init(
@@ -104,90 +104,6 @@ package final class NodeAPI: Sendable {
     package var notReady: String? {
         registry.current.readinessChecks.lazy.compactMap { $0() }.first
             ?? (readiness.awaitsFirstView ? "no other node has answered yet" : nil)
-    }
-
-    /// Runs a client's inference request. Requests with the same `Idempotency-Key` share one run.
-    package func run(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) {
-        if try await !answerOnce(call, work) { try await infer(call, work) }
-    }
-
-    /// As above, for a request that is sent on as it is.
-    @inline(__always)
-    func run(_ call: HTTPCall, _ route: InferenceRoute) async throws(APIError) {
-        if call.client.head.first(.idempotencyKey) != nil, try await answerOnce(call, InferenceWork(route: route)) { return }
-        try await infer(call, route)
-    }
-
-    /// Runs an already authorized inference request that has no connection of its own, and always sends a response.
-    package func answer(_ call: Call, _ work: InferenceWork) async {
-        do throws(APIError) {
-            try await infer(call, work)
-        } catch {
-            await error.send(call.sink, call.dialect) { call.fields($0) }
-        }
-        ended(call, work.route, isSecure: false)
-    }
-
-    private func infer(_ call: Call, _ work: InferenceWork) async throws(APIError) {
-        if let run = work.run { try await run(call) } else { try await infer(call, work.route) }
-    }
-
-    /// Ends a finished inference request's trace, and reports it if it was rejected before routing.
-    @inline(never)
-    package func ended(_ call: Call, _ route: InferenceRoute, isSecure: Bool) {
-        let now = call.worker.loop.now
-        if router.isTracing {
-            router.endTrace(
-                call.trace, status: call.sink.status, isSecure: isSecure, now: now, requestID: call.id, route: route,
-                user: call.caller?.name)
-        }
-        guard !call.isRouted, call.sink.status >= 400 else { return }
-        onRefusal(
-            RefusedRequest(
-                requestID: call.requestID, user: call.caller?.name, route: route, status: call.sink.status,
-                milliseconds: Int((now &- call.startedAt) / 1_000_000)))
-    }
-
-    /// Does nothing if the call already has a trace.
-    @inline(never)
-    func beginTrace(_ call: Call) {
-        guard router.isTracing, call.trace == nil else { return }
-        call.trace = router.beginTrace(call.client, requestID: call.id, startedAt: call.startedAt, on: call.worker)
-    }
-}
-
-/// An inference request's route, and how it is run.
-package struct InferenceWork: Sendable {
-    package var route: InferenceRoute
-    /// The handler for requests that must be modified before routing; nil forwards the request unchanged.
-    package var run: (@Sendable (Call) async throws(APIError) -> Void)?
-
-    package init(route: InferenceRoute, run: (@Sendable (Call) async throws(APIError) -> Void)? = nil) {
-        self.route = route
-        self.run = run
-    }
-}
-
-/// Tracks whether a node that has just started has learned which models the other nodes serve.
-package struct Readiness: Sendable {
-    /// Maximum wait for other nodes. If none responds, this node serves the models that it knows of.
-    package static let settlingNanoseconds: UInt64 = 5_000_000_000
-
-    package let router: Router
-    /// Whether addresses of other nodes are known.
-    let expectsOthers: Bool
-    package let startedAt = mesh_monotonic_ns()
-
-    /// Whether the node has just started and lacks the catalogs of other nodes; for a few seconds at most.
-    var awaitsFirstView: Bool {
-        guard expectsOthers, mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds else { return false }
-        let view = router.view
-        return view.lacksCatalogs || !view.hasCatalog(ofOtherThan: router.me)
-    }
-
-    /// Whether the node knows of other nodes and has heard from none since it started.
-    package var awaitsOthers: Bool {
-        expectsOthers && !router.view.hasCatalog(ofOtherThan: router.me)
     }
 }
 

@@ -18,3 +18,12 @@ extension Array where Element: Equatable {
     /// The elements in their order, without repeats. For short lists.
     package var uniqued: [Element] { reduce(into: []) { if !$0.contains($1) { $0.append($1) } } }
 }
+
+extension Substring {
+    package var trimmed: Substring {
+        var rest = self
+        while rest.first == " " || rest.first == "\t" { rest.removeFirst() }
+        while rest.last == " " || rest.last == "\t" { rest.removeLast() }
+        return rest
+    }
+}

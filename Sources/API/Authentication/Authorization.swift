@@ -6,6 +6,7 @@ import Routing
 import Storage
 import Synchronization
 import Transport
+import Trust
 
 extension NodeAPI {
     /// Authenticates and authorizes the caller, and records them in the call.
@@ -241,5 +242,92 @@ extension NodeAPI {
         } catch {
             throw APIError(400, code: "unknown_data_class", parameter: "Mesh-Data-Class", "\(error)")
         }
+    }
+}
+
+/// Identifies the caller behind a token.
+package protocol Authenticator: Sendable {
+    /// Looks the token up among those that this node stores.
+    ///
+    /// - Parameters:
+    ///   - token: as sent, without `Bearer `.
+    ///   - digest: the SHA-256 of the token.
+    ///   - nowSeconds: Unix time.
+    func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication
+
+    /// Asks the identity providers about a token that `identify` does not know.
+    ///
+    /// - Parameters:
+    ///   - token: valid until the call first suspends.
+    ///   - client: returns the client's network address; called only when needed.
+    func introspect(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?) async
+        -> Authentication
+}
+
+extension Authenticator {
+    package func introspect(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?) async
+        -> Authentication
+    { .unknown }
+}
+
+/// Authenticates a token against, in order, the static tokens, the API keys and the identity providers.
+package final class AuthenticationChain: Authenticator {
+    package let tokens: Snapshot<StaticTokens>
+    private let keys: KeyStore?
+    private let users: LoggedInUsers?
+
+    package init(tokens: StaticTokens, keys: KeyStore? = nil, users: LoggedInUsers? = nil) {
+        self.tokens = Snapshot(tokens)
+        self.keys = keys
+        self.users = users
+    }
+
+    /// Replaces the static tokens, for a configuration reload.
+    package func replaceTokens(with tokens: StaticTokens) { self.tokens.replace(with: tokens) }
+
+    package func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
+        if let caller = tokens.current.caller(digest: digest) { return .caller(caller) }
+        return keys?.identify(token, digest: digest, nowSeconds: nowSeconds) ?? .unknown
+    }
+
+    package func introspect(_ token: UnsafeRawBufferPointer, nowSeconds: UInt64, client: () -> SocketAddress?) async
+        -> Authentication
+    {
+        guard let users else { return .unknown }
+        // Copy the token before suspending: the connection's buffer may move meanwhile.
+        return await users.identify(Array(token), from: client()?.clientName, nowSeconds: nowSeconds, keys: keys)
+    }
+}
+
+extension SocketAddress {
+    /// Identifies the client behind this address: the host for IPv4, the /64 network for IPv6.
+    var clientName: String {
+        guard bytes.count == 16 else { return host }
+        let isMapped = bytes.prefix(10).allSatisfy { $0 == 0 } && bytes[10] == 0xff && bytes[11] == 0xff
+        if isMapped { return SocketAddress(bytes: Array(bytes.suffix(4)), port: 0).host }
+        return SocketAddress(bytes: bytes.prefix(8) + [UInt8](repeating: 0, count: 8), port: 0).host
+    }
+}
+
+/// Tokens listed in the configuration by their SHA-256: service accounts and demo tokens.
+///
+/// Lookup is by digest, so its timing reveals nothing about a nearly correct token.
+package struct StaticTokens: Authenticator {
+    private let callers: [SHA256Digest: Caller]
+
+    package init(_ callers: [SHA256Digest: Caller]) { self.callers = callers }
+
+    package func caller(digest: SHA256Digest) -> Caller? { callers[digest] }
+
+    /// The proof for a `TokenChallenge`; nil if the challenge matches none of these tokens.
+    package func proof(for question: String, api: String) -> String? {
+        callers.keys.lazy.map {
+            TokenChallenge(digest: $0.bytes, api: api, nonce: String(decoding: question.utf8.prefix(32), as: UTF8.self))
+        }
+        .first { constantTimeEqual(Array($0.question.utf8), Array(question.utf8.prefix(97))) }?.proof
+    }
+
+    package func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
+        caller(digest: digest).map { .caller($0) } ?? .unknown
     }
 }

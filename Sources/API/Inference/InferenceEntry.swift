@@ -1,9 +1,36 @@
+import Host
 import Base
 import Gossip
 import Routing
 import Transport
 
 extension NodeAPI {
+    /// Runs a client's inference request. Requests with the same `Idempotency-Key` share one run.
+    package func run(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) {
+        if try await !answerOnce(call, work) { try await infer(call, work) }
+    }
+
+    /// As above, for a request that is sent on as it is.
+    @inline(__always)
+    func run(_ call: HTTPCall, _ route: InferenceRoute) async throws(APIError) {
+        if call.client.head.first(.idempotencyKey) != nil, try await answerOnce(call, InferenceWork(route: route)) { return }
+        try await infer(call, route)
+    }
+
+    /// Runs an already authorized inference request that has no connection of its own, and always sends a response.
+    package func answer(_ call: Call, _ work: InferenceWork) async {
+        do throws(APIError) {
+            try await infer(call, work)
+        } catch {
+            await error.send(call.sink, call.dialect) { call.fields($0) }
+        }
+        ended(call, work.route, isSecure: false)
+    }
+
+    private func infer(_ call: Call, _ work: InferenceWork) async throws(APIError) {
+        if let run = work.run { try await run(call) } else { try await infer(call, work.route) }
+    }
+
     /// Handles one inference request: reads it, determines its needs and routes it to the best site.
     @inline(__always)
     package func infer(_ call: Call, _ route: InferenceRoute) async throws(APIError) {
@@ -81,6 +108,29 @@ extension NodeAPI {
     @inline(never)
     private func settle(_ quotas: QuotaReservation, _ call: Call, promptTokens: Int) {
         quotas.settle(call.inFlight.tokensUsed(prompt: promptTokens))
+    }
+
+    /// Ends a finished inference request's trace, and reports it if it was rejected before routing.
+    @inline(never)
+    package func ended(_ call: Call, _ route: InferenceRoute, isSecure: Bool) {
+        let now = call.worker.loop.now
+        if router.isTracing {
+            router.endTrace(
+                call.trace, status: call.sink.status, isSecure: isSecure, now: now, requestID: call.id, route: route,
+                user: call.caller?.name)
+        }
+        guard !call.isRouted, call.sink.status >= 400 else { return }
+        onRefusal(
+            RefusedRequest(
+                requestID: call.requestID, user: call.caller?.name, route: route, status: call.sink.status,
+                milliseconds: Int((now &- call.startedAt) / 1_000_000)))
+    }
+
+    /// Does nothing if the call already has a trace.
+    @inline(never)
+    func beginTrace(_ call: Call) {
+        guard router.isTracing, call.trace == nil else { return }
+        call.trace = router.beginTrace(call.client, requestID: call.id, startedAt: call.startedAt, on: call.worker)
     }
 
     /// Validates the request's headers before its body is read.
@@ -179,19 +229,6 @@ extension NodeAPI {
             request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalAnswerTokens: typicalTokens))
     }
 
-    /// Delays a request for an unknown model until the other nodes' catalogs have arrived.
-    @inline(never)
-    private func awaitFirstView(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>, sites: [String]?) async {
-        let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
-        guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
-        let name = JSONScanner.text(bytes, in: range)
-        let ownSite = "@\(router.me.site)"
-        let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name
-        while readiness.awaitsFirstView, currentRoutes(of: model)?.isOffered(at: sites) != true {
-            await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
-        }
-    }
-
     /// Estimated tokens of the longest prompt, after truncation. Each prompt gets a context of its own.
     private func promptTokens(_ scan: InferenceBody, _ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute) -> Int {
         var prompt = route.acceptsLists ? scan.longestPromptTokens(bytes) : scan.estimatedPromptTokens
@@ -233,15 +270,6 @@ extension NodeAPI {
         return view.routes[name] ?? router.policies.aliases[name].flatMap { view.routes[$0] }
     }
 
-    /// Finds a model by ID or alias, optionally with `@site`. A retired model resolves to its successor.
-    package func resolve(_ name: String, _ needs: inout RequestNeeds, _ caller: Caller?) throws(APIError) -> ModelRoutes {
-        if let routes = routes(of: name) {
-            guard routes.isRetiring, let found = try callersSuccessor(of: routes, for: needs) else { return routes }
-            return found.routes
-        }
-        return try resolvePinnedOrRetired(name, &needs, caller).routes
-    }
-
     /// Resolves a model name and records its retirement for the response headers.
     package func resolve(_ name: String, _ needs: inout RequestNeeds, for call: Call) throws(APIError) -> ModelRoutes {
         if let routes = routes(of: name) {
@@ -256,48 +284,6 @@ extension NodeAPI {
         let (routes, ended) = try resolvePinnedOrRetired(name, &needs, call.caller)
         call.retirement = ended ?? retirement(of: routes, for: needs)
         return routes
-    }
-
-    private func resolvePinnedOrRetired(
-        _ name: String, _ needs: inout RequestNeeds, _ caller: Caller?
-    ) throws(APIError) -> (routes: ModelRoutes, of: Retirement?) {
-        let view = router.view
-        let name = router.policies.aliases[name] ?? name
-        if let found = try successor(of: name, at: nil) { return found }
-        if let at = name.lastIndex(of: "@") {
-            let (model, site) = (String(name[..<at]), String(name[name.index(after: at)...]))
-            let routes = view.routes[model]
-            let isAtSite = routes?.candidates.contains { $0.node.siteName == site } == true
-            let following = isAtSite ? nil : try successor(of: model, at: site)
-            if let found = isAtSite ? routes : following?.routes {
-                if let allowed = needs.sites, !allowed.contains(site) {
-                    throw APIError(
-                        400, code: "contradictory_sites", parameter: "model",
-                        "the model is pinned to \(site), which Mesh-Site does not allow")
-                }
-                needs.sites = [site]
-                return (found, following?.of)
-            }
-            // The site's catalog may not have arrived yet.
-            if let routes, !readiness.awaitsOthers, !readiness.awaitsFirstView {
-                let usable = routes.candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
-                let sites = Set(usable.map(\.node.siteName)).sorted().joined(separator: ", ")
-                throw APIError(
-                    404, code: "model_not_found", parameter: "model",
-                    "site \(site) does not have the model \(routes.id)\(sites.isEmpty ? "" : "; it is at \(sites)")")
-            }
-        }
-        let known = view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
-        let hint = nearest(name, among: known).map { "; did you mean \($0)?" } ?? "."
-        if readiness.awaitsOthers || readiness.awaitsFirstView {
-            throw APIError(
-                503, type: "server_error", code: "model_not_running", parameter: "model",
-                "this site does not have the model \(name.prefix(200))\(hint) The node has just started, and no other site has answered it yet",
-                retryAfterSeconds: 1)
-        }
-        throw APIError(
-            404, code: "model_not_found", parameter: "model",
-            "no site has the model \(name.prefix(200))\(hint) GET /v1/models lists all")
     }
 
     // MARK: Headers
@@ -380,15 +366,6 @@ extension ResponseOrigin {
     }
 }
 
-extension Substring {
-    package var trimmed: Substring {
-        var rest = self
-        while rest.first == " " || rest.first == "\t" { rest.removeFirst() }
-        while rest.last == " " || rest.last == "\t" { rest.removeLast() }
-        return rest
-    }
-}
-
 extension InferenceRoute {
     /// Whether the input may be a list in which each text is a separate prompt.
     fileprivate var acceptsLists: Bool {
@@ -412,27 +389,14 @@ extension InferenceBody {
     }
 }
 
-/// Right after startup a node does not know what other sites offer, and must not claim that they lack a model.
-extension NodeAPI {
-    /// Waits for the catalogs of the other nodes, for a few seconds at most.
-    func awaitFirstView(on loop: Loop) async {
-        while readiness.awaitsFirstView { await Alarm(loop: loop).sleep(nanoseconds: 10_000_000) }
-    }
+/// An inference request's route, and how it is run.
+package struct InferenceWork: Sendable {
+    package var route: InferenceRoute
+    /// The handler for requests that must be modified before routing; nil forwards the request unchanged.
+    package var run: (@Sendable (Call) async throws(APIError) -> Void)?
 
-    /// Answers 503 where a request allows only sites whose catalogs may not have arrived yet.
-    func rejectIfCatalogsPending(_ routes: ModelRoutes, _ sites: [String]?) throws(APIError) {
-        guard !routes.isOffered(at: sites), readiness.awaitsOthers || readiness.awaitsFirstView else { return }
-        throw APIError(
-            503, type: "server_error", code: "model_not_running", parameter: "model",
-            "the node has just started, and no site that the request allows has offered it \(routes.id) yet",
-            retryAfterSeconds: 1)
-    }
-}
-
-extension ModelRoutes {
-    /// Whether one of these sites has the model; nil stands for any site.
-    package func isOffered(at sites: [String]?) -> Bool {
-        guard let sites else { return true }
-        return candidates.contains { sites.contains($0.node.siteName) }
+    package init(route: InferenceRoute, run: (@Sendable (Call) async throws(APIError) -> Void)? = nil) {
+        self.route = route
+        self.run = run
     }
 }

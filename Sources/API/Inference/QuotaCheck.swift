@@ -54,16 +54,6 @@ extension TokenEstimate {
     }
 }
 
-extension InferenceRoute {
-    /// Whether the route generates text token by token.
-    fileprivate var generatesText: Bool {
-        switch self {
-        case .chat, .completions, .responses, .messages: true
-        default: false
-        }
-    }
-}
-
 extension APIError {
     package init(_ refusal: QuotaRefusal) {
         self.init(

@@ -1,3 +1,5 @@
+import Base
+import Host
 import API
 import Gossip
 import NodeCore

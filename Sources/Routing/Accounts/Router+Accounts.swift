@@ -183,7 +183,7 @@ extension Variant {
 
 extension InferenceRoute {
     /// Whether responses on this route contain generated tokens.
-    var generatesText: Bool {
+    package var generatesText: Bool {
         switch self {
         case .chat, .completions, .responses, .messages: true
         default: false

@@ -245,3 +245,11 @@ public final class LiveLoad: Sendable {
         public var free: Int { slots - running - waiting - sentSince }
     }
 }
+
+extension LiveLoad.Sample {
+    /// The age of the load report, or nil if there was none. This node's own load has age 0.
+    func ageSeconds(now: UInt64) -> Double? {
+        if heard == 0 { return nil }
+        return heard >= now ? 0 : Double(now - heard) / 1e9
+    }
+}

@@ -21,28 +21,8 @@ final class OriginalRequest {
 }
 
 extension InferenceRequest {
-    /// Adapts the request to what the model's server accepts, until `restoreUpstreamForm`.
-    @inline(never)
-    func adapt(to model: LocalModel) throws(RoutingFailure) {
-        self.model = model
-        if route.isTranslated {
-            try translate(for: model)
-        } else if route == .chat, model.refused.contains(.messageOrder) {
-            orderMessages()
-        }
-    }
-
-    @inline(never)
-    func restoreUpstreamForm() {
-        model = nil
-        guard let original else { return }
-        upstreamForm = original.upstreamForm
-        usageSplice = original.usageSplice
-        self.original = nil
-    }
-
     /// Translates the request to chat completions, unless the server's native route accepts it as is.
-    private func translate(for model: LocalModel) throws(RoutingFailure) {
+    func translate(for model: LocalModel) throws(RoutingFailure) {
         let original = original ?? OriginalRequest(upstreamForm, usageSplice)
         upstreamForm = original.upstreamForm
         let root = try parsedBody()
@@ -61,7 +41,7 @@ extension InferenceRequest {
     ///
     /// - Returns: false if they are already normalized, or the body was already edited to continue a response.
     @discardableResult
-    fileprivate func orderMessages() -> Bool {
+    func orderMessages() -> Bool {
         guard upstreamForm.splices.isEmpty, let root = try? parsedBody(), let messages = root["messages"]?.items else {
             return false
         }
@@ -139,6 +119,21 @@ extension InferenceRequest {
 }
 
 extension Router {
+    /// Counts tokens at a server that has no route for it. That starts a generation, which needs a slot; if none is free, the client gets an
+    /// estimate.
+    @inline(never)
+    func countByGenerating(_ request: InferenceRequest, _ model: LocalModel, fields: (any ResponseSink) -> Void)
+        async -> Attempt
+    {
+        if model.gate.tryEnter(request.priority, rejectWhenFull: false) {
+            return await ask(model, Slot(of: model.gate), request, fields: fields)
+        }
+        await request.sink.respond(
+            status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
+            fields: fields)
+        return request.isAbandoned ? .clientGone : .answered
+    }
+
     /// Adapts a request that a local server rejected because of its form, so that it can be retried.
     ///
     /// - Returns: nil if the server's response stands; its body has then not been read.

@@ -198,3 +198,51 @@ public struct ResponseOrigin: Sendable {
         EventComment.of(["X-Mesh-Site: \(site)", "X-Mesh-Variant: \(variant)", "X-Mesh-Route: \(route)"])
     }
 }
+
+/// The way of one attempt to its server or peer, and its state across the connections that it takes.
+struct Leg: ~Copyable {
+    enum Destination {
+        /// One of this node's own servers.
+        case server(InferenceServer, LocalModel)
+        /// A node's mesh port. `queues`: the request may queue there.
+        case peer(Candidate, queues: Bool)
+
+        var server: InferenceServer? { if case .server(let server, _) = self { server } else { nil } }
+        var queues: Bool { if case .peer(_, let queues) = self { queues } else { false } }
+
+        /// The receiver's name for the model.
+        var model: String {
+            switch self {
+            case .server(_, let model): model.upstreamModel
+            case .peer(let peer, _): peer.variant.id
+            }
+        }
+
+        var firstByte: FirstByteTime {
+            switch self {
+            case .server(_, let model): model.gate.load.firstByte
+            case .peer(let peer, _): peer.load.firstByte
+            }
+        }
+    }
+
+    let upstream: Upstream
+    let destination: Destination
+    let clock: FirstTokenClock?
+    /// The `Authorization` value that was sent to a server.
+    var authorization: String?
+    /// A relay node may fail while the site behind it is up, so a request without a response is retried over other relays.
+    var relaysLeft: Int8
+    var needsFreshConnection = false
+    /// Whether the request was already sent again after a server's error.
+    var isRepeated = false
+    /// Whether the peer's response reported a load that includes this request.
+    var isLoadReported = false
+
+    init(to upstream: Upstream, _ destination: Destination, clock: FirstTokenClock? = nil) {
+        self.upstream = upstream
+        self.destination = destination
+        self.clock = clock
+        relaysLeft = upstream.isRelayed ? 2 : 0
+    }
+}

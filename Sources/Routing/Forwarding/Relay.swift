@@ -254,22 +254,6 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         return await finish()
     }
 
-    /// - Parameter error: nil if the stream's validator found the fault.
-    @inline(never)
-    private func interrupt(_ stream: EventCutter, after error: TransportError?) async -> Attempt {
-        let (observer, fault) = (stream.observer, stream.watch?.fault)
-        guard let error else { return await interrupt(fault?.message ?? "", code: fault?.code ?? "", observer) }
-        if request.isAbandoned { return .clientGone }
-        if let failure = ended(error) { return await interrupt(failure.message, code: failure.kind.rawValue, observer) }
-        return await interrupt(error.message, code: code(of: error), observer)
-    }
-
-    @inline(never)
-    private func interruptAtLargeEvent(_ stream: EventCutter) async -> Attempt {
-        await interrupt(
-            "an event is larger than \(request.route.eventBytes) bytes", code: "upstream_event_too_large", stream.observer)
-    }
-
     /// Returns nil unless the client has its own connection and receives the events unchanged.
     @inline(never)
     private func makeForwarder(_ stream: EventCutter) -> EventForwarder? {
@@ -278,44 +262,6 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         client.stream.input.shrinkToFit()
         return EventForwarder(
             stream, to: client, notes: request.inFlight.notes, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
-    }
-
-    /// The error code for the last event of a broken stream.
-    func code(of error: TransportError) -> String {
-        switch error.code {
-        case .timedOut: loop.now >= deadline ? "deadline_exceeded" : "upstream_stalled"
-        case .expired: "certificate_ended"
-        default: "upstream_lost"
-        }
-    }
-
-    /// Ends a broken stream.
-    @inline(never)
-    private func interrupt(_ reason: String, code: String, _ observer: StreamObserver) async -> Attempt {
-        request.inFlight.scratch.removeAll()
-        do throws(TransportError) {
-            let stream = BrokenStream(
-                requestID: request.requestID, model: request.needs.model, events: observer.responseEvents)
-            try await request.sink.writeInterruption(
-                StreamBreak(code: code, message: reason, site: site), tokens: observer.tokens, dialect, of: stream)
-        } catch { return .clientGone }
-        return .interrupted(reason)
-    }
-}
-
-extension ResponseSink {
-    /// Ends a broken stream as the API contract specifies: a typed error event and no `[DONE]`.
-    ///
-    /// - Parameter tokens: the number of tokens that the client has received.
-    func writeInterruption(
-        _ broken: StreamBreak, tokens: Int, _ dialect: Dialect, of stream: BrokenStream = BrokenStream()
-    ) async throws(TransportError) {
-        let message = jsonEscaped("The response was interrupted at site \(broken.site): \(broken.message).")
-        let error =
-            #""message":"\#(message)","type":"mesh_stream_interrupted","param":null,"code":"\#(jsonEscaped(broken.code))","#
-            + #""site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#
-        try await write(dialect.lastEvent(error, of: stream))
-        try await finishResponse()
     }
 }
 
@@ -359,49 +305,7 @@ extension Relay {
         return part
     }
 
-    /// The outcome of a stream that fails before its first chunk.
-    func failedWaiting(_ error: TransportError) -> Attempt {
-        guard error.code == .timedOut, let wait, !request.isAbandoned, loop.now < deadline else { return failed(error) }
-        return .failed(router.givenUp(wait, site: site, now: loop.now))
-    }
-
-    /// Holds back the head until the first event shows that the request succeeded. An error event then becomes a normal error response, and
-    /// another site can be tried.
-    ///
-    /// - Returns: nil if the stream is valid so far. The bytes read are in `scratch`.
-    @inline(never)
-    func holdFirstEvent(_ watch: StreamValidator, _ decorate: (any ResponseSink) -> Void) async -> Attempt? {
-        var boundaries = EventBoundaryScanner()
-        while true {
-            do throws(TransportError) {
-                guard let part = try await source.nextBodyPart(deadline: nextDeadline) else {
-                    retract()
-                    return failed(TransportError(.endOfStream, "the stream ended before its first event"))
-                }
-                request.inFlight.scratch.append(part)
-            } catch {
-                retract()
-                return failed(error)
-            }
-            let whole = boundaries.wholeEvents(request.inFlight.scratch.readable)
-            if whole == 0, request.inFlight.scratch.count <= RelayLimits.heldEventBytes { continue }
-            guard let first = StreamValidator(watch.rules) else { return nil }
-            _ = first.validate(UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole]))
-            // Events without data, such as comments, are no reason to keep the client waiting.
-            guard !first.sawData, let fault = first.fault else { return nil }
-            request.inFlight.scratch.removeAll()
-            retract()
-            guard let error = fault.error, let server else {
-                return failed(TransportError(.endOfStream, fault.message))
-            }
-            return await FirstVerdict(error, retryAfterSeconds: nil, site: site)
-                .perform(server, request, site: site, fields: decorate)
-        }
-    }
-
-    // MARK: Streams whose head was sent before a site was selected, while a model was starting
-
-    /// Prepares to send events: ends the head or, if the client already has one, sends the routing headers as a comment.
+    /// Prepares to send events: ends the head or, if the client got one while a model was starting, sends the routing headers as a comment.
     func beginEvents() async throws(TransportError) {
         guard request.sink.isHeadCommitted else {
             request.sink.endFields(.streamed)
@@ -415,31 +319,106 @@ extension Relay {
     func retract() {
         if !request.sink.isHeadCommitted { request.sink.retractResponse() }
     }
+}
 
-    /// Handles a non-streamed response after a stream's head was sent. A client error is reported as an event, unless another site has a longer
-    /// context. Any other response is a failure that may be retried at another site.
+/// Cuts the parts of a stream into whole events, and checks and counts them. An incomplete event waits in the request's scratch buffer.
+final class EventCutter {
+    let watch: StreamValidator?
+    fileprivate(set) var observer = StreamObserver()
+    /// The valid events of the last `cut`, and whether each of them carries text.
+    private(set) var events = UnsafeRawBufferPointer(start: nil, count: 0)
+    private(set) var haveText = false
+    private(set) var hasSent = false
+    private let inFlight: InFlightRequest
+    private var boundaries = EventBoundaryScanner()
+    /// How many bytes of the scratch buffer the last `cut` covers.
+    private var cutBytes = 0
+
+    init(_ inFlight: InFlightRequest, _ watch: StreamValidator?) {
+        self.inFlight = inFlight
+        self.watch = watch
+    }
+
+    var holdsBytes: Bool { !inFlight.scratch.isEmpty }
+    /// Whether the stream has begun, has not ended, and no event is incomplete.
+    var isBetweenEvents: Bool { hasSent && !observer.finished && !holdsBytes }
+
+    /// Finds the events that a part completes, and returns whether there are any. Call `didSend` once they are sent.
+    ///
+    /// - Parameter part: nil to cut what the scratch buffer holds.
     @inline(never)
-    func relayErrorAsEvent() async -> Attempt {
-        var body: [UInt8] = []
-        do throws(TransportError) {
-            while body.count <= RelayLimits.heldAnswerBytes, let part = try await source.nextBodyPart(deadline: nextDeadline)
-            {
-                body.append(contentsOf: part)
-            }
-        } catch { return failed(error) }
-        let goesLonger = body.withUnsafeBytes {
-            request.canRetryWithLongerContext && ContextLengthError.matches(status: source.status, $0)
+    func cut(_ part: UnsafeRawBufferPointer?) -> Bool {
+        if let part, !holdsBytes, boundaries.wholeEvents(part) == part.count {
+            boundaries.consumed(part.count)
+            (events, cutBytes) = (part, 0)
+        } else {
+            // `wholeEvents` remembers how much of the tail it has scanned, and only the tail is kept.
+            if part == nil || !holdsBytes { boundaries = EventBoundaryScanner() }
+            if let part { inFlight.scratch.append(part) }
+            cutBytes = boundaries.wholeEvents(inFlight.scratch.readable)
+            guard cutBytes > 0 else { return false }
+            events = UnsafeRawBufferPointer(rebasing: inFlight.scratch.readable[..<cutBytes])
         }
-        if goesLonger {
-            return .failed(body.withUnsafeBytes { ContextLengthError.failure(status: source.status, $0, site: site) })
-        }
-        guard (400..<500).contains(source.status) else {
-            return .failed(
-                RoutingFailure(.unreachable, status: 502, "site \(site) answered \(source.status) without a stream"))
-        }
-        do throws(TransportError) {
-            try await request.sink.sendError(LateFailure(status: source.status, body: body, site: site), dialect)
-        } catch { return .clientGone }
-        return .answered
+        if let valid = watch?.validate(events) { events = UnsafeRawBufferPointer(rebasing: events[..<valid]) }
+        let others = observer.otherData
+        observer.observe(events)
+        haveText = observer.otherData == others
+        return true
+    }
+
+    @inline(never)
+    func didSend() {
+        hasSent = true
+        guard cutBytes > 0 else { return }
+        inFlight.scratch.consume(cutBytes)
+        if !holdsBytes { inFlight.scratch.release() }
+        boundaries.consumed(cutBytes)
+    }
+}
+
+/// Sends the ordinary events of a stream to an HTTP client directly from the event loop. A token costs one `recv` and one `send`, and wakes no
+/// task. It declines anything that `Relay` must inspect: a partial event, the last event, or one that may have to be dropped.
+final class EventForwarder: BodyForwarder {
+    var nextDeadline: UInt64 { min(client.stream.now &+ stall, deadline) }
+    private let stream: EventCutter
+    private let client: HTTPExchange
+    private let notes: ResponseTap
+    private let stall: UInt64
+    private let deadline: UInt64
+    private let dropsUsage: Bool
+
+    /// - Parameters:
+    ///   - stall: maximum time between two chunks, in nanoseconds.
+    ///   - deadline: the deadline for the whole stream, in monotonic nanoseconds.
+    init(
+        _ stream: EventCutter, to client: HTTPExchange, notes: ResponseTap, stall: UInt64, deadline: UInt64, dropsUsage: Bool
+    ) {
+        self.stream = stream
+        self.client = client
+        self.notes = notes
+        self.stall = stall
+        self.deadline = deadline
+        self.dropsUsage = dropsUsage
+    }
+
+    /// Forwards events until the relay is needed, then flushes them to the client.
+    ///
+    /// - Throws: if the client has disconnected.
+    func run(_ source: some ResponseSource) async throws(TransportError) {
+        await source.forward(to: self)
+        try await client.flush()
+    }
+
+    func forward(_ part: UnsafeRawBufferPointer) -> Forwarding {
+        var boundaries = EventBoundaryScanner()
+        guard boundaries.wholeEvents(part) == part.count else { return .declined }
+        let observer = stream.observer
+        var after = observer
+        after.observe(part)
+        let isText = after.otherData == observer.otherData && after.tokens > observer.tokens
+        guard !after.finished, !dropsUsage || after.otherData == observer.otherData else { return .declined }
+        stream.observer = after
+        if isText { notes.observe(text: part, now: client.stream.now) } else { notes.observe(part, now: client.stream.now) }
+        return client.writeNow(part) ? .done : .blocked
     }
 }

@@ -91,23 +91,8 @@ extension Router {
         if isTracing { request.trace?.recorder?.endServerSpan(request, by: model, attempt) }
     }
 
-    /// Counts tokens at a server that has no route for it. That starts a generation, which needs a slot; if none is free, the client gets an
-    /// estimate.
-    @inline(never)
-    private func countByGenerating(_ request: InferenceRequest, _ model: LocalModel, fields: (any ResponseSink) -> Void)
-        async -> Attempt
-    {
-        if model.gate.tryEnter(request.priority, rejectWhenFull: false) {
-            return await ask(model, Slot(of: model.gate), request, fields: fields)
-        }
-        await request.sink.respond(
-            status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
-            fields: fields)
-        return request.isAbandoned ? .clientGone : .answered
-    }
-
     @inline(__always)
-    private func ask(
+    func ask(
         _ model: LocalModel, _ slot: consuming Slot, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         switch model.backend {
@@ -261,48 +246,6 @@ extension Router {
         return .status(try await readHead(connection, stopAtContinue: false, wait))
     }
 
-    /// Closes a connection that failed before the response head. Returns nil if the request should be sent again on a new one.
-    @inline(never)
-    private func closeFailedConnection(
-        _ connection: HTTPClientConnection, _ error: TransportError, _ request: InferenceRequest, _ leg: inout Leg,
-        _ wait: FirstByteWait
-    ) -> Attempt? {
-        request.cancellation.attempts.0 = nil
-        connection.stream.close()
-        let isStale = connection.isReused && !leg.needsFreshConnection
-        if isStale || leg.relaysLeft > 0, !connection.sawFirstByte, !request.isAbandoned,
-            error.code == .endOfStream || error.code == .connectionLost
-        {
-            if !isStale { leg.relaysLeft -= 1 }
-            leg.needsFreshConnection = true
-            counters.staleRetries.increment()
-            return nil
-        }
-        if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
-            return .failed(givenUp(wait, site: site(of: leg), now: request.loop.now))
-        }
-        return failed(error, site(of: leg), request)
-    }
-
-    /// Inspects the status that a local server gave to a translated request, or its error.
-    @inline(never)
-    private func inspect(
-        _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
-        _ leg: inout Leg,
-        fields: (any ResponseSink) -> Void
-    ) async -> LocalErrorAction {
-        guard status >= 400 else {
-            if let trial = request.original?.trial, !trial.isEmpty { request.model?.refused.learn(trial) }
-            return .passOn
-        }
-        let action = await settle(
-            status, connection, server, request, shown: leg.authorization, mayRepeat: !leg.isRepeated, fields: fields)
-        if case .passOn = action { return action }
-        request.worker.pool.release(connection, for: request.cancellation)
-        leg.isRepeated = true
-        return action
-    }
-
     /// Handles a response whose head has arrived: relays it, or returns why another candidate should be tried.
     @inline(__always)
     func take(
@@ -350,7 +293,7 @@ extension Router {
     }
 
     @inline(never)
-    private func site(of leg: borrowing Leg) -> String {
+    func site(of leg: borrowing Leg) -> String {
         if case .peer(let peer, _) = leg.destination { peer.node.siteName } else { me.site }
     }
 
@@ -370,17 +313,6 @@ extension Router {
         return attempt
     }
 
-    @inline(never)
-    func failed(
-        _ error: TransportError, _ site: String, _ request: InferenceRequest, isUnreached: Bool = false
-    ) -> Attempt {
-        if request.isAbandoned { return .clientGone }
-        if let failure = ended(error, request.inFlight, site: site) { return .failed(failure) }
-        var failure = RoutingFailure(.unreachable, status: 502, "site \(site) could not be reached: \(error.message)")
-        failure.isUnreached = isUnreached
-        return .failed(failure)
-    }
-
     @inline(__always)
     func readHead(
         _ connection: HTTPClientConnection, stopAtContinue: Bool, _ wait: FirstByteWait
@@ -392,70 +324,167 @@ extension Router {
             return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: wait.last)
         }
     }
+}
 
-    /// Checks that the peer's certificate is that of the expected node.
-    @inline(never)
-    func checkPeer(_ stream: Stream, is expected: NodeID) throws(TransportError) {
-        guard let found = stream.peerIdentity as? NodeID, found == expected else {
-            throw TransportError(.tls, "another node answers where \(expected) was expected")
+/// Writes a request to an upstream. The head is rebuilt from the parsed headers, and the body is sent in slices with the model name replaced.
+enum RequestWriter {
+    /// Larger bodies are sent to a peer only after its `100 Continue`.
+    static let expectAbove = 65_536
+
+    /// What is left to send after the output buffer.
+    enum Remainder {
+        case nothing, body
+        /// The body, once the peer has answered `100 Continue`.
+        case bodyAfterContinue
+    }
+
+    /// Begins the head of a request to an inference server.
+    static func start(
+        _ request: InferenceRequest, to server: InferenceServer, authorization: String?, _ connection: HTTPClientConnection
+    ) {
+        if server.basePath.isEmpty {
+            connection.startRequest("POST", request.route.path)
+        } else {
+            connection.startRequest("POST", server.basePath + request.route.path.description)
+        }
+        if let authorization { connection.field("Authorization", authorization) }
+        request.id.withBytes { connection.field("X-Request-Id", $0) }
+    }
+
+    /// Begins the head of a request to a node's mesh port.
+    ///
+    /// - Parameter identity: our signed assertion of the user's identity.
+    static func start(
+        _ request: InferenceRequest, to peer: Candidate, queues: Bool, identity: [UInt8]?, _ connection: HTTPClientConnection
+    ) {
+        connection.startRequest("POST", request.route.path)
+        request.id.withBytes { connection.field("Meshnode-Request-Id", $0) }
+        connection.field("Meshnode-Model", peer.variant.id)
+        connection.field("Meshnode-User", request.user)
+        PeerFields.write(request, queues: queues, to: connection)
+        identity?.withUnsafeBytes { connection.field("Meshnode-Identity", $0) }
+        let classes = request.needs.data.classes
+        if !classes.isEmpty { connection.field("Meshnode-Data-Class", classes.joined(separator: ", ")) }
+    }
+
+    /// Ends the head, and copies a small body behind it.
+    static func finish(
+        _ request: InferenceRequest, to connection: HTTPClientConnection, _ destination: Leg.Destination,
+        _ receiver: HeaderForwarding.Party,
+        _ headers: HeaderForwarding
+    ) -> Remainder {
+        let (body, name, changes) = (request.bodyBytes, request.upstreamForm.modelRange, request.changes)
+        let model = destination.model
+        let length = changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
+        copyFields(of: request.inFlight.client, to: connection, request.trace, headers, receiver)
+        connection.field("Content-Length", length)
+        let waits = destination.server == nil && length > expectAbove
+        if waits { connection.field("Expect", "100-continue") }
+        connection.endFields()
+        guard !waits else { return .bodyAfterContinue }
+        guard body.count <= expectAbove else { return .body }
+        var at = 0
+        func copy(before range: Range<Int>) {
+            connection.stream.output.append(UnsafeRawBufferPointer(rebasing: body[at..<range.lowerBound]))
+            at = range.upperBound
+        }
+        if changes.isEmpty {
+            copy(before: name)
+            connection.stream.output.append(model)
+        } else {
+            for splice in changes.with(BodySplice(name, Array(model.utf8))) {
+                copy(before: splice.range)
+                connection.stream.output.append(splice.bytes)
+            }
+        }
+        copy(before: body.count..<body.count)
+        return .nothing
+    }
+
+    /// Sends the output buffer and, unless it must wait for `100 Continue`, a body that is not in it.
+    static func send(
+        _ remainder: Remainder, of request: InferenceRequest, to connection: HTTPClientConnection,
+        _ destination: Leg.Destination
+    ) async throws(TransportError) {
+        guard remainder == .body else { return try await connection.stream.flush() }
+        let splices = request.changes.with(BodySplice(request.upstreamForm.modelRange, Array(destination.model.utf8)))
+        try await send(request.bodyBytes, with: splices, to: connection)
+    }
+
+    private static func send(
+        _ body: UnsafeRawBufferPointer, with splices: [BodySplice], to connection: HTTPClientConnection
+    ) async throws(TransportError) {
+        var at = 0
+        for splice in splices {
+            try await put(UnsafeRawBufferPointer(rebasing: body[at..<splice.range.lowerBound]), connection)
+            connection.stream.output.append(splice.bytes)
+            at = splice.range.upperBound
+        }
+        try await put(UnsafeRawBufferPointer(rebasing: body[at...]), connection)
+        try await connection.stream.flush()
+    }
+
+    private static func put(_ slice: UnsafeRawBufferPointer, _ connection: HTTPClientConnection) async throws(TransportError)
+    {
+        if slice.count <= expectAbove {
+            connection.stream.output.append(slice)
+        } else {
+            try await connection.stream.flush(then: slice)
         }
     }
 
-    /// Applies the load report in a peer's response. Returns false if there is none.
+    /// Copies the client headers that concern the receiver. Never copies the token, cookies or node-to-node headers.
     @inline(never)
-    func note(_ connection: HTTPClientConnection, _ load: LiveLoad, now: UInt64) -> Bool {
-        guard let range = connection.head.first(named: "meshnode-load", in: connection.headBytes),
-            let report = LoadReport(UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
-        else { return false }
-        load.update(slots: report.slots, running: report.running, waiting: report.waiting, now: now)
-        return true
+    private static func copyFields(
+        of client: RequestBytes, to connection: HTTPClientConnection, _ trace: RequestTrace?, _ headers: HeaderForwarding,
+        _ receiver: HeaderForwarding.Party
+    ) {
+        let bytes = client.bytes
+        for field in client.head.fields {
+            switch field.name {
+            case .traceparent where trace != nil: continue
+            case .contentType, .accept, .userAgent, .traceparent, .other:
+                let name = UnsafeRawBufferPointer(rebasing: bytes[field.nameRange])
+                if field.name == .other,
+                    !headers.passes(name, to: receiver) || client.head.isHopByHop(field, in: bytes)
+                {
+                    continue
+                }
+                if trace?.isNew == true, equalsFolded(name, "tracestate") { continue }
+                connection.field(name: name, value: UnsafeRawBufferPointer(rebasing: bytes[field.valueRange]))
+            default: continue
+            }
+        }
+        trace?.context.withValue { connection.field("traceparent", $0) }
     }
 }
 
-/// The way of one attempt to its server or peer, and its state across the connections that it takes.
-struct Leg: ~Copyable {
-    enum Destination {
-        /// One of this node's own servers.
-        case server(InferenceServer, LocalModel)
-        /// A node's mesh port. `queues`: the request may queue there.
-        case peer(Candidate, queues: Bool)
+extension HTTPClientConnection {
+    fileprivate func startRequest(_ method: StaticString, _ path: StaticString) {
+        startRequest(method, UnsafeRawBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount))
+    }
 
-        var server: InferenceServer? { if case .server(let server, _) = self { server } else { nil } }
-        var queues: Bool { if case .peer(_, let queues) = self { queues } else { false } }
+    func field(_ name: StaticString, _ value: ShortText) { value.withBytes { field(name, $0) } }
+}
 
-        /// The receiver's name for the model.
-        var model: String {
-            switch self {
-            case .server(_, let model): model.upstreamModel
-            case .peer(let peer, _): peer.variant.id
-            }
-        }
-
-        var firstByte: FirstByteTime {
-            switch self {
-            case .server(_, let model): model.gate.load.firstByte
-            case .peer(let peer, _): peer.load.firstByte
-            }
+extension InferenceRequest {
+    /// Adapts the request to what the model's server accepts, until `restoreUpstreamForm`.
+    @inline(never)
+    func adapt(to model: LocalModel) throws(RoutingFailure) {
+        self.model = model
+        if route.isTranslated {
+            try translate(for: model)
+        } else if route == .chat, model.refused.contains(.messageOrder) {
+            orderMessages()
         }
     }
 
-    let upstream: Upstream
-    let destination: Destination
-    let clock: FirstTokenClock?
-    /// The `Authorization` value that was sent to a server.
-    var authorization: String?
-    /// A relay node may fail while the site behind it is up, so a request without a response is retried over other relays.
-    var relaysLeft: Int8
-    var needsFreshConnection = false
-    /// Whether the request was already sent again after a server's error.
-    var isRepeated = false
-    /// Whether the peer's response reported a load that includes this request.
-    var isLoadReported = false
-
-    init(to upstream: Upstream, _ destination: Destination, clock: FirstTokenClock? = nil) {
-        self.upstream = upstream
-        self.destination = destination
-        self.clock = clock
-        relaysLeft = upstream.isRelayed ? 2 : 0
+    @inline(never)
+    func restoreUpstreamForm() {
+        model = nil
+        guard let original else { return }
+        upstreamForm = original.upstreamForm
+        usageSplice = original.usageSplice
+        self.original = nil
     }
 }

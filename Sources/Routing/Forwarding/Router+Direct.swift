@@ -5,6 +5,59 @@ import Gossip
 import Transport
 
 extension Router {
+    /// How the last resort ended.
+    enum LastResort {
+        /// No direct route was available.
+        case none
+        /// The failure, or nil if the client got a response.
+        case ended(RoutingFailure?)
+    }
+
+    /// The last resort: the endpoint of a site whose nodes cannot be reached.
+    @inline(never)
+    func tryDirectly(
+        _ request: InferenceRequest, _ routes: ModelRoutes,
+        _ progress: inout Progress, _ fields: (any ResponseSink, ResponseOrigin?) -> Void
+    ) async -> LastResort {
+        let now = request.loop.now
+        guard !progress.triedDirectly,
+            let direct = directRoute(routes, request.needs, unreached: progress.unreached, now: now)
+        else { return .none }
+        progress.triedDirectly = true
+        progress.receipt.tries += 1
+        progress.receipt.site = direct.node.site
+        progress.receipt.reason = .direct
+        progress.receipt.recordDirectAttempt(to: direct.node)
+        request.trace?.tries(progress.receipt)
+        let origin = ResponseOrigin(
+            candidate: direct.candidate, reason: .direct, tries: progress.receipt.tries,
+            candidates: routes.candidates.count,
+            ageSeconds: now > direct.lastContactAt ? Double(now - direct.lastContactAt) / 1e9 : 0)
+        if request.sink.isHeadCommitted { request.place = origin.comment }
+        let attempt = await runDirect(request, direct, fields: { fields($0, origin) })
+        progress.receipt.ended(attempt, now: request.loop.now)
+        switch attempt {
+        case .answered:
+            progress.receipt.outcome = "answered"
+            counters.answered.increment()
+            counters.ranDirectly.increment()
+            return .ended(nil)
+        case .interrupted(let why):
+            progress.receipt.outcome = "interrupted: \(why)"
+            counters.interrupted.increment()
+            return .ended(nil)
+        case .broken(let broken):
+            return .ended(await resumeStream(request, routes, from: direct.candidate, broken, &progress))
+        case .clientGone: return .ended(RoutingFailure(.clientGone, status: 499, "the client went away"))
+        case .failed(let failure): return .ended(failure)
+        case .refused(let seconds):
+            return .ended(
+                RoutingFailure(
+                    .overloaded, status: 503, "every server for \(routes.id) is at capacity",
+                    retryAfterSeconds: min(progress.retryAfterSeconds ?? seconds, seconds)))
+        }
+    }
+
     /// The endpoint of a site without a reachable node, to which this node may submit the request itself.
     ///
     /// - Parameters:
@@ -27,7 +80,7 @@ extension Router {
     }
 
     /// Submits a request to another site's endpoint and, unless it is rejected, records the use for that site.
-    func runDirect(
+    private func runDirect(
         _ request: InferenceRequest, _ direct: DirectRoute, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.setTarget(to: direct.node)

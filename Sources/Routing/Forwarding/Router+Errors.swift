@@ -2,8 +2,61 @@ import Base
 import Gossip
 import Transport
 
-/// Error responses of servers and peers: which are passed on, and which lead to another attempt.
+/// Failed connections and error responses of servers and peers: which are passed on, and which lead to another attempt.
 extension Router {
+    /// Closes a connection that failed before the response head. Returns nil if the request should be sent again on a new one.
+    @inline(never)
+    func closeFailedConnection(
+        _ connection: HTTPClientConnection, _ error: TransportError, _ request: InferenceRequest, _ leg: inout Leg,
+        _ wait: FirstByteWait
+    ) -> Attempt? {
+        request.cancellation.attempts.0 = nil
+        connection.stream.close()
+        let isStale = connection.isReused && !leg.needsFreshConnection
+        if isStale || leg.relaysLeft > 0, !connection.sawFirstByte, !request.isAbandoned,
+            error.code == .endOfStream || error.code == .connectionLost
+        {
+            if !isStale { leg.relaysLeft -= 1 }
+            leg.needsFreshConnection = true
+            counters.staleRetries.increment()
+            return nil
+        }
+        if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
+            return .failed(givenUp(wait, site: site(of: leg), now: request.loop.now))
+        }
+        return failed(error, site(of: leg), request)
+    }
+
+    @inline(never)
+    func failed(
+        _ error: TransportError, _ site: String, _ request: InferenceRequest, isUnreached: Bool = false
+    ) -> Attempt {
+        if request.isAbandoned { return .clientGone }
+        if let failure = ended(error, request.inFlight, site: site) { return .failed(failure) }
+        var failure = RoutingFailure(.unreachable, status: 502, "site \(site) could not be reached: \(error.message)")
+        failure.isUnreached = isUnreached
+        return .failed(failure)
+    }
+
+    /// Inspects the status that a local server gave to a translated request, or its error.
+    @inline(never)
+    func inspect(
+        _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
+        _ leg: inout Leg,
+        fields: (any ResponseSink) -> Void
+    ) async -> LocalErrorAction {
+        guard status >= 400 else {
+            if let trial = request.original?.trial, !trial.isEmpty { request.model?.refused.learn(trial) }
+            return .passOn
+        }
+        let action = await settle(
+            status, connection, server, request, shown: leg.authorization, mayRepeat: !leg.isRepeated, fields: fields)
+        if case .passOn = action { return action }
+        request.worker.pool.release(connection, for: request.cancellation)
+        leg.isRepeated = true
+        return action
+    }
+
     /// Intercepts responses that are not passed to the client yet: rejections, and failures that another site may recover from.
     @inline(never)
     func interceptError(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {

@@ -40,7 +40,7 @@ public final class Router: Sendable {
     /// Signs user identities for serving sites. If nil, those sites reject requests for restricted models.
     let asserter: IdentityAsserter?
     private let current = Locked(RoutingView.empty)
-    private let seed: UInt64
+    let seed: UInt64
 
     public init(
         me: NodeID, choice: Choice = Choice(), timeouts: ForwardTimeouts = ForwardTimeouts(),
@@ -82,21 +82,315 @@ public final class Router: Sendable {
     func random(_ worker: WorkerContext) -> WorkerRandom {
         worker.attachment(WorkerRandom.self) { WorkerRandom(seed: seed &+ UInt64(worker.index)) }
     }
+}
 
-    /// A dry run for `/mesh/route`: the first step that a request would take now, and the candidates as route selection sees them.
-    public func explain(
-        _ needs: RequestNeeds, _ routes: ModelRoutes, now: UInt64
-    ) -> (step: AttemptPlan.Step?, candidates: [Receipt.Seen]) {
-        var needs = needs
-        policies.apply(to: &needs, model: routes.id)
-        var trail = ReceiptTrail()
-        trail.begin(
-            requestID: .empty, user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)
+// A task keeps the frames of its async functions for as long as a stream lasts, and they include every temporary of inlined code. Code that does
+// not suspend, or runs rarely, is therefore in `@inline(never)` functions.
+
+extension Router {
+    /// Runs a request at the best candidate and responds to the client.
+    ///
+    /// - Parameter fields: writes the entry node's headers into the response head. Its origin is nil if the head is sent before a site is
+    ///   selected.
+    /// - Returns: nil if the client got a response or disconnected. Otherwise the failure, and nothing was sent.
+    public func run(
+        _ request: InferenceRequest, at routes: ModelRoutes,
+        fields: (any ResponseSink, ResponseOrigin?) -> Void
+    ) async -> RoutingFailure? {
+        var progress = begin(request, at: routes)
+        defer { request.inFlight.end() }
+        var failure = await tryCandidates(request, routes, &progress, fields)
+        if let none = failure, none.kind == .noneRunning {
+            failure = await tryOnceStarted(request, routes.id, none, &progress, fields)
+        }
+        let site = failure != nil && progress.receipt.tries > 0 ? progress.receipt.site : nil
+        record(request, routes, failure, &progress)
+        guard let failure, failure.kind != .clientGone else { return nil }
+        guard request.sink.isHeadCommitted else { return failure }
+        await sendAsEvent(failure, at: site, request)
+        return nil
+    }
+
+    @inline(never)
+    private func sendAsEvent(_ failure: RoutingFailure, at site: String?, _ request: InferenceRequest) async {
+        do throws(TransportError) {
+            try await request.sink.sendError(LateFailure(failure, site: site), request.dialect)
+        } catch {}
+    }
+
+    @inline(never)
+    private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> Progress {
+        policies.apply(to: &request.needs, model: routes.id)
+        if !request.mayWait, request.needs.policy == .best { request.needs.policy = .spread }
+        var progress = Progress(request.inFlight.spareTrail.take() ?? TrailSlot())
+        progress.receipt.begin(
+            requestID: request.id, user: request.user, entry: me, needs: request.needs, candidates: routes.candidates,
+            at: mesh_realtime_ns(), now: request.loop.now)
+        progress.receipt.isShared = request.isShared
+        request.inFlight.begin(user: request.needs.user, key: request.key, model: routes.id, startedAt: request.startedAt)
+        request.answer = partialResponse(of: request)
+        retries.recordStart()
+        return progress
+    }
+
+    /// The state of one request across its attempts.
+    struct Progress {
+        let slot: TrailSlot
         var attemptPlan = AttemptPlan()
-        // Use a new random draw for each call, as for each request.
-        var random = SplitMix64(seed: seed ^ now)
-        let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random)
-        return (step, trail.seen(choice))
+        /// Bit i is set if candidate i was unreachable.
+        var unreached: UInt64 = 0
+        var lastFailure: RoutingFailure?
+        /// Number of failed attempts, of any kind.
+        var failures = 0
+        /// Healthy nodes that rejected this request.
+        var rejectedBy: [NodeID] = []
+        var triedDirectly = false
+        /// Whether a server has rejected the prompt as too long for its variant.
+        var retriedWithLongerContext = false
+        /// The shortest retry delay among the rejections.
+        var retryAfterSeconds: Int?
+        /// Whether the client disconnected from a task that cannot be cancelled.
+        var runsOn = false
+
+        init(_ slot: TrailSlot) { self.slot = slot }
+
+        var receipt: ReceiptTrail {
+            @inline(__always) _read { yield slot.trail }
+            @inline(__always) _modify { yield &slot.trail }
+        }
+    }
+
+    /// The candidate and options of one attempt.
+    private struct Plan {
+        let index: Int
+        /// Whether route selection wants the request to queue there.
+        let choiceQueues: Bool
+        /// Whether it actually queues. Batch lines may not.
+        let queues: Bool
+        let origin: ResponseOrigin
+        let hedge: Hedge?
+        /// Start of the attempt, in monotonic nanoseconds.
+        let startedAt: UInt64
+
+        @inline(never)
+        func origin(now: UInt64) -> ResponseOrigin { hedge?.origin(origin, now: now) ?? origin }
+    }
+
+    /// What follows an attempt.
+    private enum Next {
+        /// The failure, or nil if the client got a response.
+        case end(RoutingFailure?)
+        case tryAnother
+        /// The stream broke at this candidate, and another may continue it.
+        indirect case resume(Candidate, StreamBreak)
+    }
+
+    @inline(never)
+    func tryCandidates(
+        _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress,
+        _ fields: (any ResponseSink, ResponseOrigin?) -> Void
+    ) async -> RoutingFailure? {
+        var routes = routes
+        while true {
+            if let failure = reasonToStop(to: request, progress) { return failure }
+            guard let plan = plan(request, routes, &progress) else {
+                if let now = refreshedRoutes(after: routes, request, &progress, now: request.loop.now) {
+                    routes = now
+                    continue
+                }
+                if case .ended(let failure) = await tryDirectly(request, routes, &progress, fields) { return failure }
+                return progress.lastFailure ?? explainNone(routes, request)
+            }
+            func withOrigin(_ sink: any ResponseSink) { fields(sink, plan.origin(now: request.loop.now)) }
+            let attempt =
+                switch routes.targets[plan.index] {
+                case .local(let model): await runLocally(request, model, queues: plan.queues, fields: withOrigin)
+                case .peer(let upstream):
+                    await send(request, to: upstream, routes.candidates[plan.index], queues: plan.queues, fields: withOrigin)
+                }
+            switch next(after: attempt, plan, request, routes, &progress) {
+            case .end(let failure): return failure
+            case .tryAnother: continue
+            case .resume(let candidate, let broken):
+                return await resumeStream(request, routes, from: candidate, broken, &progress)
+            }
+        }
+    }
+
+    /// The reason to make no further attempt, or nil if one is allowed.
+    @inline(never)
+    private func reasonToStop(to request: InferenceRequest, _ progress: borrowing Progress) -> RoutingFailure? {
+        if request.isAbandoned { return RoutingFailure(.clientGone, status: 499, "the client went away") }
+        if let failure = checkBlocks(request) { return failure }
+        return request.loop.now >= request.deadline ? progress.lastFailure ?? .deadline : nil
+    }
+
+    /// Selects the next candidate and prepares the request for it. Returns nil if none is left.
+    @inline(never)
+    private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress) -> Plan? {
+        let (now, random) = (request.loop.now, random(request.worker))
+        let step = progress.slot.trail.next(
+            &progress.attemptPlan, choice, for: request.needs, now: now, random: &random.generator)
+        guard let step else { return nil }
+        if isTracing { request.trace?.tries(progress.receipt) }
+        let candidates = routes.candidates
+        let candidate = candidates[step.index]
+        if request.mayWait {
+            let due = choice.claimProbes(beside: step, of: progress.attemptPlan, candidates, for: request.needs, now: now)
+            if due != 0 { probe(due, of: routes, from: request.worker) }
+        }
+        let site = candidate.node.siteName
+        progress.receipt.tries += 1
+        progress.receipt.site = site
+        progress.receipt.reason = step.reason
+        let origin = ResponseOrigin(
+            candidate: candidate, reason: step.reason, tries: progress.receipt.tries,
+            candidates: candidates.count, ageSeconds: candidate.load.sample().ageSeconds(now: now))
+        request.hasAlternative = hasAlternative(request, than: step.index, candidates, progress.attemptPlan, now: now)
+        request.canRetryWithLongerContext =
+            !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
+        if request.sink.isHeadCommitted { request.place = origin.comment }
+        let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.attemptPlan)
+        hedge?.exchange(&progress.receipt)
+        request.hedge = hedge
+        if case .local = routes.targets[step.index] { request.inFlight.setTarget(to: nil) }
+        return Plan(
+            index: step.index, choiceQueues: step.queues, queues: step.queues && request.mayWait, origin: origin,
+            hedge: hedge, startedAt: now)
+    }
+
+    /// Records how an attempt ended, and decides what follows.
+    @inline(never)
+    private func next(
+        after attempt: Attempt, _ plan: Plan, _ request: InferenceRequest, _ routes: ModelRoutes,
+        _ progress: inout Progress
+    ) -> Next {
+        var attempt = attempt
+        let now = request.loop.now
+        request.hedge = nil
+        let index = plan.hedge?.settle(&progress, &attempt, now: now) ?? plan.index
+        let candidate = routes.candidates[index]
+        progress.receipt.ended(attempt, now: now)
+        switch attempt {
+        case .answered:
+            progress.receipt.outcome = "answered"
+            affinities.served(request.needs.affinity, by: candidate.tag)
+            counters.answered.increment()
+            if candidate.isLocal { counters.ranLocally.increment() } else { counters.ranElsewhere.increment() }
+            return .end(nil)
+        case .interrupted(let why):
+            progress.receipt.outcome = "interrupted: \(why)"
+            // A block by our own operator is not the candidate's fault.
+            if !request.inFlight.isBlocked { recordCandidateFailure(candidate, why, now: now, startedAt: plan.startedAt) }
+            counters.interrupted.increment()
+            return .end(nil)
+        case .broken(let broken):
+            if !request.inFlight.isBlocked {
+                recordCandidateFailure(candidate, broken.message, now: now, startedAt: plan.startedAt)
+            }
+            return .resume(candidate, broken)
+        case .clientGone:
+            if case .local(let model) = routes.targets[index] { progress.runsOn = model.outlivesClients }
+            return .end(RoutingFailure(.clientGone, status: 499, "the client went away"))
+        case .refused(let seconds):
+            progress.retryAfterSeconds = min(progress.retryAfterSeconds ?? seconds, seconds)
+            if plan.choiceQueues {
+                // Its queue is full too, or the request may not queue, and no better candidate exists.
+                progress.attemptPlan.failed(index)
+                progress.rejectedBy.append(candidate.node)
+                progress.lastFailure = RoutingFailure(
+                    .overloaded, status: 503, "every site that serves \(routes.id) is at capacity",
+                    retryAfterSeconds: progress.retryAfterSeconds)
+                return request.mayWait ? .tryAnother : .end(progress.lastFailure)
+            }
+            progress.attemptPlan.refused(index)
+            // Batch requests are rejected while slots are reserved for others, so that does not contradict the load report.
+            if request.priority == .interactive { candidate.load.refused(now: now) }
+            progress.receipt.bounces += 1
+            counters.bounces.increment()
+            return .tryAnother
+        case .failed(let failure): return next(after: failure, at: index, candidate, plan, request, &progress)
+        }
+    }
+
+    /// Decides what follows a failure before any response reached the client.
+    @inline(never)
+    private func next(
+        after failure: RoutingFailure, at index: Int, _ candidate: Candidate, _ plan: Plan,
+        _ request: InferenceRequest,
+        _ progress: inout Progress
+    ) -> Next {
+        let now = request.loop.now
+        if now >= request.deadline {
+            if wasSilent(candidate, request, startedAt: plan.startedAt, queues: plan.queues, now: now) {
+                recordCandidateFailure(candidate, failure.message, now: now, startedAt: plan.startedAt)
+            }
+            return .end(.deadline)
+        }
+        // The request has reached the queue timeout, and another queue would not be shorter.
+        if plan.queues, failure.kind == .overloaded, failure.answer == nil { return .end(failure) }
+        progress.attemptPlan.failed(index, isUnreached: failure.isUnreached)
+        if failure.isUnreached { progress.unreached |= 1 << UInt64(index) }
+        if failure.isStale {
+            progress.lastFailure = progress.lastFailure ?? failure
+            progress.rejectedBy.append(candidate.node)
+            candidate.load.refused(now: now)
+            return .tryAnother
+        }
+        progress.failed(failure)
+        if failure.kind == .contextTooShort, failure.answer != nil {
+            // The candidate is healthy. Retry once at one with a longer context.
+            progress.retriedWithLongerContext = true
+            progress.rejectedBy.append(candidate.node)
+            request.needs.isTooLong(for: candidate)
+            return .tryAnother
+        }
+        // The request would fail the same way everywhere.
+        if failure.kind == .unsupported, failure.answer != nil { return .end(failure) }
+        // A server with a full queue is healthy. This request goes elsewhere, and the next may find room.
+        if failure.kind == .overloaded {
+            progress.rejectedBy.append(candidate.node)
+            counters.failovers.increment()
+            return .tryAnother
+        }
+        // A site that rejects one user still serves others, and a block by our own operator is not its fault.
+        if failure.kind.isPolicy || failure.kind == .userBlocked || failure.kind == .unsupported || failure.kind.isQuota
+            || request.inFlight.isBlocked
+        {
+            progress.rejectedBy.append(candidate.node)
+            return .tryAnother
+        }
+        recordCandidateFailure(candidate, failure.isUnreached ? nil : failure.message, now: now, startedAt: plan.startedAt)
+        counters.failovers.increment()
+        // An unreachable candidate did no work, so the retry does not use the retry budget.
+        return failure.isUnreached || retries.take(now: now) ? .tryAnother : .end(failure)
+    }
+
+    /// Checks for a block on the whole request. Call this after registering the request, so that later blocks find it.
+    func checkBlocks(_ request: InferenceRequest) -> RoutingFailure? {
+        request.needs.blocks = blocks.current
+        guard let blocks = request.needs.blocks else { return nil }
+        request.needs.nowSeconds = Self.nowSeconds
+        request.inFlight.setTarget(to: nil)
+        guard request.inFlight.applyBlocks(blocks, me: me, nowSeconds: request.needs.nowSeconds),
+            let block = request.inFlight.ending
+        else {
+            return nil
+        }
+        return RoutingFailure(block, at: me)
+    }
+}
+
+extension Router.Progress {
+    /// Records a failure to report. An overload or quota error, which has a retry time, takes precedence over a mere connection failure.
+    mutating func failed(_ failure: RoutingFailure) {
+        failures += 1
+        if let last = lastFailure, last.kind == .overloaded || last.kind.isQuota, failure.kind == .unreachable,
+            failure.answer == nil
+        {
+            return
+        }
+        lastFailure = failure
     }
 }
 
@@ -104,53 +398,4 @@ public final class Router: Sendable {
 final class WorkerRandom {
     var generator: SplitMix64
     init(seed: UInt64) { generator = SplitMix64(seed: seed) }
-}
-
-/// Sums over all workers since the start.
-public final class RoutingCounters: Sendable {
-    public let answered = Atomic<Int>(0)
-    public let failed = Atomic<Int>(0)
-    public let interrupted = Atomic<Int>(0)
-    public let clientsGone = Atomic<Int>(0)
-    public let ranLocally = Atomic<Int>(0)
-    public let ranElsewhere = Atomic<Int>(0)
-    public let ranForOthers = Atomic<Int>(0)
-    /// In-flight requests from other nodes.
-    public let runningForOthers = Atomic<Int>(0)
-    public let bounces = Atomic<Int>(0)
-    /// Load probes that other nodes answered.
-    public let probes = Atomic<Int>(0)
-    public let refusals = Atomic<Int>(0)
-    public let failovers = Atomic<Int>(0)
-    public let batchRetries = Atomic<Int>(0)
-    public let ranDirectly = Atomic<Int>(0)
-    public let staleRetries = Atomic<Int>(0)
-    /// First-byte timeouts.
-    public let firstBytesLate = Atomic<Int>(0)
-    /// Broken streams that another site continued.
-    public let continued = Atomic<Int>(0)
-    /// Requests that an access rule refused, here or at the serving site.
-    public let forbidden = Atomic<Int>(0)
-    /// Identity assertions from other nodes that were rejected.
-    public let identitiesRefused = Atomic<Int>(0)
-    /// Requests, or attempts at another node, that a block ended.
-    public let ended = Atomic<Int>(0)
-    /// Signatures of other nodes' identity assertions that were checked.
-    public let identitiesVerified = Atomic<Int>(0)
-
-    public init() {}
-}
-
-extension Atomic where Value == Int {
-    /// Adds one with relaxed ordering, which suffices for a counter.
-    @inline(__always)
-    borrowing func increment() { add(1, ordering: .relaxed) }
-}
-
-extension LiveLoad.Sample {
-    /// The age of the load report, or nil if there was none. This node's own load has age 0.
-    func ageSeconds(now: UInt64) -> Double? {
-        if heard == 0 { return nil }
-        return heard >= now ? 0 : Double(now - heard) / 1e9
-    }
 }

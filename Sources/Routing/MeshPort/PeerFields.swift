@@ -269,3 +269,23 @@ struct LoadReport: Equatable {
         return text
     }
 }
+
+extension Router {
+    /// Checks that the peer's certificate is that of the expected node.
+    @inline(never)
+    func checkPeer(_ stream: Stream, is expected: NodeID) throws(TransportError) {
+        guard let found = stream.peerIdentity as? NodeID, found == expected else {
+            throw TransportError(.tls, "another node answers where \(expected) was expected")
+        }
+    }
+
+    /// Applies the load report in a peer's response. Returns false if there is none.
+    @inline(never)
+    func note(_ connection: HTTPClientConnection, _ load: LiveLoad, now: UInt64) -> Bool {
+        guard let range = connection.head.first(named: "meshnode-load", in: connection.headBytes),
+            let report = LoadReport(UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
+        else { return false }
+        load.update(slots: report.slots, running: report.running, waiting: report.waiting, now: now)
+        return true
+    }
+}

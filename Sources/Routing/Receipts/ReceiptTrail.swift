@@ -306,3 +306,21 @@ extension ReceiptTrail.Mark {
         }
     }
 }
+
+extension Router {
+    /// A dry run for `/mesh/route`: the first step that a request would take now, and the candidates as route selection sees them.
+    public func explain(
+        _ needs: RequestNeeds, _ routes: ModelRoutes, now: UInt64
+    ) -> (step: AttemptPlan.Step?, candidates: [Receipt.Seen]) {
+        var needs = needs
+        policies.apply(to: &needs, model: routes.id)
+        var trail = ReceiptTrail()
+        trail.begin(
+            requestID: .empty, user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)
+        var attemptPlan = AttemptPlan()
+        // Use a new random draw for each call, as for each request.
+        var random = SplitMix64(seed: seed ^ now)
+        let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random)
+        return (step, trail.seen(choice))
+    }
+}

@@ -1,6 +1,147 @@
 import CLinux
 import Glibc
 
+/// Handles requests on the connection's worker. It must send a response on every code path.
+public protocol HTTPHandler: Sendable {
+    func handle(_ exchange: HTTPExchange) async
+    /// Reports, for logging, a connection that failed before HTTP: a failed TLS handshake or a rejected peer.
+    func refused(_ error: TransportError, from address: SocketAddress?)
+}
+
+/// The HTTP server side of a connection, regardless of which side dialed it.
+final class HTTPServerConnection {
+    private let stream: Stream
+    private let service: HTTPService
+    private let exchange: HTTPExchange
+    private let worker: WorkerContext
+    private var isIdle = true
+    private var usedAt: UInt64
+    var isDraining = false
+    /// The TLS generation of the certificate that this connection was established with.
+    private var generation: UInt64 = 0
+
+    init(stream: Stream, service: HTTPService, worker: WorkerContext) {
+        self.stream = stream
+        self.service = service
+        self.worker = worker
+        usedAt = worker.loop.now
+        exchange = HTTPExchange(stream: stream, service: service, worker: worker)
+        stream.writeTimeout = service.timeouts.write
+    }
+
+    /// Serves requests until one side ends the connection.
+    func run() async {
+        // The attachment may retain the exchange.
+        defer { exchange.attachment = nil }
+        guard await accept() else { return }
+        while await serveOne() {}
+        stream.close()
+    }
+
+    /// Checks the client's address and completes the TLS handshake. Returns false if the connection was closed instead.
+    @inline(never)
+    private func accept() async -> Bool {
+        let security = service.secured.current
+        generation = security.generation
+        // Get the address now: the kernel only reports it while the peer is connected.
+        let address = service.admits == nil && security.tls == nil ? nil : stream.remoteAddress
+        if let admits = service.admits, address.map({ !admits($0) }) ?? true {
+            stream.close()
+            service.handler.refused(
+                TransportError(.limitExceeded, "connections from this address are not allowed"), from: address)
+            return false
+        }
+        if let tls = security.tls {
+            do throws(TransportError) {
+                try await stream.startTLS(tls, deadline: worker.loop.now &+ service.timeouts.head)
+            } catch {
+                stream.close()
+                service.handler.refused(error, from: address)
+                return false
+            }
+        }
+        return true
+    }
+
+    /// Closes a busy connection after its request, and an idle one now or after one more request that may be in transit.
+    ///
+    /// - Returns: whether the connection is idle and may still deliver a request.
+    func drain() -> Bool {
+        isDraining = true
+        exchange.closesAfter = true
+        guard isIdle else { return false }
+        guard service.timeouts.drainGrace > 0 else {
+            stream.fail(.cancelled)
+            return false
+        }
+        stream.readDeadline = min(stream.readDeadline, worker.loop.now &+ service.timeouts.drainGrace)
+        stream.rearm()
+        return true
+    }
+
+    /// When this client connection became idle; `.max` during a request and for connections from other nodes.
+    var idleSince: UInt64 { isIdle && stream.failure == nil && stream.peerIdentity == nil ? usedAt : .max }
+
+    func closeIfIdle() -> Bool {
+        guard idleSince != .max else { return false }
+        stream.fail(.cancelled)
+        return true
+    }
+
+    /// Serves one request. Returns false if the connection must close.
+    @inline(__always)
+    private func serveOne() async -> Bool {
+        exchange.begin()
+        exchange.closesAfter = isDraining
+        do throws(HTTPSyntaxError) {
+            guard try await readHead() else { return false }
+        } catch {
+            // The end of this request is unknown, so no further bytes may be parsed as a request.
+            await exchange.refuse(error)
+            await stream.closeLingering()
+            return false
+        }
+        isIdle = false
+        exchange.startedAt = worker.loop.now
+        // Our certificate was renewed, so make the client reconnect for further requests.
+        if generation != service.secured.generation { exchange.closesAfter = true }
+        await service.handler.handle(exchange)
+        isIdle = true
+        usedAt = worker.loop.now
+        let finish = await exchange.finish()
+        if finish == .next { return true }
+        try? await stream.finishFlush()
+        if finish == .closeLingering { await stream.closeLingering() }
+        return false
+    }
+
+    /// Returns false if the connection closed cleanly before a request.
+    private func readHead() async throws(HTTPSyntaxError) -> Bool {
+        let idle = service.timeouts.idle
+        stream.readDeadline = worker.loop.now &+ (isDraining ? min(idle, service.timeouts.drainGrace) : idle)
+        var sawFirstByte = false
+        while true {
+            if !stream.input.isEmpty {
+                if try exchange.request.head.parse(stream.input.readable, limits: service.limits) { return true }
+                if !sawFirstByte {
+                    sawFirstByte = true
+                    stream.readDeadline = worker.loop.now &+ service.timeouts.head
+                }
+            }
+            do throws(TransportError) {
+                if try await stream.fill() == 0 { return false }
+            } catch {
+                if error.code == .timedOut, sawFirstByte {
+                    throw HTTPSyntaxError(status: 408, reason: "the request head did not arrive in time")
+                }
+                return false
+            }
+        }
+    }
+}
+
+// MARK: - Writing the response
+
 /// How the end of a response body is signaled.
 public enum ResponseFraming: Sendable {
     case length(Int)
@@ -202,6 +343,27 @@ extension HTTPExchange {
         await respond(status: status, contentType: contentType, body: Array(body.utf8), fields: fields)
     }
 
+    /// Sends a minimal response, for frequent messages between nodes: no reason phrase (RFC 9112 §4), no `Content-Type`, and no `Date`, since
+    /// nothing caches it. An empty body is sent as `204` without a length.
+    ///
+    /// The head is 17 bytes for an empty body, 36 for a body under 10 bytes, and one more for each further digit of the length.
+    ///
+    /// - Parameter status: defaults to 200, or 204 for an empty body.
+    public func respondTersely(_ body: [UInt8], status: Int? = nil) async {
+        precondition(answer == .none, "an exchange has one response")
+        self.status = status ?? (body.isEmpty ? 204 : 200)
+        answer = .head
+        omitsBody = request.head.method == .head
+        stream.output.append("HTTP/1.1 ")
+        stream.output.append(decimal: self.status)
+        stream.output.append(" \r\n")
+        endFields(.length(body.count))
+        do throws(TransportError) {
+            try await write(array: body)
+            try await finishResponse()
+        } catch {}
+    }
+
     /// Responds to a malformed request.
     func refuse(_ error: HTTPSyntaxError) async {
         closesAfter = true
@@ -249,91 +411,6 @@ enum HTTPStatus {
         default: " -\r\n"
         }
     }
-}
-
-extension HTTPExchange {
-    /// Sends a minimal response, for frequent messages between nodes: no reason phrase (RFC 9112 §4), no `Content-Type`, and no `Date`, since
-    /// nothing caches it. An empty body is sent as `204` without a length.
-    ///
-    /// The head is 17 bytes for an empty body, 36 for a body under 10 bytes, and one more for each further digit of the length.
-    ///
-    /// - Parameter status: defaults to 200, or 204 for an empty body.
-    public func respondTersely(_ body: [UInt8], status: Int? = nil) async {
-        precondition(answer == .none, "an exchange has one response")
-        self.status = status ?? (body.isEmpty ? 204 : 200)
-        answer = .head
-        omitsBody = request.head.method == .head
-        stream.output.append("HTTP/1.1 ")
-        stream.output.append(decimal: self.status)
-        stream.output.append(" \r\n")
-        endFields(.length(body.count))
-        do throws(TransportError) {
-            try await write(array: body)
-            try await finishResponse()
-        } catch {}
-    }
-}
-
-/// Periodically signals to a client that its response is still pending.
-final class InterimTimer: TimerNode {
-    /// Set only while keep-alives are wanted. A weak reference would slow down every retain and release of the exchange.
-    var exchange: HTTPExchange?
-    var interval: UInt64 = 0
-    /// Response bytes sent as of the previous check.
-    var sentBefore = 0
-
-    override func expired() { exchange?.interimIsDue() }
-}
-
-extension HTTPExchange {
-    /// Sends a keep-alive after every `interval` nanoseconds of silence, so that proxies do not close the connection as idle: `102` (RFC 2518
-    /// §10.1) before the response, or a comment between the events of a stream. Stops when the response ends. Only for clients that accept
-    /// interim responses, that is, other nodes.
-    public func startKeepAlives(every interval: UInt64) {
-        let timer = interim ?? InterimTimer()
-        interim = timer
-        timer.exchange = self
-        timer.interval = interval
-        timer.sentBefore = bytesSent
-        worker.loop.arm(timer, at: worker.loop.now &+ interval)
-    }
-
-    func stopKeepAlives() {
-        guard let interim else { return }
-        worker.loop.disarm(interim)
-        interim.exchange = nil
-    }
-
-    func interimIsDue() {
-        guard let interim, answer != .done, stream.isOpen else { return }
-        // Never interleave with a partial write. A slow reader still has data to read and needs no keep-alive.
-        if !stream.isWriting, stream.isSocketWritable, let keepAliveBytes = keepAliveBytes(sentBefore: interim.sentBefore) {
-            // Part of it may have been sent, so the stream is unusable.
-            guard stream.sendNow(keepAliveBytes) else { return stream.fail(.connectionLost) }
-        }
-        interim.sentBefore = bytesSent
-        worker.loop.arm(interim, at: worker.loop.now &+ interim.interval)
-    }
-
-    /// The keep-alive that can be sent now, if any.
-    private func keepAliveBytes(sentBefore: Int) -> StaticString? {
-        // The response head may be in the output buffer, but none of it has been sent.
-        if answer != .body || (bytesSent == 0 && !stream.output.isEmpty) { return Self.processing }
-        guard respondsWithEvents, isChunked, stream.output.isEmpty, bytesSent == sentBefore else { return nil }
-        return Self.comment
-    }
-
-    /// An HTTP chunk that holds an empty event-stream comment.
-    private static let comment: StaticString = "3\r\n:\n\n\r\n"
-
-    /// Sends one interim response now.
-    public func sendInterim() async throws(TransportError) {
-        precondition(answer == .none, "an interim response must precede the final response")
-        stream.output.append(Self.processing)
-        try await stream.flush()
-    }
-
-    private static let processing: StaticString = "HTTP/1.1 102 Processing\r\n\r\n"
 }
 
 /// The `Date` field (RFC 9110 §6.6.1), rendered once a second.

@@ -3,6 +3,60 @@ import Gossip
 import Routing
 import Transport
 
+/// Names that are not simply a model's ID or alias: pinned to a site, retired or unknown.
+extension NodeAPI {
+    /// Finds a model by ID or alias, optionally with `@site`. A retired model resolves to its successor.
+    package func resolve(_ name: String, _ needs: inout RequestNeeds, _ caller: Caller?) throws(APIError) -> ModelRoutes {
+        if let routes = routes(of: name) {
+            guard routes.isRetiring, let found = try callersSuccessor(of: routes, for: needs) else { return routes }
+            return found.routes
+        }
+        return try resolvePinnedOrRetired(name, &needs, caller).routes
+    }
+
+    func resolvePinnedOrRetired(
+        _ name: String, _ needs: inout RequestNeeds, _ caller: Caller?
+    ) throws(APIError) -> (routes: ModelRoutes, of: Retirement?) {
+        let view = router.view
+        let name = router.policies.aliases[name] ?? name
+        if let found = try successor(of: name, at: nil) { return found }
+        if let at = name.lastIndex(of: "@") {
+            let (model, site) = (String(name[..<at]), String(name[name.index(after: at)...]))
+            let routes = view.routes[model]
+            let isAtSite = routes?.candidates.contains { $0.node.siteName == site } == true
+            let following = isAtSite ? nil : try successor(of: model, at: site)
+            if let found = isAtSite ? routes : following?.routes {
+                if let allowed = needs.sites, !allowed.contains(site) {
+                    throw APIError(
+                        400, code: "contradictory_sites", parameter: "model",
+                        "the model is pinned to \(site), which Mesh-Site does not allow")
+                }
+                needs.sites = [site]
+                return (found, following?.of)
+            }
+            // The site's catalog may not have arrived yet.
+            if let routes, !readiness.awaitsOthers, !readiness.awaitsFirstView {
+                let usable = routes.candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
+                let sites = Set(usable.map(\.node.siteName)).sorted().joined(separator: ", ")
+                throw APIError(
+                    404, code: "model_not_found", parameter: "model",
+                    "site \(site) does not have the model \(routes.id)\(sites.isEmpty ? "" : "; it is at \(sites)")")
+            }
+        }
+        let known = view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
+        let hint = nearest(name, among: known).map { "; did you mean \($0)?" } ?? "."
+        if readiness.awaitsOthers || readiness.awaitsFirstView {
+            throw APIError(
+                503, type: "server_error", code: "model_not_running", parameter: "model",
+                "this site does not have the model \(name.prefix(200))\(hint) The node has just started, and no other site has answered it yet",
+                retryAfterSeconds: 1)
+        }
+        throw APIError(
+            404, code: "model_not_found", parameter: "model",
+            "no site has the model \(name.prefix(200))\(hint) GET /v1/models lists all")
+    }
+}
+
 /// Model retirement: what callers see before the date, and which model serves them afterwards.
 extension NodeAPI {
     /// Maximum length of a successor chain. Sites may name each other's models in a cycle.

@@ -1,0 +1,66 @@
+import Base
+import CLinux
+import Gossip
+import Routing
+import Transport
+
+/// Tracks whether a node that has just started has learned which models the other nodes serve.
+package struct Readiness: Sendable {
+    /// Maximum wait for other nodes. If none responds, this node serves the models that it knows of.
+    package static let settlingNanoseconds: UInt64 = 5_000_000_000
+
+    package let router: Router
+    /// Whether addresses of other nodes are known.
+    let expectsOthers: Bool
+    package let startedAt = mesh_monotonic_ns()
+
+    /// Whether the node has just started and lacks the catalogs of other nodes; for a few seconds at most.
+    var awaitsFirstView: Bool {
+        guard expectsOthers, mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds else { return false }
+        let view = router.view
+        return view.lacksCatalogs || !view.hasCatalog(ofOtherThan: router.me)
+    }
+
+    /// Whether the node knows of other nodes and has heard from none since it started.
+    package var awaitsOthers: Bool {
+        expectsOthers && !router.view.hasCatalog(ofOtherThan: router.me)
+    }
+}
+
+/// Right after startup a node does not know what other sites offer, and must not claim that they lack a model.
+extension NodeAPI {
+    /// Waits for the catalogs of the other nodes, for a few seconds at most.
+    func awaitFirstView(on loop: Loop) async {
+        while readiness.awaitsFirstView { await Alarm(loop: loop).sleep(nanoseconds: 10_000_000) }
+    }
+
+    /// Delays a request for an unknown model until the other nodes' catalogs have arrived.
+    @inline(never)
+    func awaitFirstView(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>, sites: [String]?) async {
+        let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
+        guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
+        let name = JSONScanner.text(bytes, in: range)
+        let ownSite = "@\(router.me.site)"
+        let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name
+        while readiness.awaitsFirstView, currentRoutes(of: model)?.isOffered(at: sites) != true {
+            await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
+        }
+    }
+
+    /// Answers 503 where a request allows only sites whose catalogs may not have arrived yet.
+    func rejectIfCatalogsPending(_ routes: ModelRoutes, _ sites: [String]?) throws(APIError) {
+        guard !routes.isOffered(at: sites), readiness.awaitsOthers || readiness.awaitsFirstView else { return }
+        throw APIError(
+            503, type: "server_error", code: "model_not_running", parameter: "model",
+            "the node has just started, and no site that the request allows has offered it \(routes.id) yet",
+            retryAfterSeconds: 1)
+    }
+}
+
+extension ModelRoutes {
+    /// Whether one of these sites has the model; nil stands for any site.
+    package func isOffered(at sites: [String]?) -> Bool {
+        guard let sites else { return true }
+        return candidates.contains { sites.contains($0.node.siteName) }
+    }
+}

@@ -1,0 +1,89 @@
+import Gossip
+
+/// What happens when no candidate is left. A request that was queued may hold routes that are minutes old: since then, a candidate that was down
+/// may be up, and one that failed it may have served others.
+extension Router {
+    /// Fresh routes to try after the original candidates are exhausted, or nil to give up.
+    ///
+    /// They come from the current view and must include a candidate that is not excluded now: one that has started, is new or has recovered.
+    /// Candidates that rejected this request do not count, because they would do so again.
+    @inline(never)
+    func refreshedRoutes(
+        after spent: ModelRoutes, _ request: InferenceRequest, _ progress: inout Progress, now: UInt64
+    ) -> ModelRoutes? {
+        guard progress.failures > 0, progress.failures <= progress.attemptPlan.limits.failovers,
+            let routes = view.routes[spent.id]
+        else { return nil }
+        let isAny = routes.candidates.contains { candidate in
+            !progress.rejectedBy.contains(candidate.node)
+                && choice.exclusion(of: candidate, for: request.needs, now: now) == nil
+        }
+        guard isAny else { return nil }
+        var unreached: UInt64 = 0
+        for (index, candidate) in routes.candidates.enumerated() {
+            let before = spent.candidates.firstIndex { $0.node == candidate.node }
+            if let before, progress.unreached & (1 << UInt64(before)) != 0 { unreached |= 1 << UInt64(index) }
+        }
+        progress.unreached = unreached
+        progress.attemptPlan = AttemptPlan()
+        progress.receipt.startPlan(among: routes.candidates)
+        return routes
+    }
+
+    /// The most informative failure when no candidate is eligible.
+    @inline(never)
+    func explainNone(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure {
+        let needs = request.needs
+        let exclusions = routes.candidates.compactMap { choice.exclusion(of: $0, for: needs) }
+        let serving = zip(routes.candidates, exclusions).map { "\($0.node.siteName): \($1)" }.joined(separator: "; ")
+        if exclusions.allSatisfy({ if case .siteNotAllowed = $0 { true } else { false } }) {
+            let sites = Set(routes.candidates.map(\.node.siteName)).sorted().joined(separator: ", ")
+            return RoutingFailure(
+                .notAllowed, status: 404, "no site that the request allows serves \(routes.id); it is at \(sites)")
+        }
+        let others = exclusions.filter { $0 != .siteNotAllowed }
+        if others.allSatisfy(\.isPolicy), let first = others.first {
+            counters.forbidden.increment()
+            return RoutingFailure(policy: first, model: routes.id, serving: serving)
+        }
+        // Candidates that are down now count with the capabilities they reported earlier.
+        if !routes.candidates.isEmpty,
+            routes.candidates.allSatisfy({ !$0.usableCapabilities.isSuperset(of: needs.capabilities) })
+        {
+            return RoutingFailure(
+                .unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(lacks(routes, needs))")
+        }
+        if !exclusions.contains(where: \.isTransient) {
+            for case .blocked(let block) in exclusions { return RoutingFailure(block, at: me) }
+        }
+        for exclusion in exclusions {
+            if case .contextTooShort = exclusion, !exclusions.contains(where: \.isTransient) {
+                return RoutingFailure(.contextTooShort, status: 400, "the request is too long for \(routes.id): \(serving)")
+            }
+        }
+        if !exclusions.contains(where: \.isTransient) {
+            return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(serving)")
+        }
+        return RoutingFailure(
+            .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: 10)
+    }
+
+    private func lacks(_ routes: ModelRoutes, _ needs: RequestNeeds) -> String {
+        routes.candidates.map {
+            "\($0.node.siteName): \(Exclusion.lacks(needs.capabilities.subtracting($0.usableCapabilities)))"
+        }
+        .joined(separator: "; ")
+    }
+}
+
+extension Exclusion {
+    /// True when waiting may help.
+    var isTransient: Bool {
+        switch self {
+        case .unreachable, .draining, .notRunning, .failedLately, .alreadyTried, .endsTooSoon: true
+        case .siteNotAllowed, .forbidden, .notVouched, .highAssurance, .data, .blocked, .localOnly, .lacks, .contextTooShort,
+            .otherRevision, .otherDtype, .otherVariant, .notPinned:
+            false
+        }
+    }
+}
