@@ -187,4 +187,17 @@ struct PollTests {
         #expect(isEnding ? polls >= 4 : polls <= 2, "\(polls) polls in three seconds")
         #expect(service.outcomes[1]?.count == 1)
     }
+
+    /// An old task is polled only every few seconds; its end does not wait for that.
+    @Test(arguments: [200.0, 201, 202, 203, 204])
+    func endingTaskDoesNotWaitForTheScheduledPoll(_ seconds: Double) {
+        var service = VirtualService()
+        service.report = { _, _ in .pending }
+        service.at(0, .task(.test(deadlineSeconds: 500)))
+        service.at(1, .started(1))
+        service.at(seconds, .ending(1))
+        let notifiedAt = service.now.adding(seconds: seconds)
+        service.run(seconds: 210)
+        #expect(service.polls.contains { (notifiedAt...notifiedAt.adding(seconds: 1)).contains($0.at) })
+    }
 }

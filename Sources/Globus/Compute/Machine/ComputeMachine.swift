@@ -250,6 +250,7 @@ extension ComputeMachine {
         begin(now)
         tasks[number]?.isEnding = true
         tasks[number]?.nextPollAt = now
+        if tasks[number]?.id != nil { nextPoll = min(nextPoll, now) }
         return finish()
     }
 
