@@ -142,7 +142,7 @@ def test_an_operator_drains_by_keyboard(running: Mesh, page: Page):
     show(page, "#/site/alpha", "Drain this node")
     page.evaluate("[...document.querySelectorAll('main button')].find(one => one.innerText === 'Drain this node').focus()")
     page.press("Enter", 13)
-    page.wait("document.querySelector('dialog[open]')?.innerText.includes('Drain alpha')")
+    page.wait("document.querySelector('dialog[open]')?.innerText.includes('Drain alpha/a1?')")
     assert not running.get("/mesh/topology").json()["sites"][0]["nodes"][0]["draining"], "it was done without asking"
     page.evaluate("document.querySelector('dialog .strong').focus()")
     page.press("Enter", 13)

@@ -22,7 +22,7 @@ extension RouteResponse {
     fileprivate var summary: String {
         guard let chosen else {
             guard let start else { return "no site can accept a request now" }
-            let expected = start.etaSeconds.map { $0 > 0 ? ", expected in \(Int($0.rounded(.up))) s" : "" } ?? ""
+            let expected = start.etaSeconds.map { $0 > 0 ? ", expected in \(Int(min($0, 1e9).rounded(.up))) s" : "" } ?? ""
             return start.underWay
                 ? "it is not running anywhere, and is being started at \(Quoting.cut(start.site))\(expected): a request would wait for that"
                 : "it is not running anywhere: a request now would start it at \(Quoting.cut(start.site))\(expected)"

@@ -57,7 +57,7 @@ const outageImpact = (mesh, site) => {
 };
 
 const actions = (mesh, site) => h("p", { class: "buttons" }, isLocalSite(mesh, site)
-    ? drainButton(nameOf(mesh.self, mesh.self.node),
+    ? drainButton(nameOf(site, mesh.self),
         site.nodes.find(node => node.node === mesh.self.node)?.draining ?? false)
     : actionButton("Block at this node", blockDialog({ kind: "peer", subject: site.site })));
 
