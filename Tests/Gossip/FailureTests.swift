@@ -54,10 +54,10 @@ import Testing
         #expect(network.machines[node("s2")]?.view[node("s1")]?.identityVersion == after)
     }
 
-    @Test func aNodeWithRecentContactWarnsTheAccused() {
+    @Test func aNodeWithRecentContactWarnsTheAccused() throws {
         let network = TestNetwork(count: 3)
         network.perform(.run(10))
-        guard let version = network.machines[node("s1")]?.ownRecord(.identity)?.record.version else { return }
+        let version = try #require(network.machines[node("s1")]?.ownRecord(.identity)?.record.version)
         let claim = Claim(node: node("s1"), version: version, state: .unreachable)
         network.inject(Message(.announce([]), claims: [claim]), from: node("s2"), to: node("s0"))
         #expect(network.state(of: "s1", at: "s0") == .alive)
@@ -92,10 +92,10 @@ import Testing
     }
 
     /// Announcements that reach a node after it left must not cause a busy loop of ticks.
-    @Test func aNodeThatLeftRequestsNoExtraTicks() {
+    @Test func aNodeThatLeftRequestsNoExtraTicks() throws {
         let network = TestNetwork(count: 3)
         network.script(.run(10), .leave("s2"), .run(1), .publish("s1", .catalog(catalog("late"))), .crash("s0"), .run(30))
-        guard let machine = network.machines[node("s2")] else { return }
+        let machine = try #require(network.machines[node("s2")])
         #expect(machine.hasLeft)
         #expect(machine.nextTick > network.now)
     }

@@ -18,7 +18,9 @@ import Testing
         #expect(!measure(broken).isHeld)
         // A split is not whole, however equal its parts.
         let split = idle.naming(1, 2).doing(Step(at: 20, .partition(["n1", "n2"])), Step(at: 20, .mark("split")))
-        #expect(measure(split.expecting(.converged(after: "never", withinSeconds: 30))).measured == nil)
+        #expect(!measure(split.expecting(.converged(after: "split", withinSeconds: 30))).isHeld)
+        // Nothing is measured after a mark that no step sets.
+        #expect(measure(idle.expecting(.converged(after: "never", withinSeconds: 30))).measured == nil)
     }
 
     @Test func publicationsAreSeen() throws {
